@@ -27,7 +27,7 @@ use stats_alloc::StatsAlloc;
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
 
 fn main() -> ExitCode {
-    support::main(drive::play, drive::drive)
+    support::main(drive::run_role, drive::drive)
 }
 
 /// The number of allocations so far.

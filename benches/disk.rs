@@ -30,14 +30,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PLAYERS_AT_START: usize = 1_500_000;
 
 fn main() -> ExitCode {
-    support::main(support::node::play, drive)
+    support::main(support::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {
     let values = [&pairs::OPTIONS[..], &["--old"]].concat();
     let options = Options::parse(&values, &["--control", "--start", "--old-has-disks"])?;
     if options.has("--start") {
-        return start_of_all();
+        return cold_start();
     }
     let without = Mode {
         program: options.text("--old").map(|it| &*PathBuf::from(it).leak()),
@@ -55,7 +55,7 @@ fn mode(has_disk: bool) -> Mode {
 }
 
 /// Kills all nodes, and measures the cold start from their stores.
-fn start_of_all() -> Res<()> {
+fn cold_start() -> Res<()> {
     let dir = tempfile::tempdir()?;
     let mut fleet = filled(dir.path(), mode(true), PLAYERS_AT_START)?;
     sleep(3 * CATCH_UP);

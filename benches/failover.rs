@@ -34,7 +34,7 @@ const PLAYERS: usize = 12;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Loss {
     Kill,
-    KillUnwitnessed,
+    KillWithoutGuardian,
     Freeze,
     Partition,
 }
@@ -42,7 +42,7 @@ enum Loss {
 impl Loss {
     const ALL: [Self; 4] = [
         Self::Kill,
-        Self::KillUnwitnessed,
+        Self::KillWithoutGuardian,
         Self::Freeze,
         Self::Partition,
     ];
@@ -50,7 +50,7 @@ impl Loss {
     fn name(self) -> &'static str {
         match self {
             Self::Kill => "kill -9",
-            Self::KillUnwitnessed => "kill -9, no guardian",
+            Self::KillWithoutGuardian => "kill -9, no guardian",
             Self::Freeze => "SIGSTOP",
             Self::Partition => "cable pulled, nobody is told",
         }
@@ -108,7 +108,7 @@ fn report(name: &str, mut times: Vec<Duration>, json: bool) {
 fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     match loss {
         Loss::Kill | Loss::Freeze => Ok((None, Cluster::start(3))),
-        Loss::KillUnwitnessed => Ok((None, Cluster::unguarded(3))),
+        Loss::KillWithoutGuardian => Ok((None, Cluster::unguarded(3))),
         Loss::Partition => {
             let (machines, cluster) = Cluster::on_machines(&NODES, |spec| spec)?;
             Ok((Some(machines), cluster))
@@ -126,7 +126,7 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
         }
         let lost_at = Instant::now();
         let killed = match loss {
-            Loss::Kill | Loss::KillUnwitnessed => Some(cluster.kill9("a")),
+            Loss::Kill | Loss::KillWithoutGuardian => Some(cluster.kill9("a")),
             Loss::Freeze => {
                 cluster.stop("a");
                 None
@@ -208,7 +208,7 @@ fn rolling_restart(json: bool) {
         for name in NODES {
             let leaver = cluster.take(name);
             *in_service.write().expect("no client failed") = cluster.nodes();
-            assert_eq!(leaver.last_words("leave"), "left");
+            assert_eq!(leaver.ask_to_exit("leave"), "left");
             leaver.wait_for_end();
             cluster.restart(&leaver);
             let other = NODES.iter().find(|other| **other != name).expect("another");

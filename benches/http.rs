@@ -18,13 +18,13 @@ use support::{Res, pairs};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    support::main(support::node::play, drive)
+    support::main(support::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {
-    let mode = |has_door| Mode {
+    let mode = |has_http| Mode {
         shared: true,
-        has_door,
+        has_http,
         ..Mode::default()
     };
     let options = Options::parse(&pairs::OPTIONS, &["--control"])?;

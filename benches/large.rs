@@ -57,7 +57,7 @@ impl GenServer for Document {
 }
 
 fn main() -> ExitCode {
-    support::main(play, measure)
+    support::main(run_role, measure)
 }
 
 fn measure() -> Res<()> {
@@ -89,7 +89,7 @@ fn measure() -> Res<()> {
     Ok(())
 }
 
-async fn play(name: String) -> Res<()> {
+async fn run_role(name: String) -> Res<()> {
     let node = Node::builder(name).register(Document).start().await?;
     println!("up");
     let document = node.server::<Document>("one");

@@ -68,8 +68,8 @@ const NODES: usize = 3;
 const IDLE_MS: u64 = 2_000;
 /// How many players a node creates in one batch, so that few are active at a time, and the pause
 /// after each batch.
-const LOT: usize = 2_500;
-const LOT_TIME: Duration = Duration::from_millis(500);
+const BATCH: usize = 2_500;
+const BATCH_TIME: Duration = Duration::from_millis(500);
 /// How long the allocator gets to release the memory of the actors.
 const SETTLE: Duration = Duration::from_secs(5);
 const COMPONENTS: [&str; 8] = [
@@ -84,13 +84,13 @@ const COMPONENTS: [&str; 8] = [
 ];
 
 fn main() -> ExitCode {
-    support::main(play, drive)
+    support::main(run_role, drive)
 }
 
-async fn play(role: String) -> Res<()> {
+async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["part", number] => component(number.parse()?).await,
-        _ => support::node::play(role).await,
+        _ => support::node::run_role(role).await,
     }
 }
 
@@ -145,8 +145,8 @@ fn many<T: Send + 'static>(count: usize, one: impl Fn() -> T) -> Box<dyn Send> {
 fn drive() -> Res<()> {
     let options = Options::parse(&["--players", "--rest", "--awake"], &["--json"])?;
     let players: usize = options.value("--players", 200_000)?;
-    let mut rows = in_play(players, false)?;
-    rows.extend(in_play(players, true)?);
+    let mut rows = measure_active(players, false)?;
+    rows.extend(measure_active(players, true)?);
     let (passivated, active) = (
         options.value("--rest", 1_000_000)?,
         options.value("--awake", 50_000)?,
@@ -191,7 +191,7 @@ fn way(shared: bool) -> &'static str {
 }
 
 /// Measures the active players of one node, and their records on the two others.
-fn in_play(players: usize, shared: bool) -> Res<Vec<Row>> {
+fn measure_active(players: usize, shared: bool) -> Res<Vec<Row>> {
     let dir = tempfile::tempdir()?;
     eprintln!("{players} players in play, {}", way(shared));
     let mode = Mode {
@@ -236,13 +236,13 @@ fn measure_passivated(players: usize, active: usize, shared: bool) -> Res<Vec<Ro
     while made < players {
         // One batch is passivated while the next one is created.
         for node in 0..NODES {
-            let to = (made + LOT).min(players);
+            let to = (made + BATCH).min(players);
             fleet.nodes[node]
                 .process
                 .order(&format!("make {made} {to} {POINTS}"), "made")?;
             made = to;
         }
-        thread::sleep(LOT_TIME);
+        thread::sleep(BATCH_TIME);
         eprintln!("{made} of {players} players made");
     }
     for node in &mut fleet.nodes {

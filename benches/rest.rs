@@ -19,7 +19,7 @@ use support::options::Options;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    support::main(support::node::play, drive)
+    support::main(support::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {

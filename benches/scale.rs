@@ -89,7 +89,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    support::main(support::node::play, drive)
+    support::main(support::node::run_role, drive)
 }
 
 /// What is measured, and how.
@@ -189,7 +189,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
         shared: plan.shared,
         threads: Some(plan.threads),
         has_disk: false,
-        has_door: false,
+        has_http: false,
         program: None,
     };
     let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
@@ -202,7 +202,7 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     fleet.load(plan.in_flight, players)?;
     thread::sleep(Duration::from_secs(1));
     let baseline = baseline(&mut fleet, plan.wait)?;
-    let mut course = Course {
+    let mut experiment = Experiment {
         plan,
         fleet,
         baseline,
@@ -210,45 +210,45 @@ fn measure(plan: Plan) -> Res<Vec<Row>> {
     };
 
     tell("a join");
-    course.fleet.add()?;
+    experiment.fleet.add()?;
     let from = Mark::now()?;
-    course.fleet.join()?;
-    course.fleet.wait()?;
+    experiment.fleet.join()?;
+    experiment.fleet.wait()?;
     let to = Mark::now()?;
-    course.row("join", from, to)?;
+    experiment.row("join", from, to)?;
     // Count only now, because listing all players keeps the nodes busy, and would delay the
     // clients.
-    let fresh = &course.fleet.nodes[nodes].name.clone();
-    let kept = course.fleet.count_players(fresh)?;
+    let fresh = &experiment.fleet.nodes[nodes].name.clone();
+    let kept = experiment.fleet.count_players(fresh)?;
     let moved = kept.iter().map(|(_, kept)| kept).sum();
-    course.moved(moved);
+    experiment.moved(moved);
 
     tell("a leave");
     let from = Mark::now()?;
-    let fresh = &mut course.fleet.nodes[nodes].process;
+    let fresh = &mut experiment.fleet.nodes[nodes].process;
     fresh.order("leave", "left")?;
-    course.fleet.nodes.pop();
-    course.fleet.wait()?;
+    experiment.fleet.nodes.pop();
+    experiment.fleet.wait()?;
     let to = Mark::now()?;
-    course.row("leave", from, to)?;
-    course.moved(moved);
+    experiment.row("leave", from, to)?;
+    experiment.moved(moved);
 
     tell("a loss");
     let from = Mark::now()?;
-    course.fleet.kill9(nodes - 1)?;
-    course.fleet.wait()?;
+    experiment.fleet.kill9(nodes - 1)?;
+    experiment.fleet.wait()?;
     let to = Mark::now()?;
-    course.row("kill -9", from, to)?;
-    course.moved(held);
+    experiment.row("kill -9", from, to)?;
+    experiment.moved(held);
 
-    let (failed, reason) = course.fleet.stop()?;
+    let (failed, reason) = experiment.fleet.stop()?;
     if failed > 0 {
         tell(&format!("{failed} requests failed: {reason}"));
     }
-    for row in &mut course.rows {
+    for row in &mut experiment.rows {
         row.failed = failed;
     }
-    Ok(course.rows)
+    Ok(experiment.rows)
 }
 
 fn baseline(fleet: &mut Fleet, wait: Duration) -> Res<Baseline> {
@@ -270,14 +270,14 @@ fn per_s(window: Window) -> f64 {
 }
 
 /// One cluster, and its results so far.
-struct Course {
+struct Experiment {
     plan: Plan,
     fleet: Fleet,
     baseline: Baseline,
     rows: Vec<Row>,
 }
 
-impl Course {
+impl Experiment {
     fn row(&mut self, change: &'static str, from: Mark, to: Mark) -> Res<()> {
         thread::sleep(AFTERMATH);
         let Self {
@@ -362,7 +362,7 @@ fn print(rows: &[Row]) {
             row.failed
         );
     }
-    laws(rows);
+    print_models(rows);
 }
 
 /// The least-squares line through the points, as intercept and slope.
@@ -382,7 +382,7 @@ fn least_squares(points: &[(f64, f64)]) -> Option<(f64, f64)> {
 const LARGE_NODES: f64 = 100.0;
 const LARGE_PLAYERS: f64 = 100e6;
 
-fn laws(rows: &[Row]) {
+fn print_models(rows: &[Row]) {
     for change in ["kill -9", "join"] {
         let of = |y: fn(&Row) -> f64, x: fn(&Row) -> f64| -> Vec<(f64, f64)> {
             let rows = rows.iter().filter(|row| row.change == change);

@@ -23,13 +23,13 @@ use support::options::Options;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const PATIENCE_MS: u64 = 600_000;
+const START_TIMEOUT_MS: u64 = 600_000;
 const NODES: usize = 3;
 /// The clients run this long before the node leaves, and after it has left.
 const AROUND: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    support::main(support::node::play, drive)
+    support::main(support::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -86,7 +86,7 @@ fn start(times: usize) -> Res<Vec<f64>> {
             command.env("HOME", dir.path());
         }
         let reading = Reading::new()
-            .timeout_ms(Some(PATIENCE_MS))
+            .timeout_ms(Some(START_TIMEOUT_MS))
             .strip_ansi_escape_codes(true);
         let started = Instant::now();
         let mut session = spawn_with_options(command, reading)?;

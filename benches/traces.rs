@@ -26,7 +26,7 @@ const SUBSCRIBERS: [&str; 3] = ["no subscriber", "a log", "a log and CallLayer"]
 const CALLS: u32 = 100_000;
 
 fn main() -> ExitCode {
-    support::main(play, drive)
+    support::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -49,7 +49,7 @@ fn drive() -> Res<()> {
     Ok(())
 }
 
-async fn play(subscriber: String) -> Res<()> {
+async fn run_role(subscriber: String) -> Res<()> {
     let log = tracing_subscriber::fmt()
         .with_writer(std::io::sink)
         .finish();

@@ -66,7 +66,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     match args.next() {
         Some(peer) => {
             node.connect(&peer).await?;
-            play(&node).await?;
+            reward_players(&node).await?;
         }
         None => serve(&node).await,
     }
@@ -77,7 +77,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Calls players by name, wherever they are.
-async fn play(node: &Node) -> Result<(), CallError> {
+async fn reward_players(node: &Node) -> Result<(), CallError> {
     for (player, amount) in [("alice", 5), ("bob", 7), ("alice", 2), ("bob", -1)] {
         let server = node.server::<Player>(player);
         match server.call(|to| Call::Reward(amount, to)).await? {

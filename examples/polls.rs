@@ -22,7 +22,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// A poll ends a day after its last vote.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// How long a request waits for the cluster, and a shutdown for slow clients.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Poll;
 
@@ -119,7 +119,7 @@ async fn vote(
     Path((name, choice)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Result<String, Problem> {
-    let mut poll = node.server::<Poll>(&name).retry_for(PATIENCE);
+    let mut poll = node.server::<Poll>(&name).retry_for(TIMEOUT);
     if let Some(id) = headers.get("idempotency-key") {
         poll = poll.with_id(id.as_bytes());
     }
@@ -165,7 +165,7 @@ async fn serve(node: Node, listener: TcpListener) -> Result<(), BoxError> {
     let web = axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
     tokio::select! {
         served = web => served?,
-        () = async { node.stopped().await; tokio::time::sleep(PATIENCE).await } => {}
+        () = async { node.stopped().await; tokio::time::sleep(TIMEOUT).await } => {}
     }
     match node.stopped().await {
         Stopped::Left(handed_over) => Ok(handed_over?),
@@ -247,7 +247,7 @@ mod tests {
         ] {
             let mut answer = String::new();
             let mut socket = send(addr, request, id).await?;
-            tokio::time::timeout(12 * PATIENCE, socket.read_to_string(&mut answer)).await??;
+            tokio::time::timeout(12 * TIMEOUT, socket.read_to_string(&mut answer)).await??;
             let (head, remainder) = answer.split_once("\r\n\r\n").ok_or("no head")?;
             assert_eq!(
                 (&head[9..12], remainder.trim()),
@@ -260,7 +260,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_live_list_tells_of_a_vote_and_does_not_hold_up_the_stop() -> Res {
-        tokio::time::timeout(12 * PATIENCE, follow_a_vote_and_stop()).await?
+        tokio::time::timeout(12 * TIMEOUT, follow_a_vote_and_stop()).await?
     }
 
     async fn follow_a_vote_and_stop() -> Res {

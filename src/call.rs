@@ -29,12 +29,13 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::{Cast, requests};
-use crate::protocol::types::{Epoch, Key, KeyRef, Kind, RequestId};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, RequestId};
 use crate::sync::lock;
 
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, Passing, REASON_MAX, answered, failed, failure, is_refusal, read_outcome, refused,
+    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, read_outcome,
+    refused,
 };
 pub(crate) use timers::ListedTimer;
 
@@ -46,8 +47,8 @@ const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
 // 3 and 4 are the requests that a shard interprets: see `protocol/part/requests.rs`.
-/// A deadlock probe: see [`Question`].
-const WHOM: u8 = 5;
+/// A deadlock probe: see [`DeadlockProbe`].
+const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.
 const TIMERS: u8 = 6;
 /// Apply the content of an import. One byte follows for whether it replaces a state, and then the
@@ -61,11 +62,11 @@ const ARRIVAL: [u8; 2] = [TIMERS, 1];
 
 /// The longest call chain in which a cycle is detected. In a longer chain, a call that returns to a
 /// waiting actor blocks until it times out.
-pub(crate) const WAITING_MAX: usize = 256;
+pub(crate) const CALL_CHAIN_MAX: usize = 256;
 
 /// The call chain: the key hashes of the actors that wait for a call, the first caller at the
 /// front.
-pub(crate) type Waiting = SmallVec<[u64; 2]>;
+pub(crate) type CallChain = SmallVec<[u64; 2]>;
 
 /// A call whose answer a handler waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,7 +99,7 @@ pub(crate) enum Operation<'a> {
     /// Handle this serialized call.
     Call {
         /// The chain of actors that wait for the answer.
-        waiting: Waiting,
+        waiting: CallChain,
         /// The call.
         call: &'a [u8],
     },
@@ -107,8 +108,8 @@ pub(crate) enum Operation<'a> {
     /// Handle a timer's call, if the timer is still due.
     Timer,
     /// A deadlock probe: report whom the handler waits for. An actor answers at once, even if it is
-    /// not idle: see [`Question`].
-    Whom,
+    /// not idle: see [`DeadlockProbe`].
+    DeadlockProbe,
     /// Return the version of the state. The shard notifies the requesting node of the next change:
     /// see [`requests::watcher`].
     Version,
@@ -128,7 +129,7 @@ pub(crate) enum Operation<'a> {
 impl<'a> Operation<'a> {
     /// Parses the operation of a request. None if no node of this release sends such a request.
     pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
-        let (_, waiting, asked) = read_waiting(asked)?;
+        let (_, waiting, asked) = read_call_chain(asked)?;
         let (&what, tail) = asked.split_first()?;
         Some(match what {
             CALL => {
@@ -137,7 +138,7 @@ impl<'a> Operation<'a> {
             }
             DELETE => Self::Delete,
             requests::WATCH => Self::Version,
-            WHOM => Self::Whom,
+            DEADLOCK_PROBE => Self::DeadlockProbe,
             TIMERS => Self::Timers,
             STATE => Self::State,
             IMPORT => {
@@ -154,17 +155,17 @@ impl<'a> Operation<'a> {
 
 /// A request that has an answer even if its actor does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Probe {
+pub(crate) enum ExistenceProbe {
     Delete,
     State,
     Timers,
 }
 
-impl Probe {
+impl ExistenceProbe {
     /// Also None for a request with a client's id, since a deleted actor may have another answer to
     /// it in its dedup window.
     pub(crate) fn of(request: &Request) -> Option<Self> {
-        match read_waiting(request.call()).filter(|_| !request.once)?.2 {
+        match read_call_chain(request.call()).filter(|_| !request.once)?.2 {
             [DELETE] => Some(Self::Delete),
             [STATE] => Some(Self::State),
             [TIMERS] => Some(Self::Timers),
@@ -185,8 +186,8 @@ impl Probe {
 
 /// Parses the number of a handler's call and the call chain. Also returns the operation that
 /// follows.
-fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
-    let mut waiting = Waiting::new();
+fn read_call_chain(asked: &[u8]) -> Option<(u64, CallChain, &[u8])> {
+    let mut waiting = CallChain::new();
     let [OF_HANDLER, tail @ ..] = asked else {
         return Some((0, waiting, asked));
     };
@@ -202,7 +203,7 @@ fn read_waiting(asked: &[u8]) -> Option<(u64, Waiting, &[u8])> {
 
 /// The caller and number of a request, if a handler waits for its answer.
 pub(crate) fn of_handler(request: &Request) -> Option<HandlersCall> {
-    let (number, waiting, _) = read_waiting(request.call())?;
+    let (number, waiting, _) = read_call_chain(request.call())?;
     let caller = *waiting.last()?;
     Some(HandlersCall { caller, number })
 }
@@ -213,7 +214,7 @@ fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
         to.extend(<[u8; 16]>::from(id));
     }
     if !waiting.is_empty() {
-        let latest = &waiting[waiting.len().saturating_sub(WAITING_MAX)..];
+        let latest = &waiting[waiting.len().saturating_sub(CALL_CHAIN_MAX)..];
         to.push(OF_HANDLER);
         to.extend(rand::random::<u64>().to_le_bytes());
         to.extend((latest.len() as u16).to_le_bytes());
@@ -301,17 +302,21 @@ pub(crate) fn without_id(call: &[u8]) -> Request {
 /// A deadlock probe about a handler's call. The called actor answers at once, even if it is not
 /// idle: whether the call is in its queue, and whom its own handler waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Question {
+pub(crate) struct DeadlockProbe {
     /// The number of the call.
     pub(crate) number: u64,
     /// Whether to abort the call first, if it is still queued.
-    pub(crate) refuses: bool,
+    pub(crate) aborts: bool,
 }
 
-impl Question {
+impl DeadlockProbe {
     /// The request that carries this probe.
     pub(crate) fn request(self) -> Request {
-        let payload = [&[WHOM, self.refuses.into()][..], &self.number.to_le_bytes()].concat();
+        let payload = [
+            &[DEADLOCK_PROBE, self.aborts.into()][..],
+            &self.number.to_le_bytes(),
+        ]
+        .concat();
         request_of(payload.into(), false)
     }
 
@@ -322,16 +327,16 @@ impl Question {
 
     /// The outcome of a call that a probe has aborted.
     pub(crate) fn refusal() -> Blob {
-        failed(&CallFailure::Passing(Passing::Loop))
+        failed(&CallFailure::Transient(Transient::Loop))
     }
 
     /// Parses the probe in a request, if it is one.
     pub(crate) fn read(request: &Request) -> Option<Self> {
-        let [WHOM, refuses, number @ ..] = request.call() else {
+        let [DEADLOCK_PROBE, aborts, number @ ..] = request.call() else {
             return None;
         };
-        let (number, refuses) = (u64::from_le_bytes(number.try_into().ok()?), *refuses > 0);
-        Some(Self { number, refuses })
+        let (number, aborts) = (u64::from_le_bytes(number.try_into().ok()?), *aborts > 0);
+        Some(Self { number, aborts })
     }
 }
 
@@ -356,7 +361,7 @@ pub struct Version {
 
 /// The transport that carries calls to their actors. It also provides the clock and the RNG for
 /// calls. A node implements it, and so does the simulation.
-pub(crate) trait Calls: Send + Sync {
+pub(crate) trait CallTransport: Send + Sync {
     /// Begins a call. The outcome may be available at once. If the client stops waiting, the call
     /// continues.
     ///
@@ -366,8 +371,8 @@ pub(crate) trait Calls: Send + Sync {
         &self,
         key: KeyRef<'_>,
         request: Request,
-        patience: Option<Duration>,
-    ) -> Result<Asked, CallError>;
+        timeout: Option<Duration>,
+    ) -> Result<StartedCall, CallError>;
 
     /// Waits until all keepers have this version of a local actor.
     ///
@@ -377,7 +382,7 @@ pub(crate) trait Calls: Send + Sync {
         &self,
         key: KeyRef<'_>,
         version: Version,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>>;
 
     /// Subscribes to the latest version of an actor that this node has seen.
@@ -402,13 +407,13 @@ pub(crate) trait Calls: Send + Sync {
     fn on_disk(
         &self,
         _since: Epoch,
-        _patience: Option<Duration>,
+        _timeout: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
         Box::pin(async { Ok(()) })
     }
 
     /// The call metrics of that actor type. None if calls are not counted.
-    fn meter(&self, _kind: Kind, _name: &'static str) -> Option<&meter::Meter> {
+    fn meter(&self, _kind: ActorKind, _name: &'static str) -> Option<&meter::Meter> {
         None
     }
 
@@ -434,14 +439,14 @@ pub(crate) trait Calls: Send + Sync {
 }
 
 /// A call that was begun.
-pub(crate) enum Asked {
+pub(crate) enum StartedCall {
     /// The outcome is already available.
     Now(Blob),
     /// The outcome is pending.
     Later(BoxFuture<'static, Result<Blob, CallError>>),
 }
 
-impl Asked {
+impl StartedCall {
     /// Waits for the outcome.
     pub(crate) async fn outcome(self) -> Result<Blob, CallError> {
         match self {
@@ -463,7 +468,7 @@ pub(crate) struct Handler {
     /// Whether that version is replicated.
     is_backed_up: AtomicBool,
     /// The call chain for the handler's calls. Its own actor comes last.
-    waiting: Waiting,
+    waiting: CallChain,
     /// The casts to send once the state is replicated. None after the handler has ended.
     casts: Mutex<Option<Vec<Cast>>>,
     /// The error of the handler's last failed call.
@@ -471,7 +476,7 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(server: (Key, Version), waiting: Waiting) -> Arc<Self> {
+    pub(crate) fn new(server: (Key, Version), waiting: CallChain) -> Arc<Self> {
         let casts = Mutex::new(Some(Vec::new()));
         Arc::new(Self {
             is_backed_up: AtomicBool::new(server.1.number == 0),
@@ -494,12 +499,14 @@ impl Handler {
     /// observe changes that can still be lost.
     pub(crate) async fn backed_up(
         &self,
-        calls: &dyn Calls,
-        patience: Option<Duration>,
+        transport: &dyn CallTransport,
+        timeout: Option<Duration>,
     ) -> Result<(), CallError> {
         let (key, version) = &self.server;
         if !self.is_backed_up.load(Relaxed) && !self.waiting().is_empty() {
-            calls.backed_up(key.borrowed(), *version, patience).await?;
+            transport
+                .backed_up(key.borrowed(), *version, timeout)
+                .await?;
             self.is_backed_up.store(true, Relaxed);
         }
         Ok(())
@@ -579,6 +586,6 @@ mod tests {
         let Some(Operation::Call { waiting: read, .. }) = Operation::read(request.call()) else {
             unreachable!("it is a call");
         };
-        assert_eq!(read[..], waiting[1_000 - WAITING_MAX..]);
+        assert_eq!(read[..], waiting[1_000 - CALL_CHAIN_MAX..]);
     }
 }

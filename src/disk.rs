@@ -34,11 +34,11 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use batch::{Batch, Entry};
+pub(crate) use batch::{StoreEntry, WriteBatch};
 pub(crate) use error::Error;
 pub(crate) use layout::old_stores;
-pub(crate) use place::Place;
-pub(crate) use refusal::Refusal;
+pub(crate) use place::StoreDir;
+pub(crate) use refusal::RefusedMarker;
 pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use room::Limit;
 pub(crate) use stopped::{find_stores, id_of_store, read_store};

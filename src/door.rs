@@ -22,5 +22,5 @@ pub(crate) mod protocol;
 mod tests;
 
 pub use self::attached::Attached;
-pub(crate) use self::node::Door;
+pub(crate) use self::node::AdminSocket;
 pub use self::protocol::{Answer, Question};

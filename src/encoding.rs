@@ -65,7 +65,7 @@ pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
     }
     let again = collect(|to| append(value, to)).and_then(|alone| read::<T>(&alone));
     match again {
-        Ok(again) if !is_other(value, &again) => Ok(()),
+        Ok(again) if !differs(value, &again) => Ok(()),
         Ok(_) | Err(_) => Err(
             "a number of 128 bits is not read back inside of `flatten`, `tag` or `untagged`; serialize it as text there"
                 .to_owned(),
@@ -74,7 +74,7 @@ pub(crate) fn check_wide<T: Serialize + DeserializeOwned>(
 }
 
 /// Whether two values of a type differ, as far as their byte histograms show.
-fn is_other<T: Serialize>(one: &T, other: &T) -> bool {
+fn differs<T: Serialize>(one: &T, other: &T) -> bool {
     // Unlike MessagePack, postcard and the debug text distinguish such values.
     match (Histogram::of(one), Histogram::of(other)) {
         (Some(one), Some(other)) => one != other,
@@ -219,9 +219,9 @@ pub(crate) fn check_state<T: Serialize + DeserializeOwned>(
     discard: impl FnOnce(T),
 ) -> Result<(), String> {
     let again: T = read_state(version, written)?;
-    let is_other = is_other(state, &again);
+    let differs = differs(state, &again);
     discard(again);
-    if is_other {
+    if differs {
         return Err(
             "it is read back as another value, as `Some(None)` is, or a skipped field with another default; \
              change the type of the state"

@@ -18,7 +18,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
-use crate::call::{Calls, Handler, Version, Waiting};
+use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::clock;
 use crate::error::CallError;
 use crate::protocol::part::{Cast, TimerChange};
@@ -156,7 +156,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 }
 
 /// The time, as one handler sees it.
-pub(crate) struct Moment {
+pub(crate) struct HandlerTime {
     /// The Unix time.
     pub(crate) now_ms: u64,
     /// The names of the timers that are due but have not fired yet.
@@ -167,11 +167,11 @@ pub(crate) struct Moment {
 pub struct Context<G> {
     key: Key,
     version: Version,
-    moment: Moment,
+    time: HandlerTime,
     /// None once the handler has ended.
-    calls: Option<Arc<dyn Calls>>,
+    transport: Option<Arc<dyn CallTransport>>,
     /// The chain of actors that wait for this handler.
-    waiting: Waiting,
+    waiting: CallChain,
     /// Created when the handler first requests a handle to another actor.
     handler: OnceLock<Arc<Handler>>,
     deletes: AtomicBool,
@@ -183,15 +183,15 @@ impl<G: GenServer> Context<G> {
     pub(crate) fn new(
         key: &Key,
         version: Version,
-        moment: Moment,
-        calls: Arc<dyn Calls>,
-        waiting: Waiting,
+        time: HandlerTime,
+        transport: Arc<dyn CallTransport>,
+        waiting: CallChain,
     ) -> Self {
         Self {
             key: key.clone(),
             version,
-            moment,
-            calls: Some(calls),
+            time,
+            transport: Some(transport),
             waiting,
             handler: OnceLock::new(),
             deletes: AtomicBool::new(false),
@@ -222,7 +222,7 @@ impl<G: GenServer> Context<G> {
     /// can be earlier than in the previous call: compute differences with
     /// `duration_since(..).unwrap_or_default()`.
     pub fn now(&self) -> SystemTime {
-        clock::from_ms(self.moment.now_ms)
+        clock::from_ms(self.time.now_ms)
     }
 
     /// Deletes this actor with its state and all backups, if the handler succeeds. The next call
@@ -231,8 +231,8 @@ impl<G: GenServer> Context<G> {
         self.deletes.store(true, Relaxed);
     }
 
-    fn calls(&self) -> &Arc<dyn Calls> {
-        self.calls.as_ref().expect("the handler runs")
+    fn transport(&self) -> &Arc<dyn CallTransport> {
+        self.transport.as_ref().expect("the handler runs")
     }
 
     /// Takes the changes that the handler has made to the timers.
@@ -251,8 +251,8 @@ impl<G: GenServer> Context<G> {
 
     /// Gives the transport back once the handler has ended, for the next handler to reuse. If each
     /// call cloned the `Arc`, all threads would contend for one reference count.
-    pub(crate) fn take_calls(&mut self) -> Option<Arc<dyn Calls>> {
-        self.calls.take()
+    pub(crate) fn take_transport(&mut self) -> Option<Arc<dyn CallTransport>> {
+        self.transport.take()
     }
 
     /// Ends the handler, and returns its casts.

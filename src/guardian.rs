@@ -44,42 +44,42 @@ use crate::log::warn;
 /// The maximum size of a last will: enough for the addresses of the largest view.
 const WILL_MAX: u32 = 1 << 20;
 /// How long the guardian waits to be reparented after its input has ended.
-const REAPED_MAX: Duration = Duration::from_secs(60);
+const REPARENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval during that wait.
-const REAPED_LOOK: Duration = Duration::from_millis(1);
+const REPARENT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The number of attempts to notify a member, and the timeout of each attempt.
-const TRIES: usize = 3;
-const TRY_MAX: Duration = Duration::from_secs(1);
+const ATTEMPTS: usize = 3;
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many addresses of one member are tried at most.
 const ADDRESSES_MAX: usize = 8;
 /// How many members are notified concurrently.
-const AT_A_TIME: usize = 64;
+const CONCURRENCY_MAX: usize = 64;
 /// The interval at which a node checks that its guardian still runs.
-const GUARDIAN_LOOK: Duration = Duration::from_secs(1);
+const GUARDIAN_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The restart limit for the guardian. Whoever kills more guardians than this wants none.
-const REPLACED_MAX: u32 = 10;
+const RESTARTS_MAX: u32 = 10;
 
 /// A last will: what the guardian sends, and to whom, when its node's process has ended.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Will {
+struct LastWill {
     /// The id of the node's process.
     parent: u32,
     /// The serialized death notice.
-    obituary: Vec<u8>,
+    death_notice: Vec<u8>,
     /// The addresses of the members to notify.
-    heirs: Vec<String>,
+    recipients: Vec<String>,
 }
 
 /// A node's handle to its guardian.
 #[derive(Debug)]
 pub(crate) struct Guardian {
-    orders: Sender<Order>,
+    orders: Sender<GuardianCommand>,
 }
 
 #[derive(Debug)]
-enum Order {
+enum GuardianCommand {
     /// Replace the last will.
-    Entrust(Will),
+    SetWill(LastWill),
     /// Withdraw the last will, and report when that is done.
     Dismiss(oneshot::Sender<()>),
 }
@@ -97,28 +97,28 @@ impl Guardian {
         // `Guardian`.
         thread::Builder::new()
             .name("guardian".to_owned())
-            .spawn(move || keep(&command, child, &given))?;
+            .spawn(move || supervise(&command, child, &given))?;
         Ok(Self { orders })
     }
 
     /// Replaces the last will: the death notice, and the members to notify.
-    pub(crate) fn entrust(&self, obituary: Vec<u8>, heirs: Vec<String>) {
+    pub(crate) fn set_will(&self, death_notice: Vec<u8>, recipients: Vec<String>) {
         let parent = std::process::id();
         // This fails if there is no guardian any more, which has been logged already.
-        let _ = self.orders.send(Order::Entrust(Will {
+        let _ = self.orders.send(GuardianCommand::SetWill(LastWill {
             parent,
-            obituary,
-            heirs,
+            death_notice,
+            recipients,
         }));
     }
 
     /// Withdraws the last will, and ends the guardian. Waits until the withdrawal is written or the
-    /// guardian is gone, for at most [`TRY_MAX`]. After a timeout, the guardian may still send the
+    /// guardian is gone, for at most [`ATTEMPT_TIMEOUT`]. After a timeout, the guardian may still send the
     /// death notice when this process has ended.
     pub(crate) async fn dismiss(&self) {
-        let (told, done) = oneshot::channel();
-        let _ = self.orders.send(Order::Dismiss(told));
-        let _ = timeout(TRY_MAX, done).await;
+        let (reported, done) = oneshot::channel();
+        let _ = self.orders.send(GuardianCommand::Dismiss(reported));
+        let _ = timeout(ATTEMPT_TIMEOUT, done).await;
     }
 }
 
@@ -139,20 +139,20 @@ fn spawn(command: &[OsString]) -> io::Result<Child> {
 
 /// Supervises the guardian: forwards commands to it, and restarts it if it ends. Returns when the
 /// node has dismissed or dropped its [`Guardian`], or when no new guardian can be started.
-fn keep(command: &[OsString], mut child: Child, orders: &Receiver<Order>) {
+fn supervise(command: &[OsString], mut child: Child, orders: &Receiver<GuardianCommand>) {
     let mut last = None;
     let mut replaced = 0;
     loop {
-        match orders.recv_timeout(GUARDIAN_LOOK) {
-            Ok(Order::Entrust(will)) => {
+        match orders.recv_timeout(GUARDIAN_POLL_INTERVAL) {
+            Ok(GuardianCommand::SetWill(will)) => {
                 last = Some(will);
                 // If the guardian is gone, its successor gets the last will.
                 let _ = write(&mut child, &last);
             }
-            Ok(Order::Dismiss(told)) => {
+            Ok(GuardianCommand::Dismiss(reported)) => {
                 // If this fails, the guardian is gone and notifies nobody.
                 let _ = write(&mut child, &None);
-                let _ = told.send(());
+                let _ = reported.send(());
                 break;
             }
             Err(RecvTimeoutError::Timeout) => {}
@@ -163,7 +163,7 @@ fn keep(command: &[OsString], mut child: Child, orders: &Receiver<Order>) {
             continue;
         };
         replaced += 1;
-        let successor = if replaced > REPLACED_MAX {
+        let successor = if replaced > RESTARTS_MAX {
             Err(io::Error::other("too many have ended"))
         } else {
             spawn(command)
@@ -184,12 +184,12 @@ fn keep(command: &[OsString], mut child: Child, orders: &Receiver<Order>) {
     let _ = child.wait();
 }
 
-fn write(child: &mut Child, will: &Option<Will>) -> io::Result<()> {
+fn write(child: &mut Child, will: &Option<LastWill>) -> io::Result<()> {
     let pipe = child.stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
     pipe.write_all(&frame(will)?)
 }
 
-fn frame(will: &Option<Will>) -> io::Result<Vec<u8>> {
+fn frame(will: &Option<LastWill>) -> io::Result<Vec<u8>> {
     let body = postcard::to_stdvec(will).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).ok().filter(|n| *n <= WILL_MAX);
     let length = length.ok_or_else(|| io::Error::other("the will is too long"))?;
@@ -204,19 +204,19 @@ fn frame(will: &Option<Will>) -> io::Result<Vec<u8>> {
 pub fn watch() {
     // Use a separate thread, since the caller may be inside a tokio runtime, where another runtime
     // cannot be dropped.
-    let _ = thread::spawn(outlive_signals).join();
+    let _ = thread::spawn(ignore_signals).join();
     let last = last_will(&mut io::stdin().lock(), parent_id());
     if let Some(will) = last
         && is_orphaned(&will)
     {
-        will.carry_out();
+        will.execute();
     }
 }
 
 /// Makes this process ignore the signals that a service manager sends to all processes of a unit.
 /// The guardian must outlive the node to send the death notice. It exits by itself soon after the
 /// node.
-fn outlive_signals() {
+fn ignore_signals() {
     // tokio has a safe API for signals, which needs a runtime only for registration. Once a signal
     // has had a listener, it never ends the process again.
     let Ok(runtime) = Builder::new_current_thread().enable_io().build() else {
@@ -237,7 +237,7 @@ fn outlive_signals() {
 /// Returns the last complete will before the end of the input. None if the node is not this
 /// process's parent, for example because a shell is between them: then being reparented proves
 /// nothing about the node.
-fn last_will(input: &mut impl Read, parent: u32) -> Option<Will> {
+fn last_will(input: &mut impl Read, parent: u32) -> Option<LastWill> {
     let mut last = None;
     loop {
         match next_will(input) {
@@ -247,7 +247,7 @@ fn last_will(input: &mut impl Read, parent: u32) -> Option<Will> {
     }
 }
 
-fn next_will(input: &mut impl Read) -> io::Result<Option<Will>> {
+fn next_will(input: &mut impl Read) -> io::Result<Option<LastWill>> {
     let mut length = [0; 4];
     input.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length);
@@ -261,23 +261,23 @@ fn next_will(input: &mut impl Read) -> io::Result<Option<Will>> {
 
 /// Waits until the kernel has reparented this process, which proves that the node's process is
 /// gone. Returns false on timeout.
-fn is_orphaned(will: &Will) -> bool {
-    let deadline = Instant::now() + REAPED_MAX;
+fn is_orphaned(will: &LastWill) -> bool {
+    let deadline = Instant::now() + REPARENT_TIMEOUT;
     while parent_id() == will.parent {
         if Instant::now() >= deadline {
             return false; // the node is alive, and has only closed our input
         }
-        thread::sleep(REAPED_LOOK);
+        thread::sleep(REPARENT_POLL_INTERVAL);
     }
     true
 }
 
-impl Will {
-    fn carry_out(&self) {
-        for heirs in self.heirs.chunks(AT_A_TIME) {
+impl LastWill {
+    fn execute(&self) {
+        for recipients in self.recipients.chunks(CONCURRENCY_MAX) {
             thread::scope(|scope| {
-                for heir in heirs {
-                    scope.spawn(|| self.tell_at_all_addresses(heir));
+                for recipient in recipients {
+                    scope.spawn(|| self.notify_at_all_addresses(recipient));
                 }
             });
         }
@@ -285,23 +285,23 @@ impl Will {
 
     /// Sends the death notice to all addresses of a member. It does so concurrently, since some of
     /// them may be unreachable.
-    fn tell_at_all_addresses(&self, heir: &str) {
-        let addrs = heir.to_socket_addrs().into_iter().flatten();
+    fn notify_at_all_addresses(&self, recipient: &str) {
+        let addrs = recipient.to_socket_addrs().into_iter().flatten();
         let addrs = Vec::from_iter(addrs.take(ADDRESSES_MAX));
         thread::scope(|scope| {
             for addr in addrs {
-                scope.spawn(move || (0..TRIES).any(|_| self.tell(addr).is_ok()));
+                scope.spawn(move || (0..ATTEMPTS).any(|_| self.notify(addr).is_ok()));
             }
         });
     }
 
     /// Sends the death notice to one address, and waits for the acknowledgement.
-    fn tell(&self, addr: SocketAddr) -> io::Result<()> {
-        let mut stream = TcpStream::connect_timeout(&addr, TRY_MAX)?;
-        stream.set_read_timeout(Some(TRY_MAX))?;
-        stream.set_write_timeout(Some(TRY_MAX))?;
+    fn notify(&self, addr: SocketAddr) -> io::Result<()> {
+        let mut stream = TcpStream::connect_timeout(&addr, ATTEMPT_TIMEOUT)?;
+        stream.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
+        stream.set_write_timeout(Some(ATTEMPT_TIMEOUT))?;
         stream.set_nodelay(true)?;
-        stream.write_all(&self.obituary)?;
+        stream.write_all(&self.death_notice)?;
         stream.read_exact(&mut [0])
     }
 }
@@ -310,20 +310,23 @@ impl Will {
 mod tests {
     use super::*;
 
-    fn will(heirs: &[&str]) -> Will {
-        Will {
+    fn will(recipients: &[&str]) -> LastWill {
+        LastWill {
             parent: std::process::id(),
-            obituary: vec![1, 2, 3],
-            heirs: heirs.iter().map(|heir| (*heir).to_owned()).collect(),
+            death_notice: vec![1, 2, 3],
+            recipients: recipients
+                .iter()
+                .map(|recipient| (*recipient).to_owned())
+                .collect(),
         }
     }
 
-    fn written(wills: &[Option<Will>]) -> Vec<u8> {
+    fn written(wills: &[Option<LastWill>]) -> Vec<u8> {
         wills.iter().flat_map(|will| frame(will).unwrap()).collect()
     }
 
     /// Parses the input as the guardian of this process would.
-    fn heard(mut input: &[u8]) -> Option<Will> {
+    fn heard(mut input: &[u8]) -> Option<LastWill> {
         last_will(&mut input, std::process::id())
     }
 
@@ -356,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn each_member_gets_the_obituary() {
+    fn each_member_gets_the_death_notice() {
         let listeners = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
         let addrs = listeners
             .each_ref()
@@ -372,7 +375,7 @@ mod tests {
                     stream.write_all(&[0]).unwrap();
                 });
             }
-            will.carry_out();
+            will.execute();
         });
     }
 }

@@ -26,26 +26,26 @@ use ractor::{Actor, SpawnErr};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use self::folder::Purpose;
+use self::folder::OpenMode;
 use self::life::ShutdownHandle;
 use self::platform::{Platform, Rebalancing};
-use crate::actors::client::{NodeCalls, WeakNodeCalls};
+use crate::actors::client::{NodeTransport, WeakNodeTransport};
 use crate::actors::hosted::{Hosted, ServerType};
-use crate::actors::intake::Intake;
-use crate::actors::listing::Local;
+use crate::actors::intake::NetEventRouter;
+use crate::actors::listing::ListedServer;
 use crate::actors::members::MembersActor;
 use crate::actors::messages::{ToMembers, ToShard};
 use crate::actors::part::shard_of;
-use crate::actors::places::Places;
+use crate::actors::places::AddressBook;
 use crate::actors::pulse;
 use crate::actors::runner::{Runner, ShardActor};
 use crate::actors::shared::{CONTROL_LANE, Shared};
 use crate::actors::solo::{self, SoloActor};
-use crate::actors::writer::Writer;
-use crate::call::{self, Calls};
+use crate::actors::writer::DiskWriter;
+use crate::call::{self, CallTransport};
 use crate::config::{Config, OnPossibleLoss};
 use crate::disk::{Limit, Store};
-use crate::door::{Answer, Door, Question};
+use crate::door::{AdminSocket, Answer, Question};
 use crate::encoding;
 use crate::error::{CallError, ConnectError, StartError, Stopped};
 use crate::gen_server::GenServer;
@@ -56,17 +56,17 @@ use crate::log::warn;
 use crate::net::boot;
 use crate::net::cookie::Cookie;
 use crate::net::names::PeerSpec;
-use crate::net::registry::{Claim, Registry};
+use crate::net::registry::{NameClaim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, DialError, Net, NetConfig, Partitions, incarnation};
 use crate::protocol::defect::Planted;
 use crate::protocol::disks::StoreInfo;
 use crate::protocol::engine::Request;
-use crate::protocol::members::{Failure, Members, Memory, Status};
+use crate::protocol::members::{Failure, Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{
-    ClusterId, Hosts, Key, KeyRef, Kind, Member, Millis, NodeId, NodeName, set_table_secret,
+    ActorKind, ClusterId, Hosts, Key, KeyRef, Member, Millis, NodeId, NodeName, set_table_secret,
 };
 use crate::protocol::view::View;
 
@@ -76,15 +76,15 @@ pub struct NodeBuilder {
     platform: Platform,
     is_solo: bool,
     begins_anew: bool,
-    types: Vec<(Kind, Arc<dyn ServerType>)>,
-    commands: Commands,
+    types: Vec<(ActorKind, Arc<dyn ServerType>)>,
+    commands: CommandFn,
     planted: Planted,
     /// The simulated network partitions of a test.
     partitions: Option<Arc<Partitions>>,
 }
 
 /// The function that answers the commands of attached shells.
-type Commands = Arc<dyn Fn(Node, Question) -> BoxFuture<'static, Answer> + Send + Sync>;
+type CommandFn = Arc<dyn Fn(Node, Question) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 impl NodeBuilder {
     /// Registers an actor type, which this node then hosts. Each of its actors gets a ractor actor,
@@ -118,7 +118,7 @@ impl NodeBuilder {
         self.host(Hosted::new(server, true))
     }
 
-    /// Sets the function that answers the shells [attached](crate::door) to the node's admin
+    /// Sets the function that answers the shells [attached](crate::admin_socket) to the node's admin
     /// socket. It can pass unknown commands to [`Node::answer`], which implements the built-in
     /// commands and is the default. Shells can also connect through other nodes, so whoever has the
     /// cookie can run these commands.
@@ -258,8 +258,8 @@ impl NodeBuilder {
     /// For tests: sets how long the node waits for a missing store if the others have all the data.
     #[doc(hidden)]
     #[must_use]
-    pub fn wait_for_stores(mut self, patience: Duration) -> Self {
-        self.platform.patience = Some(patience);
+    pub fn wait_for_stores(mut self, timeout: Duration) -> Self {
+        self.platform.store_timeout = Some(timeout);
         self
     }
 
@@ -337,7 +337,7 @@ impl NodeBuilder {
     }
 
     fn host<G: GenServer>(mut self, hosted: Hosted<G>) -> Self {
-        self.types.push((Kind::of(G::NAME), Arc::new(hosted)));
+        self.types.push((ActorKind::of(G::NAME), Arc::new(hosted)));
         self
     }
 
@@ -383,7 +383,7 @@ impl NodeBuilder {
             return Err(StartError::Other(both.to_owned()));
         }
         warn_if_fatal();
-        let mut known: HashMap<Kind, Arc<dyn ServerType>> = HashMap::new();
+        let mut known: HashMap<ActorKind, Arc<dyn ServerType>> = HashMap::new();
         for (kind, server) in types {
             let name = server.name();
             if known.insert(kind, server).is_some() {
@@ -403,7 +403,7 @@ impl NodeBuilder {
                 Err(_) => return Err(StartError::Other("the tokio runtime ends".to_owned())),
             },
         };
-        node.open_door(commands);
+        node.open_admin_socket(commands);
         Ok(node)
     }
 }
@@ -426,11 +426,11 @@ impl fmt::Debug for NodeBuilder {
 pub struct Node {
     shared: Arc<Shared>,
     /// The transport for calls to all actors.
-    calls: Arc<dyn Calls>,
+    transport: Arc<dyn CallTransport>,
     addr: SocketAddr,
     /// The registry of this machine's nodes. None if this node is solo.
     registry: Option<Registry>,
-    door: Arc<OnceLock<Door>>,
+    admin_socket: Arc<OnceLock<AdminSocket>>,
     /// Keeps the node running. Only handles hold it.
     shutdown: Arc<ShutdownHandle>,
 }
@@ -464,7 +464,7 @@ impl Node {
         mut config: Config,
         platform: Platform,
         begins_anew: bool,
-        types: HashMap<Kind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn ServerType>>,
         planted: Planted,
         partitions: Option<Arc<Partitions>>,
     ) -> Result<Self, StartError> {
@@ -483,9 +483,9 @@ impl Node {
         );
         let disk = platform.disk;
         let purpose = if begins_anew {
-            Purpose::Anew
+            OpenMode::Fresh
         } else {
-            Purpose::Member
+            OpenMode::Member
         };
         let files = move || {
             let registry = Registry::open(data.as_deref())?;
@@ -506,23 +506,29 @@ impl Node {
             partitions,
             ..NetConfig::new(cookie)
         };
-        let places = Places::new(name.clone(), registry.clone(), list);
+        let address_book = AddressBook::new(name.clone(), registry.clone(), list);
         let former = match begins_anew {
-            true => Memory::default(),
+            true => MembershipRecord::default(),
             false => claim.memory().clone(),
         };
         let mut memory = former.clone();
-        memory.known.extend(places.listed());
-        let lived = before.map(|record| record.incarnation);
-        let lived = lived.filter(|lived| incarnation::is_credible(*lived));
+        memory.known.extend(address_book.listed());
+        let previous_incarnation = before.map(|record| record.incarnation);
+        let previous_incarnation = previous_incarnation
+            .filter(|previous_incarnation| incarnation::is_credible(*previous_incarnation));
         let id = NodeId {
             name,
-            incarnation: NodeId::next_incarnation(incarnation::now(), lived, planted),
+            incarnation: NodeId::next_incarnation(
+                incarnation::now(),
+                previous_incarnation,
+                planted,
+            ),
         };
         let cluster = ClusterId(rand::random());
         let (hosts, off_disk) = (hosts_of(&types)?, off_disk(&types));
-        let (shared, runners) = inside(id.clone(), cluster, (config, &platform), types, planted);
-        let intake = Intake {
+        let (shared, runners) =
+            create_runtime(id.clone(), cluster, (config, &platform), types, planted);
+        let router = NetEventRouter {
             runners: runners.clone(),
             members: Arc::clone(&shared.members),
         };
@@ -536,23 +542,23 @@ impl Node {
             net_config,
             member,
             CONTROL_LANE + 1,
-            Arc::new(move |event| intake.event(event)),
+            Arc::new(move |event| router.event(event)),
         )
         .await?;
         let addr = net.local_addr();
         shared.attach(net);
         let claim = Arc::new(claim);
         let recorded = claim.record(addr, id.incarnation, &former);
-        let door = Arc::default();
+        let admin_socket = Arc::default();
         let node = Self {
             shutdown: Arc::new(ShutdownHandle::begin(
                 Arc::clone(&shared),
                 Some(Arc::clone(&claim)),
                 &platform,
-                Arc::clone(&door),
+                Arc::clone(&admin_socket),
             )),
-            door,
-            calls: Arc::new(NodeCalls::new(&shared)),
+            admin_socket,
+            transport: Arc::new(NodeTransport::new(&shared)),
             shared,
             addr,
             registry: Some(registry),
@@ -573,13 +579,13 @@ impl Node {
             if let Some(opened) = opened {
                 machine = machine.with_store(node.start_writer(opened)?);
             }
-            if let Some(patience) = platform.patience {
-                machine = machine.with_patience(Millis(crate::clock::ms_of(patience)));
+            if let Some(timeout) = platform.store_timeout {
+                machine = machine.with_store_timeout(Millis(crate::clock::ms_of(timeout)));
             }
             if let Some(limit) = platform.give_up_after {
                 machine = machine.with_give_up_after(Millis(crate::clock::ms_of(limit)));
             }
-            Box::pin(node.begin(machine, runners, places, claim)).await
+            Box::pin(node.begin(machine, runners, address_book, claim)).await
         };
         if let Err(error) = begun.await {
             // The node is alone, and has nothing to hand over.
@@ -594,7 +600,7 @@ impl Node {
     async fn start_solo(
         mut config: Config,
         platform: Platform,
-        types: HashMap<Kind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn ServerType>>,
         planted: Planted,
     ) -> Result<Self, StartError> {
         let disk = platform.disk;
@@ -605,7 +611,13 @@ impl Node {
         config.backups = 0;
         config.crash_files = false;
         let (name, data) = (id.name.clone(), config.data.clone());
-        let open = move || disk.open(Registry::open(data.as_deref())?.dir(), &name, Purpose::Solo);
+        let open = move || {
+            disk.open(
+                Registry::open(data.as_deref())?.dir(),
+                &name,
+                OpenMode::Solo,
+            )
+        };
         let opened = match disk.is_on {
             true => blocking(open).await?,
             false => None,
@@ -621,18 +633,18 @@ impl Node {
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;
-        let (shared, runners) = inside(id, cluster, (config, &platform), types, planted);
+        let (shared, runners) = create_runtime(id, cluster, (config, &platform), types, planted);
         let view = View::alone(cluster, me);
-        let door = Arc::default();
+        let admin_socket = Arc::default();
         let node = Self {
             shutdown: Arc::new(ShutdownHandle::begin(
                 Arc::clone(&shared),
                 None,
                 &platform,
-                Arc::clone(&door),
+                Arc::clone(&admin_socket),
             )),
-            door,
-            calls: Arc::new(NodeCalls::new(&shared)),
+            admin_socket,
+            transport: Arc::new(NodeTransport::new(&shared)),
             shared,
             addr,
             registry: None,
@@ -665,7 +677,7 @@ impl Node {
     ) -> Result<StoreInfo, StartError> {
         let shared = &self.shared;
         let (shards, members) = (shared.shards.clone(), Arc::clone(&shared.members));
-        let writer = Writer::start(
+        let writer = DiskWriter::start(
             shared.name.clone(),
             (store, store_info.manifest().clone()),
             shards,
@@ -695,8 +707,8 @@ impl Node {
         &self,
         mut machine: Members,
         runners: Vec<Arc<Runner>>,
-        places: Places,
-        claim: Arc<Claim>,
+        address_book: AddressBook,
+        claim: Arc<NameClaim>,
     ) -> Result<(), StartError> {
         let shared = &self.shared;
         let config = &shared.config;
@@ -718,7 +730,7 @@ impl Node {
             shared: Arc::clone(shared),
             claim,
         };
-        let arguments = (machine, places);
+        let arguments = (machine, address_book);
         let members = Actor::spawn_linked(None, members, arguments, self.shutdown.root.clone());
         let (actor, _) = members.await.map_err(failed)?;
         shared.members.bind(actor);
@@ -726,38 +738,41 @@ impl Node {
     }
 
     /// Opens the admin socket, to which shells attach. If that fails, the node works without it.
-    fn open_door(&self, commands: Commands) {
+    fn open_admin_socket(&self, commands: CommandFn) {
         let (Some(registry), Some(net)) = (&self.registry, self.shared.net().cloned()) else {
             return;
         };
-        let (door, listener) = match Door::open(registry, self.name()) {
+        let (admin_socket, listener) = match AdminSocket::open(registry, self.name()) {
             Ok(open) => open,
             Err(error) => {
                 return warn!(node = %self.name(), %error, "no shell can attach to this node");
             }
         };
-        let _ = self.door.set(door);
+        let _ = self.admin_socket.set(admin_socket);
         // The admin socket has only a weak reference, so that it does not keep the node running.
         let (shutdown, stopped) = (Arc::downgrade(&self.shutdown), self.shutdown.stopped());
         let (shared, addr, registry) = (self.shared.clone(), self.addr, registry.clone());
-        let (door, calls) = (Arc::clone(&self.door), Arc::clone(&self.calls));
+        let (admin_socket, transport) =
+            (Arc::clone(&self.admin_socket), Arc::clone(&self.transport));
         tokio::spawn(async move {
-            let Some(open) = door.get() else { return };
-            let doors = Arc::clone(&door);
+            let Some(open) = admin_socket.get() else {
+                return;
+            };
+            let shared_admin_socket = Arc::clone(&admin_socket);
             let answer = move |question| -> BoxFuture<'static, Answer> {
                 let Some(shutdown) = shutdown.upgrade() else {
                     let gone = Err("error: this node is stopping".to_owned());
                     return Box::pin(std::future::ready(gone));
                 };
                 let node = Self {
-                    calls: Arc::clone(&calls),
+                    transport: Arc::clone(&transport),
                     shared: shared.clone(),
                     addr,
                     registry: Some(registry.clone()),
-                    door: Arc::clone(&doors),
+                    admin_socket: Arc::clone(&shared_admin_socket),
                     shutdown,
                 };
-                match node.tell_vitals(&question) {
+                match node.answer_vitals(&question) {
                     Some(answer) => Box::pin(std::future::ready(answer)),
                     None => commands(node, question),
                 }
@@ -807,10 +822,10 @@ impl Node {
         let place = resolve(&spec, registry).map_err(ConnectError::Address)?;
         let dialled = net.dial(Some(&place.expect), &place.addr).await;
         let peer = dialled.map_err(|error| connect_error(peer, error))?;
-        let (port, answer) = oneshot::channel();
+        let (reply_tx, answer) = oneshot::channel();
         self.shared.members.push(ToMembers::Connect {
             peer: peer.id,
-            port,
+            reply_tx,
         });
         Ok(answer.await.map_err(|_| ConnectError::Stopped)??)
     }
@@ -876,7 +891,7 @@ impl Node {
 
     /// A handle to the actor `key` of type `G`, wherever it runs, for calls and casts.
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
-        Server::new(&self.calls, key)
+        Server::new(&self.transport, key)
     }
 
     /// The actors of type `G` that run on this node, sorted by key. The actors keep working during
@@ -887,7 +902,7 @@ impl Node {
     /// See [`CallError`].
     pub async fn local<G: GenServer>(&self) -> Result<Vec<LocalServer<G::State>>, CallError> {
         let _turn = self.shared.listing.lock().await;
-        let local = self.list(Kind::of(G::NAME)).await?;
+        let local = self.list(ActorKind::of(G::NAME)).await?;
         // There may be millions of actors: deserializing them would block a thread of the runtime.
         match tokio::task::spawn_blocking(|| read_local::<G>(local)).await {
             Ok(found) => found,
@@ -901,19 +916,19 @@ impl Node {
     /// The liveness check for a watchdog: waits until this node's membership and all its shards
     /// have responded. It needs no other node. If the node hangs, this does not return.
     pub async fn respond(&self) {
-        let (port, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::Respond(port));
+        let (reply_tx, answer) = oneshot::channel();
+        self.shared.members.push(ToMembers::Respond(reply_tx));
         // A node that has stopped does not answer, but it does not hang either.
         let _ = answer.await;
-        let _ = self.list(Kind::of("")).await;
+        let _ = self.list(ActorKind::of("")).await;
     }
 
     /// Copies all local actors of that type. The caller must hold the `listing` lock meanwhile.
-    async fn list(&self, kind: Kind) -> Result<Vec<Local>, CallError> {
+    async fn list(&self, kind: ActorKind) -> Result<Vec<ListedServer>, CallError> {
         let mut local = Vec::new();
         for shard in &self.shared.shards {
-            let (port, answer) = oneshot::channel();
-            shard.inbox.push(ToShard::LocalServers { kind, port });
+            let (reply_tx, answer) = oneshot::channel();
+            shard.inbox.push(ToShard::LocalServers { kind, reply_tx });
             local.extend(answer.await.map_err(|_| CallError::Leaving)?);
         }
         Ok(local)
@@ -958,7 +973,7 @@ impl Node {
         key: KeyRef<'_>,
         request: Request,
     ) -> Result<T, CallError> {
-        let asked = self.calls.ask(key, request, None)?;
+        let asked = self.transport.ask(key, request, None)?;
         let outcome = asked.outcome().await?;
         encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Answer)
     }
@@ -972,10 +987,10 @@ impl Node {
     /// See [`CallError`].
     pub async fn kill<G: GenServer>(&self, key: &str) -> Result<bool, CallError> {
         let key = key_of::<G>(key)?;
-        let (port, answer) = oneshot::channel();
+        let (reply_tx, answer) = oneshot::channel();
         let key = key.to_key();
         let shard = &self.shared.shards[shard_of(key.borrowed())];
-        shard.inbox.push(ToShard::Kill { key, port });
+        shard.inbox.push(ToShard::Kill { key, reply_tx });
         answer.await.map_err(|_| CallError::Leaving)
     }
 
@@ -1004,8 +1019,10 @@ impl Node {
             }
         };
         let names = names.iter().map(whole).collect::<Result<_, _>>()?;
-        let (port, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::Forget { names, port });
+        let (reply_tx, answer) = oneshot::channel();
+        self.shared
+            .members
+            .push(ToMembers::Forget { names, reply_tx });
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
@@ -1017,8 +1034,8 @@ impl Node {
     /// # Errors
     /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`] without a majority.
     pub async fn accept_loss(&self) -> Result<(), Failure> {
-        let (port, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::AcceptLoss { port });
+        let (reply_tx, answer) = oneshot::channel();
+        self.shared.members.push(ToMembers::AcceptLoss { reply_tx });
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
@@ -1069,12 +1086,12 @@ impl Node {
     /// # }
     /// ```
     pub fn stopped(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (stopped, door) = (self.shutdown.stopped(), Arc::clone(&self.door));
+        let (stopped, admin_socket) = (self.shutdown.stopped(), Arc::clone(&self.admin_socket));
         async move {
             let why = stopped.await;
             // An attached shell may have sent `leave`, and be waiting for the answer.
-            if let Some(door) = door.get() {
-                door.drained().await;
+            if let Some(admin_socket) = admin_socket.get() {
+                admin_socket.drained().await;
             }
             why
         }
@@ -1089,11 +1106,11 @@ impl Node {
     /// If the process continues instead, the node stops its actors in the background. Wait for
     /// [`stopped`](Self::stopped) before you start another node.
     pub fn departed(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (departed, door) = (self.shutdown.departed(), Arc::clone(&self.door));
+        let (departed, admin_socket) = (self.shutdown.departed(), Arc::clone(&self.admin_socket));
         async move {
             let why = departed.await;
-            if let Some(door) = door.get() {
-                door.drained().await;
+            if let Some(admin_socket) = admin_socket.get() {
+                admin_socket.drained().await;
             }
             why
         }
@@ -1122,7 +1139,7 @@ impl Node {
         self.shared
             .writer()
             .into_iter()
-            .for_each(Writer::simulate_power_loss);
+            .for_each(DiskWriter::simulate_power_loss);
     }
 
     /// Kills an internal ractor actor of the node, for fault-injection tests.
@@ -1164,16 +1181,16 @@ fn name_of(config: &Config) -> Result<NodeName, StartError> {
     }
 }
 
-fn hosts_of(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Result<Hosts, StartError> {
+fn hosts_of(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Result<Hosts, StartError> {
     let mut names: Vec<&str> = types.values().map(|server| server.name()).collect();
     names.sort_unstable();
     Hosts::of(&names).map_err(|reason| StartError::Other(reason.to_owned()))
 }
 
 /// The actor types that are not persisted, sorted.
-fn off_disk(types: &HashMap<Kind, Arc<dyn ServerType>>) -> Vec<Kind> {
+fn off_disk(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Vec<ActorKind> {
     let off = types.iter().filter(|(_, server)| !server.is_on_disk());
-    let off: BTreeSet<Kind> = off.map(|(kind, _)| *kind).collect();
+    let off: BTreeSet<ActorKind> = off.map(|(kind, _)| *kind).collect();
     off.into_iter().collect()
 }
 
@@ -1186,20 +1203,20 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Creates a node's shared state, and the runners of its shards.
-fn inside(
+fn create_runtime(
     id: NodeId,
     cluster: ClusterId,
     (mut config, platform): (Config, &Platform),
-    types: HashMap<Kind, Arc<dyn ServerType>>,
+    types: HashMap<ActorKind, Arc<dyn ServerType>>,
     planted: Planted,
 ) -> (Arc<Shared>, Vec<Arc<Runner>>) {
     platform.limit_waiting(&mut config);
     set_table_secret(rand::random());
     let shared = Arc::new_cyclic(|itself| {
-        let calls = Arc::new(WeakNodeCalls(itself.clone()));
-        Shared::new(calls, id, cluster, config, types, planted)
+        let transport = Arc::new(WeakNodeTransport(itself.clone()));
+        Shared::new(transport, id, cluster, config, types, planted)
     });
-    platform.equip(&shared);
+    platform.apply(&shared);
     let shards = shared.shards.iter().map(Arc::clone);
     let runners = shards.map(|shard| Arc::new(Runner::new(shard))).collect();
     (shared, runners)
@@ -1225,11 +1242,13 @@ fn connect_error(peer: &str, error: DialError) -> ConnectError {
 
 fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
     Key::check(name).map_err(CallError::Key)?;
-    Ok(KeyRef::new(Kind::of(G::NAME), name))
+    Ok(KeyRef::new(ActorKind::of(G::NAME), name))
 }
 
 /// Deserializes the actors that the shards have listed, and sorts them by key.
-fn read_local<G: GenServer>(local: Vec<Local>) -> Result<Vec<LocalServer<G::State>>, CallError> {
+fn read_local<G: GenServer>(
+    local: Vec<ListedServer>,
+) -> Result<Vec<LocalServer<G::State>>, CallError> {
     let mut found = Vec::with_capacity(local.len());
     for (key, data, version, keepers) in local {
         if data.is_empty() {

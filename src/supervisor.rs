@@ -44,7 +44,7 @@ impl Default for Restart {
 
 /// What a supervisor does about an exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum RestartDecision {
     /// Restart the actor after this delay.
     Again(Duration),
     /// Leave the actor stopped until the next request.
@@ -59,7 +59,7 @@ pub(crate) enum Exit {
     /// By a panic in a handler, or by a kill.
     Crashed,
     /// It failed to start.
-    Unfit,
+    FailedToStart,
 }
 
 /// The consecutive failed starts of one actor, for exponential backoff.
@@ -79,22 +79,22 @@ impl FailedStarts {
     }
 
     /// Records that the actor ended at `now`, and decides what to do.
-    pub(crate) fn exited(&mut self, now: Instant, policy: &Restart, exit: Exit) -> Verdict {
+    pub(crate) fn exited(&mut self, now: Instant, policy: &Restart, exit: Exit) -> RestartDecision {
         match policy.kind {
             RestartKind::Permanent => {}
             RestartKind::Transient if exit != Exit::Normal => {}
-            RestartKind::Transient | RestartKind::Temporary => return Verdict::Down,
+            RestartKind::Transient | RestartKind::Temporary => return RestartDecision::Down,
         }
-        if exit != Exit::Unfit || self.are_over(now, policy) {
+        if exit != Exit::FailedToStart || self.are_over(now, policy) {
             self.count = 0;
         }
-        if exit != Exit::Unfit {
-            return Verdict::Again(Duration::ZERO);
+        if exit != Exit::FailedToStart {
+            return RestartDecision::Again(Duration::ZERO);
         }
         let wait = policy.backoff_min.saturating_mul(1 << self.count.min(20));
         self.count += 1;
         self.last = now;
-        Verdict::Again(wait.min(policy.backoff_max))
+        RestartDecision::Again(wait.min(policy.backoff_max))
     }
 
     /// Whether the actor has started successfully since its last failure. Otherwise it would have
@@ -113,7 +113,7 @@ mod tests {
         let mut now = Instant::now();
         let mut starts = FailedStarts::new(now);
         let wait = |exit: &Exit| {
-            let Verdict::Again(wait) = starts.exited(now, policy, *exit) else {
+            let RestartDecision::Again(wait) = starts.exited(now, policy, *exit) else {
                 unreachable!("it is permanent");
             };
             now += wait;
@@ -123,16 +123,20 @@ mod tests {
     }
 
     #[test]
-    fn who_crashes_on_requests_is_back_at_once_however_often() {
+    fn an_actor_that_crashes_on_requests_always_restarts_at_once() {
         let waits = waits(&[Exit::Crashed; 100], &Restart::default());
         assert_eq!(waits, [0; 100]);
     }
 
     #[test]
-    fn who_cannot_come_up_backs_off_until_it_has_come_up() {
+    fn an_actor_that_fails_to_start_backs_off_until_it_starts() {
         let policy = Restart::default();
         let waits = waits(
-            &[&[Exit::Unfit; 12][..], &[Exit::Crashed, Exit::Unfit]].concat(),
+            &[
+                &[Exit::FailedToStart; 12][..],
+                &[Exit::Crashed, Exit::FailedToStart],
+            ]
+            .concat(),
             &policy,
         );
         assert_eq!(waits[..5], [100, 200, 400, 800, 1_600]);
@@ -144,13 +148,13 @@ mod tests {
         let (policy, now) = (Restart::default(), Instant::now());
         let mut starts = FailedStarts::new(now);
         for _ in 0..5 {
-            starts.exited(now, &policy, Exit::Unfit);
+            starts.exited(now, &policy, Exit::FailedToStart);
         }
         assert!(!starts.are_over(now + policy.backoff_max, &policy));
         let later = now + policy.backoff_max * 3;
         assert!(starts.are_over(later, &policy));
-        let verdict = starts.exited(later, &policy, Exit::Unfit);
-        assert_eq!(verdict, Verdict::Again(policy.backoff_min));
+        let verdict = starts.exited(later, &policy, Exit::FailedToStart);
+        assert_eq!(verdict, RestartDecision::Again(policy.backoff_min));
     }
 
     #[test]
@@ -163,12 +167,15 @@ mod tests {
             };
             FailedStarts::new(now).exited(now, &policy, exit)
         };
-        let at_once = Verdict::Again(Duration::ZERO);
-        assert_eq!(verdict(RestartKind::Transient, Exit::Normal), Verdict::Down);
+        let at_once = RestartDecision::Again(Duration::ZERO);
+        assert_eq!(
+            verdict(RestartKind::Transient, Exit::Normal),
+            RestartDecision::Down
+        );
         assert_eq!(verdict(RestartKind::Transient, Exit::Crashed), at_once);
         assert_eq!(
             verdict(RestartKind::Temporary, Exit::Crashed),
-            Verdict::Down
+            RestartDecision::Down
         );
     }
 }

@@ -13,12 +13,12 @@ mod world;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::call::{Calls, Waiting};
+use crate::call::{CallChain, CallTransport};
 use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
-use crate::gen_server::{BoxError, Context, GenServer, Moment};
-use crate::protocol::types::{Key, Kind};
+use crate::gen_server::{BoxError, Context, GenServer, HandlerTime};
+use crate::protocol::types::{ActorKind, Key};
 use no_others::NoOthers;
 
 pub use cluster::Cluster;
@@ -51,14 +51,14 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
         return Err(format!("this is a crash of '{}', not of '{}'", file.server, G::NAME).into());
     }
     let call = encoding::read(&file.call)?;
-    let key = Key::new(Kind::of(G::NAME), file.key);
+    let key = Key::new(ActorKind::of(G::NAME), file.key);
     let now_ms = file.now_ms.unwrap_or_else(clock::now_ms);
-    let calls: Arc<dyn Calls> = Arc::new(NoOthers { now_ms });
-    let moment = Moment {
+    let calls: Arc<dyn CallTransport> = Arc::new(NoOthers { now_ms });
+    let moment = HandlerTime {
         now_ms,
         due: file.due,
     };
-    let cx = Context::new(&key, file.version, moment, calls, Waiting::new());
+    let cx = Context::new(&key, file.version, moment, calls, CallChain::new());
     let mut state = match file.state {
         Some(state) => encoding::read_state(G::VERSION, &state)?,
         None => server.init(&cx).await?,

@@ -39,7 +39,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::growing;
 
-use fields::{CALL_TARGET, Fields, TEXT_BYTES_MAX};
+use fields::{CALL_TARGET, SpanFields, TEXT_BYTES_MAX};
 
 /// The most bytes of headers that are sent with a call. The longest headers are dropped first.
 const HEADER_BYTES_MAX: usize = 2_048;
@@ -118,7 +118,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for CallLayer {
 
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, cx: Context<'_, S>) {
         if let Some(span) = cx.span(id) {
-            let mut fields = Fields::of(attributes.metadata());
+            let mut fields = SpanFields::of(attributes.metadata());
             attributes.record(&mut fields);
             span.extensions_mut().replace(fields);
         }
@@ -126,7 +126,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for CallLayer {
 
     fn on_record(&self, id: &Id, values: &Record<'_>, cx: Context<'_, S>) {
         if let Some(span) = cx.span(id)
-            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
+            && let Some(fields) = span.extensions_mut().get_mut::<SpanFields>()
         {
             values.record(fields);
         }
@@ -220,7 +220,7 @@ impl CallSpan {
             Operation::Call { call, .. } => variant(call),
             Operation::Delete => Some("delete"),
             Operation::Timer => Some("timer"),
-            Operation::Whom
+            Operation::DeadlockProbe
             | Operation::Version
             | Operation::Timers
             | Operation::State
@@ -255,9 +255,9 @@ impl CallSpan {
     pub(crate) fn in_scope<T>(&self, code: impl FnOnce() -> T) -> T {
         // Not `Span::enter`: if one layer panics there, the subscriber has entered the span, and no
         // guard would exit it.
-        self.tell(Dispatch::enter);
+        self.notify_subscriber(Dispatch::enter);
         let result = code();
-        self.tell(Dispatch::exit);
+        self.notify_subscriber(Dispatch::exit);
         result
     }
 
@@ -270,7 +270,7 @@ impl CallSpan {
     }
 
     #[inline]
-    fn tell(&self, step: fn(&Dispatch, &Id)) {
+    fn notify_subscriber(&self, step: fn(&Dispatch, &Id)) {
         if let Some(span) = &self.0 {
             caught(|| span.with_subscriber(|(id, subscriber)| step(subscriber, id)));
         }

@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::growing;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
-pub use saved::{Content, Saved, SavedTimer};
+pub use saved::{Saved, SavedContent, SavedTimer};
 
-/// The first word of a line with an [`Order`].
-pub const ORDER: &str = "statekeeper:transfer";
+/// The first word of a line with an [`TransferRequest`].
+pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
 
 /// A node's answer to `export` and `import`. A shell that receives it runs the command itself. So
 /// an application that has its own commands of these names keeps them. This text must never change.
@@ -33,16 +33,16 @@ pub const FOR_THE_SHELL: &str = "error: this command needs a shell that can read
 /// The maximum size of a state and the calls of its timers together.
 pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 
-/// The maximum number of actors in one [`Order::Import`].
+/// The maximum number of actors in one [`TransferRequest::Import`].
 pub const SERVERS_MAX: usize = 1_000;
 
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Order {
+pub enum TransferRequest {
     /// Fetches the next page of actors.
     Export {
         /// Where the last page ended. None for the first page.
-        from: Option<Cursor>,
+        from: Option<ExportCursor>,
         /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while nodes are missing.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         allows_incomplete: bool,
@@ -56,15 +56,15 @@ pub enum Order {
     },
 }
 
-/// A node's reply to an [`Order`].
+/// A node's reply to an [`TransferRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Reply {
+pub enum TransferReply {
     /// The actors of a range of keys.
     Exported {
         /// In no order.
         servers: Vec<Saved>,
         /// None after the last range.
-        next: Option<Cursor>,
+        next: Option<ExportCursor>,
         /// The full names of the missing nodes. If there are any, the range may lack actors.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         missing: Vec<String>,
@@ -77,7 +77,7 @@ pub enum Reply {
 
 /// The pagination cursor of an export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Cursor {
+pub struct ExportCursor {
     pub(crate) cluster: u64,
     pub(crate) shard: u32,
     /// The lowest hash of the next range.
@@ -91,32 +91,32 @@ pub enum Imported {
     New,
     /// The actor existed. It was replaced if the request said so.
     Existed,
-    /// As [`Reply::Later`].
+    /// As [`TransferReply::Later`].
     Later(String),
     /// No retry will succeed, for this reason. Nothing has changed.
     Refused(String),
 }
 
 /// Serializes a request, a reply, or the content of an actor.
-pub(crate) fn written(said: &impl Serialize) -> Vec<u8> {
+pub(crate) fn serialize(message: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(said, &mut bytes).expect("our own messages can be serialized");
+    growing::write(message, &mut bytes).expect("our own messages can be serialized");
     bytes
 }
 
 /// Encodes a request or a reply as one word of Base64.
-pub fn word(said: &impl Serialize) -> String {
-    BASE64_STANDARD.encode(written(said))
+pub fn encode(message: &impl Serialize) -> String {
+    BASE64_STANDARD.encode(serialize(message))
 }
 
 /// Decodes the output of [`word`].
 ///
 /// # Errors
 /// A message for the user.
-pub fn of_word<T: DeserializeOwned>(word: &str) -> Result<T, String> {
+pub fn decode<T: DeserializeOwned>(word: &str) -> Result<T, String> {
     let bytes = BASE64_STANDARD.decode(word).ok();
-    let said = bytes.and_then(|bytes| growing::read(&bytes).ok());
-    said.ok_or_else(|| {
+    let message = bytes.and_then(|bytes| growing::read(&bytes).ok());
+    message.ok_or_else(|| {
         "node and shell do not understand each other; run the same release on both sides".to_owned()
     })
 }

@@ -48,14 +48,14 @@ use crate::protocol::blob::Raw;
 use crate::protocol::engine::{Copied, Msg};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::members;
-use crate::protocol::part::{Copies, FrameWriter, Head, Read, Taken};
-use crate::protocol::types::{ClusterId, Epoch, Key, KeyRef, Kind};
+use crate::protocol::part::{FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, KeyRef};
 
 #[cfg(test)]
 pub(crate) mod tests;
 mod versions;
 
-pub(crate) use versions::{Release, TooFarApart, VERSION};
+pub(crate) use versions::{IncompatibleRelease, Release, VERSION};
 
 /// The size limit of a control message.
 const CONTROL_BYTES_MAX: usize = 1024 * 1024;
@@ -94,38 +94,38 @@ struct Header {
     number: u64,
     /// The acknowledgement: the number of the frame, and the exceptions among its copies. None
     /// instead of a list of exceptions: the copies are void.
-    taken: Option<(u64, Option<Vec<u32>>)>,
+    ack: Option<(u64, Option<Vec<u32>>)>,
 }
 
 impl Header {
-    fn new(cluster: ClusterId, head: Head) -> Self {
-        let taken = head.taken.map(|Taken { number, copies }| match copies {
-            Copies::Void => (number, None),
-            Copies::Kept { except } => (number, Some(except)),
+    fn new(cluster: ClusterId, head: FrameHead) -> Self {
+        let ack = head.ack.map(|FrameAck { number, copies }| match copies {
+            KeptCopies::Void => (number, None),
+            KeptCopies::Kept { except } => (number, Some(except)),
         });
         Self {
             cluster,
             epoch: head.epoch,
             number: head.number,
-            taken,
+            ack,
         }
     }
 
-    fn into_head(self) -> Head {
-        let taken = self.taken.map(|(number, except)| Taken {
+    fn into_head(self) -> FrameHead {
+        let ack = self.ack.map(|(number, except)| FrameAck {
             number,
-            copies: except.map_or(Copies::Void, |except| Copies::Kept { except }),
+            copies: except.map_or(KeptCopies::Void, |except| KeptCopies::Kept { except }),
         });
-        Head {
+        FrameHead {
             epoch: self.epoch,
             number: self.number,
-            taken,
+            ack,
         }
     }
 }
 
 /// Why serialization cannot fail.
-const OURS: &str = "the codec supports all our own messages";
+const ALWAYS_SERIALIZABLE: &str = "the codec supports all our own messages";
 
 /// The tag before a copy that is neither a Put nor a Hold. No message has this variant index.
 const COPY: u8 = 0x7f;
@@ -140,7 +140,7 @@ const HOLD: u8 = 5;
 #[derive(Serialize, Deserialize)]
 struct PutOrHold<'a> {
     number: u8,
-    kind: Kind,
+    kind: ActorKind,
     #[serde(borrow)]
     name: Raw<'a>,
     gen_: Epoch,
@@ -149,16 +149,16 @@ struct PutOrHold<'a> {
     data: Raw<'a>,
 }
 
-/// The largest buffer that a [`Frame`] keeps for the next one.
+/// The largest buffer that a [`FrameBuffer`] keeps for the next one.
 const FRAME_ROOM_MAX: usize = 64 * 1024;
 
 /// A frame that is being written. [`finish`](Self::finish) empties it, and keeps its buffer for the next one.
 #[derive(Debug, Default)]
-pub(crate) struct Frame {
+pub(crate) struct FrameBuffer {
     body: Vec<u8>,
 }
 
-impl FrameWriter for Frame {
+impl FrameWriter for FrameBuffer {
     fn push(&mut self, msg: &Msg) {
         append(msg, msg.content_bytes(), &mut self.body);
     }
@@ -180,7 +180,7 @@ impl FrameWriter for Frame {
             to.push(COPY);
             growing::write(msg, to)
         });
-        written.expect(OURS);
+        written.expect(ALWAYS_SERIALIZABLE);
     }
 
     fn len(&self) -> usize {
@@ -188,9 +188,9 @@ impl FrameWriter for Frame {
     }
 }
 
-impl Frame {
+impl FrameBuffer {
     /// Returns the bytes to send, and empties the frame.
-    pub(crate) fn finish(&mut self, cluster: ClusterId, head: Head) -> Vec<u8> {
+    pub(crate) fn finish(&mut self, cluster: ClusterId, head: FrameHead) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.body.len() + 40);
         bytes.push(VERSION);
         append(&Header::new(cluster, head), 0, &mut bytes);
@@ -202,9 +202,12 @@ impl Frame {
 }
 
 /// Reads a frame. Its messages continue to its end, or to the first error.
-pub(crate) fn read_frame(bytes: &[u8]) -> Result<(ClusterId, Head, Messages<'_>), DecodeError> {
+pub(crate) fn read_frame(
+    bytes: &[u8],
+) -> Result<(ClusterId, FrameHead, Messages<'_>), DecodeError> {
     let mut remaining = check_version(bytes)?;
-    let header = growing::next(&mut remaining).ok_or(malformed(bytes, "a frame with a header"))?;
+    let header =
+        growing::take_prefixed(&mut remaining).ok_or(malformed(bytes, "a frame with a header"))?;
     let header: Header =
         growing::read(header).map_err(|_| malformed(header, "the header of a frame"))?;
     Ok((header.cluster, header.into_head(), Messages { remaining }))
@@ -217,16 +220,16 @@ pub(crate) struct Messages<'a> {
 }
 
 impl<'a> Messages<'a> {
-    fn take(&mut self) -> Result<Read<'a>, DecodeError> {
+    fn take(&mut self) -> Result<FrameMessage<'a>, DecodeError> {
         let truncated = malformed(self.remaining, "a whole message");
-        let msg = growing::next(&mut self.remaining).ok_or(truncated)?;
+        let msg = growing::take_prefixed(&mut self.remaining).ok_or(truncated)?;
         if let [PUT | HOLD, ..] = msg {
             return read_copy(msg).ok_or(malformed(msg, "a copy of an actor with a valid key"));
         }
         let other_copy = msg.strip_prefix(&[COPY]);
         match read_message(other_copy.unwrap_or(msg)) {
-            Ok(msg) => Ok(Read::Other(msg)),
-            Err(DecodeError::NotKnown(what)) => Ok(Read::NotKnown {
+            Ok(msg) => Ok(FrameMessage::Other(msg)),
+            Err(DecodeError::NotKnown(what)) => Ok(FrameMessage::NotKnown {
                 what,
                 is_copy: other_copy.is_some(),
             }),
@@ -235,7 +238,7 @@ impl<'a> Messages<'a> {
     }
 }
 
-fn read_copy(msg: &[u8]) -> Option<Read<'_>> {
+fn read_copy(msg: &[u8]) -> Option<FrameMessage<'_>> {
     let copy: PutOrHold<'_> = growing::read(msg).ok()?;
     let copied = Copied {
         is_hold: copy.number == HOLD,
@@ -243,11 +246,14 @@ fn read_copy(msg: &[u8]) -> Option<Read<'_>> {
         ver: copy.ver,
         data: copy.data.0,
     };
-    Some(Read::Copy(KeyRef::read(copy.kind, copy.name.0)?, copied))
+    Some(FrameMessage::Copy(
+        KeyRef::read(copy.kind, copy.name.0)?,
+        copied,
+    ))
 }
 
 impl<'a> Iterator for Messages<'a> {
-    type Item = Result<Read<'a>, DecodeError>;
+    type Item = Result<FrameMessage<'a>, DecodeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.remaining.is_empty() {
@@ -264,7 +270,7 @@ impl<'a> Iterator for Messages<'a> {
 /// Serializes a control message.
 pub(crate) fn control(msg: &members::Msg) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    growing::write(msg, &mut bytes).expect(OURS);
+    growing::write(msg, &mut bytes).expect(ALWAYS_SERIALIZABLE);
     bytes
 }
 
@@ -281,7 +287,9 @@ pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
 fn read_message<'a, M: Deserialize<'a>>(msg: &'a [u8]) -> Result<M, DecodeError> {
     growing::read(msg).map_err(|error| match error {
         growing::Error::NotKnown => DecodeError::NotKnown(NotKnown::of(msg)),
-        growing::Error::Malformed | growing::Error::NoForm => malformed(msg, "a valid message"),
+        growing::Error::Malformed | growing::Error::Unsupported => {
+            malformed(msg, "a valid message")
+        }
     })
 }
 
@@ -294,6 +302,7 @@ fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     }
 }
 
-fn append<T: Serialize>(value: &T, about: usize, to: &mut Vec<u8>) {
-    growing::with_length(to, about, |to| growing::write(value, to)).expect(OURS);
+fn append<T: Serialize>(value: &T, estimated_len: usize, to: &mut Vec<u8>) {
+    growing::with_length(to, estimated_len, |to| growing::write(value, to))
+        .expect(ALWAYS_SERIALIZABLE);
 }

@@ -106,12 +106,12 @@ impl GenServer for Hall {
     }
 }
 
-struct Stage {
+struct Fixture {
     node: Node,
     purse: Arc<watch::Sender<bool>>,
 }
 
-impl Stage {
+impl Fixture {
     async fn new() -> Self {
         let purse = Arc::new(watch::Sender::new(true));
         let builder = Node::builder("test")
@@ -128,7 +128,7 @@ impl Stage {
 
 #[tokio::test]
 async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_again() {
-    let stage = Stage::new().await;
+    let fixture = Fixture::new().await;
     let ways = [
         Way::Plain,
         Way::Transparent,
@@ -137,17 +137,17 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
         Way::Text,
     ];
     for (number, way) in (0..).zip(ways) {
-        let hall = stage.hall().with_id(("order", number));
+        let hall = fixture.hall().with_id(("order", number));
         // The last order finds an empty purse.
         let is_rich = number < 4;
-        stage.purse.send_replace(false);
+        fixture.purse.send_replace(false);
         let unknown = hall.call(|to| Ask::Sell(number, way, to)).await;
         assert_eq!(
             unknown,
             Err(CallError::Unknown { timeout_ms: 50 }),
             "{way:?}"
         );
-        stage.purse.send_replace(true);
+        fixture.purse.send_replace(true);
         for _ in 0..2 {
             let sold = loop {
                 match hall.call(|to| Ask::Sell(number, way, to)).await {
@@ -161,19 +161,19 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
             }
         }
     }
-    assert_eq!(stage.hall().call(Ask::Sold).await, Ok(4));
+    assert_eq!(fixture.hall().call(Ask::Sold).await, Ok(4));
 }
 
 #[tokio::test]
 async fn a_timer_whose_handler_did_not_reach_another_actor_fires_again() {
-    let stage = Stage::new().await;
-    stage.purse.send_replace(false);
-    let hall = stage.hall();
+    let fixture = Fixture::new().await;
+    fixture.purse.send_replace(false);
+    let hall = fixture.hall();
     assert_eq!(hall.call(|to| Ask::SellSoon(1, to)).await, Ok(()));
     let opened = async {
         // The first firing has timed out by then.
         tokio::time::sleep(Duration::from_millis(500)).await;
-        stage.purse.send_replace(true);
+        fixture.purse.send_replace(true);
     };
     let sold = async {
         while hall.call(Ask::Sold).await != Ok(1) {
@@ -185,8 +185,8 @@ async fn a_timer_whose_handler_did_not_reach_another_actor_fires_again() {
 
 #[tokio::test]
 async fn a_deletion_with_an_id_counts_once() {
-    let stage = Stage::new().await;
-    let hall = stage.hall();
+    let fixture = Fixture::new().await;
+    let hall = fixture.hall();
     let sell = async |number| {
         let order = hall.clone().with_id(("order", number));
         order.call(|to| Ask::Sell(number, Way::Plain, to)).await
@@ -210,7 +210,7 @@ async fn a_deletion_with_an_id_counts_once() {
     }
     assert_eq!(hall.call(Ask::Sold).await, Ok(1));
     // A handler can delete another actor, but not one that waits for the handler.
-    let other = stage.node.server::<Hall>("arena");
+    let other = fixture.node.server::<Hall>("arena");
     let delete = |name: &str| {
         let name = name.to_owned();
         other.call(move |to| Ask::Delete(name, to))

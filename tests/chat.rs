@@ -35,11 +35,11 @@ const TEST: &str = concat!(
 const LINES: usize = 100;
 
 /// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[test]
 fn two_browsers_see_the_same_lines_while_nodes_are_killed() -> Res<()> {
-    own::in_roles(play, drive)
+    own::in_roles(run_node, drive)
 }
 
 fn drive() -> Res<()> {
@@ -114,7 +114,7 @@ async fn chat(dir: &Path) -> Res<()> {
     for browser in &mut people {
         let begun = Instant::now();
         while browser.run("open.size === 0 && last").await? != json!(2 * LINES) {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > WAIT_TIMEOUT {
                 let shown = browser
                     .run("[open.size, last, socket.readyState].join()")
                     .await?;
@@ -140,7 +140,7 @@ async fn chat(dir: &Path) -> Res<()> {
     Ok(())
 }
 
-async fn play(port: String) -> Res<()> {
+async fn run_node(port: String) -> Res<()> {
     let port: u16 = port.parse()?;
     let builder = Node::builder(format!("{}{port}", web::NAME));
     let builder = builder.register(Room).register(Log).register(Database);
@@ -206,7 +206,7 @@ impl Browser {
         let socket = loop {
             match driver(dir).await {
                 Ok(socket) => break socket,
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error),
+                Err(error) if begun.elapsed() > WAIT_TIMEOUT => return Err(error),
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         };

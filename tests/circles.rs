@@ -10,7 +10,7 @@ use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo
 use tokio::sync::Barrier;
 
 /// A call that is not answered by then fails with another error.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An actor that passes notes on. All handlers begin their calls at the same moment.
 struct Desk {
@@ -73,8 +73,8 @@ impl GenServer for Desk {
                     here,
                 };
                 // The retries must not keep the deadlock alive.
-                to.timeout(PATIENCE)
-                    .retry_for(2 * PATIENCE)
+                to.timeout(CALL_TIMEOUT)
+                    .retry_for(2 * CALL_TIMEOUT)
                     .call(pass)
                     .await?;
                 here.reply(notes)
@@ -99,7 +99,11 @@ async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>
     let (desk, node) = desks(count);
     let started = Node::builder("test").register(desk).solo().start().await;
     let started = node.get_or_init(|| started.expect("a node"));
-    let desk = |at: usize| started.server::<Desk>(&at.to_string()).timeout(PATIENCE);
+    let desk = |at: usize| {
+        started
+            .server::<Desk>(&at.to_string())
+            .timeout(CALL_TIMEOUT)
+    };
     let passed = (0..count).map(|at| {
         let to = ((at + 1) % count).to_string();
         let desk = desk(at);
@@ -142,7 +146,7 @@ async fn of_servers_that_wait_for_each_other_one_is_told_so_and_the_others_go_on
 
 /// The call from a to b is being handled, so it cannot be aborted. Only queued calls can.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_circle_ends_also_if_some_of_its_calls_are_being_handled() {
+async fn a_deadlock_ends_also_if_some_of_its_calls_are_being_handled() {
     let (desk, node) = desks(2);
     let started = Node::builder("test").register(desk).solo().start().await;
     let started = node.get_or_init(|| started.expect("a node"));
@@ -157,7 +161,7 @@ async fn a_circle_ends_also_if_some_of_its_calls_are_being_handled() {
                 past_context: round % 2 == 0,
                 here,
             };
-            from.timeout(PATIENCE).call(pass).await
+            from.timeout(CALL_TIMEOUT).call(pass).await
         };
         let (a, c) = tokio::join!(pass("a", &["c", "b"]), pass("c", &["a"]));
         let is_refused = |heard: &Result<usize, CallError>| *heard == Err(CallError::Loop);

@@ -87,7 +87,7 @@ async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() ->
 #[tokio::test]
 async fn no_call_is_given_up_before_its_time() -> Res {
     let cluster = counters(2).await?;
-    let patience = Duration::from_millis(100);
+    let call_timeout = Duration::from_millis(100);
     let mut given_up = 0;
     for round in 0..8 {
         add(&cluster, 0, 1).await?;
@@ -95,9 +95,9 @@ async fn no_call_is_given_up_before_its_time() -> Res {
         cluster.cut(0, 1);
         let begun = Instant::now();
         let server = cluster.node(0).server::<Counter>("visits");
-        let answer = server.timeout(patience).call(|to| Add(1, to)).await;
+        let answer = server.timeout(call_timeout).call(|to| Add(1, to)).await;
         if let Err(CallError::Unknown { .. }) = answer {
-            assert!(begun.elapsed() >= patience, "{:?}", begun.elapsed());
+            assert!(begun.elapsed() >= call_timeout, "{:?}", begun.elapsed());
             given_up += 1;
         }
         cluster.heal();

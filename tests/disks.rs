@@ -21,7 +21,7 @@ use statekeeper::{
 };
 use tokio::time::sleep;
 
-use crate::support::{PATIENCE, until};
+use crate::support::{WAIT_TIMEOUT, until};
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -133,7 +133,7 @@ async fn three_with_data(
 
 /// A handle that retries: on a busy machine, live nodes may be evicted too.
 fn server<G: GenServer>(node: &Node, key: &str) -> Server<G> {
-    node.server(key).retry_for(PATIENCE)
+    node.server(key).retry_for(WAIT_TIMEOUT)
 }
 
 async fn add<G: GenServer<Call = Call>>(server: &Server<G>, number: u64) -> Result<u64, CallError> {
@@ -217,10 +217,10 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
     // On a busy machine the timer may fire before the power is off. Then the next attempt gets more
     // time.
     for seconds in [1, 4, 16, 64] {
-        let (node, bell) = (cluster.node(0), format!("bell{seconds}"));
+        let (node, target) = (cluster.node(0), format!("bell{seconds}"));
         let due = SystemTime::now() + Duration::from_secs(seconds);
         let clock = server::<Counter>(&node, "clock");
-        let remind = |to| Call::Remind(due, bell.clone(), to);
+        let remind = |to| Call::Remind(due, target.clone(), to);
         clock.sure().call(remind).await?;
         cluster.power_off().await;
         let was_in_time = SystemTime::now() < due;
@@ -228,12 +228,12 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
         cluster.power_on().await?;
 
         // Nobody calls the actor that has the timer.
-        let bell = server::<Counter>(&cluster.node(1), &bell);
-        until("the timer fires", async || add(&bell, 0).await != Ok(0)).await;
+        let target = server::<Counter>(&cluster.node(1), &target);
+        until("the timer fires", async || add(&target, 0).await != Ok(0)).await;
         if was_in_time {
             let clock = server::<Counter>(&cluster.node(1), "clock");
             assert!(clock.timers().await?.is_empty());
-            assert_eq!(add(&bell, 0).await?, 1);
+            assert_eq!(add(&target, 0).await?, 1);
             return Ok(());
         }
     }

@@ -77,7 +77,7 @@ impl GenServer for Cart {
 
 /// A solo node with carts, and with the module `lab`.
 struct Scene {
-    door: Option<Door>,
+    listener: Option<Door>,
     gate: Arc<Semaphore>,
     node: Node,
     sandbox: Sandbox,
@@ -91,21 +91,21 @@ impl Scene {
         let builder = Node::builder("shop").register(Cart).solo();
         let node = runtime.block_on(builder.start()).expect("a node");
         let mut scene = Self {
-            door: None,
+            listener: None,
             gate: Arc::new(Semaphore::new(0)),
             node,
             sandbox,
             runtime,
         };
         let gate = Arc::clone(&scene.gate);
-        let door = scene.builder(epmd_port).expose::<Cart>();
-        let door = door.module("lab", move |_, function, arguments| {
+        let listener = scene.builder(epmd_port).expose::<Cart>();
+        let listener = listener.module("lab", move |_, function, arguments| {
             lab(gate.clone(), function, arguments)
         });
-        scene.door = Some(
+        scene.listener = Some(
             scene
                 .runtime
-                .block_on(door.open())
+                .block_on(listener.open())
                 .expect("an Erlang listener"),
         );
         scene

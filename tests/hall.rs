@@ -19,7 +19,7 @@ use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
 use tokio::time::{sleep, timeout};
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 
 type Res = Result<(), BoxError>;
 
@@ -103,9 +103,9 @@ impl GenServer for Hall {
                     if !seats.taken.insert(seat) {
                         return to.refuse(Refusal::Taken(seat));
                     }
-                    let told = || Call::Note(seat.to_string());
-                    cx.timer(seat.to_string()).after(HOUR, told())?;
-                    cx.server::<Self>("office").cast(told())?;
+                    let reported = || Call::Note(seat.to_string());
+                    cx.timer(seat.to_string()).after(HOUR, reported())?;
+                    cx.server::<Self>("office").cast(reported())?;
                 }
                 to.reply(&Ok(seats.taken.len()))
             }
@@ -195,7 +195,7 @@ impl Hall {
 }
 
 fn opera(node: &Node) -> Server<Hall> {
-    node.server("opera").retry_for(PATIENCE)
+    node.server("opera").retry_for(WAIT_TIMEOUT)
 }
 
 async fn take(hall: &Server<Hall>, seats: &[u32]) -> Result<usize, Refusal> {
@@ -214,7 +214,7 @@ async fn notes(hall: &Server<Hall>, count: usize) -> Result<Vec<(String, SystemT
         }
         Err("the node has left".into())
     };
-    timeout(PATIENCE, enough).await?
+    timeout(WAIT_TIMEOUT, enough).await?
 }
 
 async fn timer_names(hall: &Server<Hall>) -> Result<Vec<String>, BoxError> {
@@ -227,5 +227,5 @@ async fn until(condition: impl Fn() -> bool) {
             sleep(MOMENT).await;
         }
     };
-    timeout(PATIENCE, holds).await.expect("it happens");
+    timeout(WAIT_TIMEOUT, holds).await.expect("it happens");
 }

@@ -17,14 +17,14 @@ use tokio::time::{sleep, timeout};
 type Res<T> = Result<T, BoxError>;
 
 /// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The idle timeout for passivation.
 const IDLE: Duration = Duration::from_millis(200);
 
 /// The state that a scenario shares with its handlers.
-struct Course {
+struct Controls {
     /// How many slow calls have begun.
     begun: AtomicUsize,
     /// A slow call waits for one of these permits.
@@ -41,7 +41,7 @@ enum Call {
 }
 
 /// The actor type. With `TOGETHER`, its actors share ractor actors.
-struct Slow<const TOGETHER: bool>(Arc<Course>);
+struct Slow<const TOGETHER: bool>(Arc<Controls>);
 
 impl<const TOGETHER: bool> GenServer for Slow<TOGETHER> {
     const NAME: &'static str = if TOGETHER { "together" } else { "alone" };
@@ -81,19 +81,19 @@ impl<const TOGETHER: bool> GenServer for Slow<TOGETHER> {
 /// Two nodes, and a call whose handler has begun on the first of them.
 struct Scene<const TOGETHER: bool> {
     cluster: Cluster,
-    course: Arc<Course>,
+    controls: Arc<Controls>,
     slow: JoinHandle<Result<u64, CallError>>,
 }
 
 impl<const TOGETHER: bool> Scene<TOGETHER> {
     /// An `idle` of zero disables passivation.
     async fn begin(call_timeout: Duration, idle: Duration) -> Res<Self> {
-        let course = Arc::new(Course {
+        let controls = Arc::new(Controls {
             begun: AtomicUsize::new(0),
             permits: Semaphore::new(0),
             closed: AtomicBool::new(false),
         });
-        let of_nodes = Arc::clone(&course);
+        let of_nodes = Arc::clone(&controls);
         let cluster = Cluster::start(2, move |mut config| {
             (config.call_timeout, config.idle) = (call_timeout, idle);
             let server = Slow::<TOGETHER>(Arc::clone(&of_nodes));
@@ -108,12 +108,12 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
         // its shard.
         assert_eq!(slow.call(|to| Call::Add(5, to)).await?, 5);
         let slow = tokio::spawn(async move { slow.call(Call::Slow).await });
-        while course.begun.load(Ordering::SeqCst) == 0 {
-            sleep(LOOK).await;
+        while controls.begun.load(Ordering::SeqCst) == 0 {
+            sleep(POLL_INTERVAL).await;
         }
         Ok(Self {
             cluster,
-            course,
+            controls,
             slow,
         })
     }
@@ -125,18 +125,18 @@ impl<const TOGETHER: bool> Scene<TOGETHER> {
 
     /// Lets the slow calls proceed.
     fn let_go(&self) {
-        self.course.permits.add_permits(10);
+        self.controls.permits.add_permits(10);
     }
 
-    async fn resides(&self, key: &str) -> Res<bool> {
+    async fn is_active(&self, key: &str) -> Res<bool> {
         let here = self.cluster.node(0).local::<Slow<TOGETHER>>().await?;
         Ok(here.iter().any(|player| player.key == key))
     }
 
     /// Waits until an actor is passivated.
     async fn wait_passivated(&self, key: &str) -> Res<()> {
-        while self.resides(key).await? {
-            sleep(LOOK).await;
+        while self.is_active(key).await? {
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -147,8 +147,8 @@ macro_rules! scenes {
     ($($test:ident: $scene:ident,)*) => {$(
         #[tokio::test]
         async fn $test() -> Res<()> {
-            timeout(PATIENCE, Box::pin($scene::<false>())).await??;
-            timeout(PATIENCE, Box::pin($scene::<true>())).await?
+            timeout(WAIT_TIMEOUT, Box::pin($scene::<false>())).await??;
+            timeout(WAIT_TIMEOUT, Box::pin($scene::<true>())).await?
         }
     )*};
 }
@@ -161,14 +161,14 @@ scenes! {
 }
 
 async fn at_work<const TOGETHER: bool>() -> Res<()> {
-    let mut scene = Scene::<TOGETHER>::begin(PATIENCE, IDLE).await?;
+    let mut scene = Scene::<TOGETHER>::begin(WAIT_TIMEOUT, IDLE).await?;
     // The passivation of another actor shows that the idle timeout has passed.
     assert_eq!(scene.add("idle", 1).await?, 1);
     scene.wait_passivated("idle").await?;
-    assert!(scene.resides("slow").await?, "it is at work");
+    assert!(scene.is_active("slow").await?, "it is at work");
     scene.let_go();
     assert_eq!((&mut scene.slow).await??, 6);
-    let begun = scene.course.begun.load(Ordering::SeqCst);
+    let begun = scene.controls.begun.load(Ordering::SeqCst);
     assert_eq!(begun, 1, "handled once");
     scene.wait_passivated("slow").await?;
     assert_eq!(scene.add("slow", 1).await?, 7);
@@ -197,12 +197,12 @@ async fn given_up<const TOGETHER: bool>() -> Res<()> {
         }
     };
     assert!((306..400).contains(&sum), "{sum}");
-    assert_eq!(scene.course.begun.load(Ordering::SeqCst), 1);
+    assert_eq!(scene.controls.begun.load(Ordering::SeqCst), 1);
     Ok(())
 }
 
 async fn leaving<const TOGETHER: bool>() -> Res<()> {
-    let scene = Scene::<TOGETHER>::begin(PATIENCE, Duration::ZERO).await?;
+    let scene = Scene::<TOGETHER>::begin(WAIT_TIMEOUT, Duration::ZERO).await?;
     let leaver = scene.cluster.node(0);
     let leave = tokio::spawn(async move { leaver.leave().await });
     // Meanwhile, new calls are refused at once.
@@ -214,15 +214,15 @@ async fn leaving<const TOGETHER: bool>() -> Res<()> {
 }
 
 async fn names<const TOGETHER: bool>() -> Res<()> {
-    let mut scene = Scene::<TOGETHER>::begin(PATIENCE, IDLE).await?;
+    let mut scene = Scene::<TOGETHER>::begin(WAIT_TIMEOUT, IDLE).await?;
     scene.let_go();
     assert_eq!((&mut scene.slow).await??, 6);
-    scene.course.closed.store(true, Ordering::SeqCst);
+    scene.controls.closed.store(true, Ordering::SeqCst);
     let nobody = |name| Err(CallError::Failed(format!("{name} is nobody")));
     assert_eq!(scene.add("new", 1).await, nobody("new"));
     let node = scene.cluster.node(0);
     while node.whereis::<Slow<TOGETHER>>("new").await?.is_some() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     assert_eq!(scene.add("slow", 1).await, Ok(7), "who exists goes on");
     scene.wait_passivated("slow").await?;

@@ -75,7 +75,7 @@ fn whatever_happens_what_waits_is_counted_and_in_the_end_released() {
     for_seeds("whatever_happens", |seed| {
         let mut world = parts::World::new(seed);
         for _ in 0..1_500 {
-            world.stir();
+            world.random_step();
         }
         assert!(
             world.refused.is_empty(),
@@ -98,10 +98,10 @@ fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
         let mut attacks: Vec<parts::Attack> = Vec::new();
         let run = catch_unwind(AssertUnwindSafe(|| {
             for _ in 0..1_500 {
-                world.stir();
+                world.random_step();
                 if let Some(attack) = world.attack() {
                     attacks.push(attack.clone());
-                    world.suffer(&attack);
+                    world.deliver_attack(&attack);
                 }
             }
         }));
@@ -120,8 +120,8 @@ fn what_was_kept_of_attacks_on_shards_does_no_harm() {
     for attacks in kept::<parts::Attack>("parts") {
         let mut world = parts::World::new(1);
         for attack in attacks {
-            world.stir();
-            world.suffer(&attack);
+            world.random_step();
+            world.deliver_attack(&attack);
         }
     }
 }
@@ -136,10 +136,10 @@ fn no_message_of_a_peer_ends_a_membership_or_makes_it_grow_without_bound() {
         let mut attacks: Vec<members::Attack> = Vec::new();
         let run = catch_unwind(AssertUnwindSafe(|| {
             for _ in 0..300 {
-                world.stir();
+                world.random_step();
                 if let Some(attack) = world.attack() {
                     attacks.push(attack.clone());
-                    world.suffer(&attack);
+                    world.deliver_attack(&attack);
                 }
             }
             world.check_sizes();
@@ -159,8 +159,8 @@ fn what_was_kept_of_attacks_on_memberships_does_no_harm() {
     for attacks in kept::<members::Attack>("members") {
         let mut world = members::World::new(1);
         for attack in attacks {
-            world.stir();
-            world.suffer(&attack);
+            world.random_step();
+            world.deliver_attack(&attack);
         }
         world.check_sizes();
     }

@@ -229,7 +229,7 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
 
 /// Somebody who reads a file needs only those below it.
 #[test]
-fn no_files_use_each_other_in_a_circle() {
+fn imports_have_no_cycle() {
     let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for (root, main) in [(src.clone(), "lib"), (src.join("bin/statekeeper"), "main")] {
         let mut left = uses(&root, main);
@@ -238,14 +238,14 @@ fn no_files_use_each_other_in_a_circle() {
             let before = left.len();
             let names: BTreeSet<Vec<String>> = left.keys().cloned().collect();
             left.retain(|_, used| !used.is_disjoint(&names));
-            let circle = || {
+            let cycle = || {
                 left.iter()
                     .map(|(own, used)| (own.join("/"), used & &names))
             };
             assert!(
                 left.len() < before,
                 "a circle: {:#?}",
-                circle().collect::<Vec<_>>()
+                cycle().collect::<Vec<_>>()
             );
         }
     }

@@ -84,16 +84,16 @@ impl GenServer for Account {
 }
 
 /// A web server with a route of its own, and the HTTP API of one node.
-struct Door(SocketAddr);
+struct Api(SocketAddr);
 
-impl Door {
+impl Api {
     fn open(runtime: &Runtime, node: &Node, options: impl FnOnce(Http) -> Http) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         write_token(&dir.path().join("token"));
         let token = Token::read_or_create(dir.path().join("token")).expect("a token");
-        let door = options(Http::new(node, token).expose::<Account>());
+        let api = options(Http::new(node, token).expose::<Account>());
         let app = Router::new().route("/own", get(async || "own"));
-        let app = app.nest_service(MOUNT, door.service());
+        let app = app.nest_service(MOUNT, api.service());
         let listener = runtime
             .block_on(TcpListener::bind("127.0.0.1:0"))
             .expect("a port");
@@ -151,15 +151,15 @@ fn start_solo(builder: NodeBuilder) -> (Runtime, Node) {
     (runtime, node.expect("a node"))
 }
 
-fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Door) {
+fn solo(options: impl FnOnce(Http) -> Http) -> (Runtime, Node, Api) {
     let (runtime, node) = start_solo(Node::builder("solo"));
-    let door = Door::open(&runtime, &node, options);
-    (runtime, node, door)
+    let api = Api::open(&runtime, &node, options);
+    (runtime, node, api)
 }
 
 /// Three nodes, each with an HTTP API.
 struct Three {
-    doors: [Door; 3],
+    apis: [Api; 3],
     cluster: Cluster,
     runtime: Runtime,
 }
@@ -171,9 +171,9 @@ impl Three {
         let cluster = runtime
             .block_on(Cluster::start(3, builder))
             .expect("a cluster");
-        let doors = [0, 1, 2].map(|node| Door::open(&runtime, &cluster.node(node), |it| it));
+        let apis = [0, 1, 2].map(|node| Api::open(&runtime, &cluster.node(node), |it| it));
         Self {
-            doors,
+            apis,
             cluster,
             runtime,
         }

@@ -29,7 +29,7 @@ mod queue;
 #[path = "../src/actors/turns.rs"]
 mod turns;
 
-use batch::Batch;
+use batch::BatchBuffer;
 use loom::sync::Arc;
 use loom::thread;
 use turns::Turns;
@@ -41,7 +41,7 @@ fn explore(scene: impl Fn() + Sync + Send + 'static) {
 }
 
 /// Drains the inbox as the driver of a shard does.
-fn read(batch: &Batch<u8>, read: &mut Vec<u8>) {
+fn read(batch: &BatchBuffer<u8>, read: &mut Vec<u8>) {
     let mut items = Vec::new();
     while batch.take(&mut items) {
         read.append(&mut items);
@@ -52,7 +52,7 @@ fn read(batch: &Batch<u8>, read: &mut Vec<u8>) {
 #[test]
 fn no_item_is_left_in_the_inbox_of_a_shard_that_sleeps() {
     explore(|| {
-        let batch = Arc::new(Batch::new());
+        let batch = Arc::new(BatchBuffer::new());
         let send = |items: [u8; 2]| {
             let batch = Arc::clone(&batch);
             move || {

@@ -5,7 +5,7 @@ use statekeeper::config::Timings;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server, VALUE_BYTES_MAX};
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::depth::at_depth;
 
 /// A text that fits into the longest call.
@@ -80,7 +80,7 @@ async fn a_state_and_an_answer_of_the_greatest_length_pass_through_any_node() ->
     let cluster = Cluster::start(3, |mut config| {
         // No call may fail, even if the machine is busy.
         config.timings = Timings::default();
-        config.call_timeout = PATIENCE;
+        config.call_timeout = WAIT_TIMEOUT;
         Node::builder(config).register(Text)
     });
     let cluster = cluster.await?;

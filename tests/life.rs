@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
-use crate::support::{PATIENCE, own, wait_until};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::{WAIT_TIMEOUT, own, wait_until};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use ractor::ActorCell;
@@ -39,7 +39,7 @@ fn alone(name: &str, test: impl Future<Output = ()>) {
         let mut runtime = runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime");
-        let in_time = runtime.block_on(async { tokio::time::timeout(PATIENCE, test).await });
+        let in_time = runtime.block_on(async { tokio::time::timeout(WAIT_TIMEOUT, test).await });
         in_time.expect("the test takes too long");
         return;
     }
@@ -114,10 +114,10 @@ async fn start(name: &str) -> Node {
 }
 
 /// Starts another process, which keeps the backups of this node's actors.
-async fn with_keeper(node: &Node) -> Killed {
+async fn with_keeper(node: &Node) -> KillOnDrop {
     let mut keeper = Command::new(PROGRAM);
     keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
-    let keeper = Killed(keeper.spawn().expect("the program starts"));
+    let keeper = KillOnDrop(keeper.spawn().expect("the program starts"));
     while node.connect("keeper").await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -384,11 +384,11 @@ impl Drop for Hostile {
 }
 
 /// A waker that panics.
-struct Unwoken;
+struct PanickingWaker;
 
 static WAS_WOKEN: AtomicBool = AtomicBool::new(false);
 
-impl std::task::Wake for Unwoken {
+impl std::task::Wake for PanickingWaker {
     fn wake(self: Arc<Self>) {
         WAS_WOKEN.store(true, SeqCst);
         panic!("it cannot be woken")
@@ -397,15 +397,15 @@ impl std::task::Wake for Unwoken {
 
 /// An error whose `Display` panics.
 #[derive(Debug)]
-struct Unshown;
+struct PanickingDisplay;
 
-impl std::fmt::Display for Unshown {
+impl std::fmt::Display for PanickingDisplay {
     fn fmt(&self, _: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         panic!("it cannot be shown")
     }
 }
 
-impl std::error::Error for Unshown {}
+impl std::error::Error for PanickingDisplay {}
 
 /// A value that panics when it is serialized, or when it is deserialized.
 #[derive(Clone, Copy)]
@@ -462,7 +462,7 @@ impl GenServer for Hostile {
                 answer
             }
             Attack::Payload(_) => std::panic::panic_any(Trap(1)),
-            Attack::Error(_) => Err(Unshown.into()),
+            Attack::Error(_) => Err(PanickingDisplay.into()),
             Attack::Answer(to) => to.reply(&Unwritten::Write),
             Attack::Call(..) => Ok(Answer::NONE),
         }
@@ -482,7 +482,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
         let _keeper = with_keeper(&node).await;
         IS_SET.store(true, SeqCst);
         let server = node.server::<Hostile>("one");
-        let broken = std::task::Waker::from(Arc::new(Unwoken));
+        let broken = std::task::Waker::from(Arc::new(PanickingWaker));
         for round in 1..4 {
             let number = std::mem::ManuallyDrop::new(Trap(1));
             let sum = server.call(|to| Attack::Add(Trap(number.0), to));
@@ -511,12 +511,12 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert_eq!(add(&node, "slow").await, Ok(sum + 1));
             let unborn = node.server::<Hostile>("unborn");
             assert!(unborn.call(Attack::Error).await.is_err());
-            let door = statekeeper::door::Attached::to("a", None).expect("an admin socket");
+            let admin = statekeeper::door::Attached::to("a", None).expect("an admin socket");
             let asked = statekeeper::door::Question::Run {
                 line: "x".to_owned(),
                 person: false,
             };
-            assert!(door.ask(&asked).await.is_err());
+            assert!(admin.ask(&asked).await.is_err());
             let _ = node.kill::<Hostile>("one").await;
             assert_eq!(add(&node, "other").await, Ok(round));
         }

@@ -17,7 +17,7 @@ use statekeeper::{
 };
 use tokio::time::sleep;
 
-use crate::support::{PATIENCE, until};
+use crate::support::{WAIT_TIMEOUT, until};
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -85,7 +85,7 @@ async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), Call
     let began = Instant::now();
     loop {
         match text.call(|to| Call::Set(letter, bytes, to)).await {
-            Err(CallError::Overloaded) if began.elapsed() < PATIENCE => {
+            Err(CallError::Overloaded) if began.elapsed() < WAIT_TIMEOUT => {
                 sleep(Duration::from_millis(20)).await
             }
             result => return result,
@@ -94,7 +94,11 @@ async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), Call
 }
 
 async fn read(text: &Server<Text>) -> Res<(Option<char>, usize)> {
-    Ok(text.clone().retry_for(PATIENCE).call(Call::Read).await?)
+    Ok(text
+        .clone()
+        .retry_for(WAIT_TIMEOUT)
+        .call(Call::Read)
+        .await?)
 }
 
 fn has_alarm(node: &Node, kind: AlarmKind) -> bool {
@@ -208,7 +212,11 @@ async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
     for (round, node) in nodes.iter().enumerate() {
         for number in &stored {
             // Without a client id, only forwarded calls enter the dedup window.
-            let retries = if round == 0 { PATIENCE } else { Duration::ZERO };
+            let retries = if round == 0 {
+                WAIT_TIMEOUT
+            } else {
+                Duration::ZERO
+            };
             let text = text(node, *number).retry_for(retries);
             assert_eq!(text.call(|to| Call::Quote(60_000, to)).await?.len(), 60_000);
         }

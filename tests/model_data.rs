@@ -23,7 +23,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::model::checks::{ARRIVES, READABLE, arrives, heals, is_readable};
+use crate::model::checks::{ARRIVES, READABLE, arrives, is_readable, recovers};
 use crate::model::net::Set;
 use crate::model::world::{Action, Cfg, World};
 use crate::support::depth::at_depth;
@@ -42,7 +42,7 @@ const TOGETHER: Cfg = Cfg {
 };
 
 /// One client, whose actor may be passivated whenever it is idle.
-const RESTED: Cfg = Cfg {
+const PASSIVATED: Cfg = Cfg {
     clients: 1,
     passivations: 1,
     crashes: 0,
@@ -56,7 +56,7 @@ const MOVED: Cfg = Cfg {
     ops: 2,
     moves: 1,
     live_every: 16,
-    ..RESTED
+    ..PASSIVATED
 };
 
 /// A writer and a reader. All members refuse copies; one is evicted, and one crashes.
@@ -70,11 +70,11 @@ const DEGRADED: Cfg = Cfg {
 };
 
 /// Four members, of which a call may crash two. One member hosts no actors, and forwards the call.
-const DEADLY: Cfg = Cfg {
+const POISONED: Cfg = Cfg {
     init: 0b1111,
     frontends: 0b1000,
     clients: 1,
-    deadly: true,
+    poison: true,
     crashes: 0,
     evicts: 2,
     slow_reports: false,
@@ -176,7 +176,7 @@ fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
         let closure = match check {
             READABLE => is_readable,
             ARRIVES => arrives,
-            _ => heals,
+            _ => recovers,
         };
         println!("{last:?}\n{:?}", closure(cfg, &last));
         panic!("violated: {check}");

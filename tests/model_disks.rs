@@ -6,7 +6,7 @@
 //!
 //! | shipped | abstract |
 //! | --- | --- |
-//! | `Disks` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
+//! | `Durability` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
 //! | `Note`, `Cut::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
 //! | `RecoveryPlan`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, reimplemented in `views.rs` |
 //! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
@@ -36,7 +36,7 @@ use statekeeper::protocol::defect::Planted;
 
 use crate::support::depth::at_depth;
 use search::{Order, search};
-use world::{Mishap, Step};
+use world::{Fault, Step};
 
 /// How many states of a search `TEST_DEPTH=quick` explores.
 const FIRST: usize = 1_000;
@@ -45,7 +45,7 @@ const FIRST: usize = 1_000;
 #[derive(Clone, Copy)]
 struct Config {
     /// The maximum number of faults, including those of the opening.
-    mishaps: u8,
+    faults: u8,
     /// The search begins after these steps.
     opening: &'static [Step],
     /// The cluster begins without a. When a joins, x moves from c to a.
@@ -69,7 +69,7 @@ struct Config {
     /// A lagging disk may write other actors before x.
     has_others: bool,
     /// After a timeout, the nodes may continue without one member if they have enough stores.
-    has_patience: bool,
+    has_timeout: bool,
     /// A later jump of the epoch goes further than an earlier one, as it does when the clock decides.
     has_clock: bool,
     /// The nodes refuse to continue after a possible loss.
@@ -78,7 +78,7 @@ struct Config {
 }
 
 const STILL: Config = Config {
-    mishaps: 2,
+    faults: 2,
     opening: &[],
     a_joins: false,
     changes: false,
@@ -91,7 +91,7 @@ const STILL: Config = Config {
     hangs: false,
     has_copies: false,
     has_others: false,
-    has_patience: false,
+    has_timeout: false,
     has_clock: false,
     refuses: true,
     planted: Planted::NONE,
@@ -123,7 +123,7 @@ const MOVE_AND_DELETION: Config = Config {
 };
 const MOVE_AND_LOSS: Config = Config {
     loses: true,
-    has_patience: true,
+    has_timeout: true,
     ..MOVE
 };
 const MOVE_AND_FULL_DISK: Config = Config {
@@ -135,7 +135,7 @@ const MOVE_AND_HANGING_DISK: Config = Config {
     ..MOVE_AND_FULL_DISK
 };
 const LOSSES: Config = Config {
-    mishaps: 3,
+    faults: 3,
     loses: true,
     ..CHANGE
 };
@@ -145,32 +145,32 @@ const OLD_COPY: Config = Config {
 };
 /// The disk of a is full, and b stops. Both stores miss the view in which x changes.
 const GONE_ON: Config = Config {
-    mishaps: 3,
+    faults: 3,
     opening: &[
-        Step::Mishap(Mishap::FillDisk(0)),
-        Step::Mishap(Mishap::Kill(1)),
+        Step::Fault(Fault::FillDisk(0)),
+        Step::Fault(Fault::Kill(1)),
         Step::VoteOutTheDead,
         Step::Barrier,
         Step::Change(0),
         Step::WriteAll,
-        Step::Mishap(Mishap::PowerLoss),
+        Step::Fault(Fault::PowerLoss),
     ],
     fills: true,
-    has_patience: true,
+    has_timeout: true,
     ..KILLS
 };
 /// The GC epoch has passed a copy of the store of a. An operator puts the copy back after a power
 /// loss, and the store of b may be lost.
 const OUTDATED: Config = Config {
-    mishaps: 4,
+    faults: 4,
     opening: &[
         Step::CopyStore,
-        Step::Mishap(Mishap::PowerLoss),
+        Step::Fault(Fault::PowerLoss),
         Step::Restore(world::ALL),
         Step::Barrier,
         Step::WriteAll,
-        Step::Mishap(Mishap::PowerLoss),
-        Step::Mishap(Mishap::PutCopyBack),
+        Step::Fault(Fault::PowerLoss),
+        Step::Fault(Fault::PutCopyBack),
     ],
     changes: false,
     refuses: false,
@@ -188,8 +188,8 @@ fn assert_holds(config: &Config, order: Order, states_max: usize) -> Option<usiz
     let outcome = search(config, order, states_max);
     if let Some(found) = outcome.failure {
         let shortest = search(config, Order::BreadthFirst, 100_000).failure;
-        let (wrong, scene) = shortest.unwrap_or(found);
-        panic!("{wrong:?}:\n{scene}");
+        let (wrong, trace) = shortest.unwrap_or(found);
+        panic!("{wrong:?}:\n{trace}");
     }
     outcome.is_complete.then_some(outcome.states)
 }
@@ -232,7 +232,7 @@ fn survivors_that_are_no_majority_wait_for_the_stores_whatever_the_cluster_confi
 fn nothing_is_lost_in_three_kills_or_power_losses() {
     check_at_night(
         Config {
-            mishaps: 3,
+            faults: 3,
             kills: true,
             ..STILL
         },
@@ -256,12 +256,12 @@ fn an_actor_that_moves_survives_the_loss_of_a_store() {
 }
 
 #[test]
-fn a_server_that_moves_stands_a_full_disk() {
+fn an_actor_that_moves_survives_a_full_disk() {
     check(MOVE_AND_FULL_DISK, 86_651);
 }
 
 #[test]
-fn a_server_that_moves_stands_a_disk_that_hangs() {
+fn an_actor_that_moves_survives_a_disk_that_hangs() {
     check(MOVE_AND_HANGING_DISK, 85_964);
 }
 
@@ -269,7 +269,7 @@ fn a_server_that_moves_stands_a_disk_that_hangs() {
 fn a_server_that_has_moved_stays_deleted_though_disks_are_full() {
     check_at_night(
         Config {
-            mishaps: 3,
+            faults: 3,
             fills: true,
             has_clock: true,
             ..MOVE_AND_DELETION
@@ -282,7 +282,7 @@ fn a_server_that_has_moved_stays_deleted_though_disks_are_full() {
 fn what_is_lost_with_stores_is_reported() {
     check_at_night(
         Config {
-            has_patience: true,
+            has_timeout: true,
             ..LOSSES
         },
         400_000,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::depth::at_depth;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, Issuer, Known};
+use statekeeper::protocol::ring::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper::protocol::types::{NodeId, RequestId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -71,7 +71,7 @@ enum Action {
     Arrive(Sent),
     Backup,
     Crash,
-    Hear(usize, RequestId),
+    ReceiveReply(usize, RequestId),
     GiveUp(usize, RequestId),
 }
 
@@ -127,7 +127,7 @@ impl Model for Config {
                 actions.push(Action::GiveUp(at, id));
             }
             if s.backup.applied.contains_key(&id) {
-                actions.push(Action::Hear(at, id));
+                actions.push(Action::ReceiveReply(at, id));
             }
         }
     }
@@ -152,13 +152,13 @@ impl Model for Config {
                     again,
                     ..Ids::default()
                 };
-                match s.server.dedup.judge(ids, self.planted) {
-                    Known::New => {
+                match s.server.dedup.lookup(ids, self.planted) {
+                    DedupResult::New => {
                         s.server.dedup.remember(ids, b"reply", self.dedup_len);
                         *s.server.applied.entry(id).or_default() += 1;
                     }
-                    Known::Replied(_) => {}
-                    Known::Forgotten => {
+                    DedupResult::Replied(_) => {}
+                    DedupResult::Forgotten => {
                         let of_node = |other: &&RequestId| other.0 >> 100 == id.0 >> 100;
                         let mut applied = s.server.applied.keys().filter(of_node);
                         let may_refuse = self.forgets() && applied.any(|other| *other >= id);
@@ -171,7 +171,7 @@ impl Model for Config {
                 s.crashes += 1;
                 s.server = s.backup.clone();
             }
-            Action::Hear(at, id) => s.issuers[at].close(id),
+            Action::ReceiveReply(at, id) => s.issuers[at].close(id),
             Action::GiveUp(at, id) => {
                 s.given_up += 1;
                 s.issuers[at].close(id);
@@ -366,8 +366,8 @@ mod clients {
                         span: id.map_or(0, |id| s.node.span(id, self.planted)),
                         again: false,
                     };
-                    if s.server.dedup.judge(ids, self.planted) == Known::New {
-                        s.server.dedup.pass(1 + s.now * PAUSE);
+                    if s.server.dedup.lookup(ids, self.planted) == DedupResult::New {
+                        s.server.dedup.advance_clock(1 + s.now * PAUSE);
                         // There is room for one reply, so the next attempt evicts it.
                         s.server.dedup.remember(ids, b"reply", 1);
                         if let Some(at) = s.server.applied.insert(once, s.now) {

@@ -68,9 +68,9 @@ struct State {
 }
 
 /// The projection by which states are compared.
-type Whole<'a> = (
+type StateProjection<'a> = (
     (
-        BTreeMap<Place, Essence>,
+        BTreeMap<Place, NodeProjection>,
         Vec<(Place, Place, usize, Millis)>,
         Option<(Place, Place, Millis)>,
     ),
@@ -81,10 +81,10 @@ type Whole<'a> = (
 );
 
 /// The projection of a node: its epoch, its vote, and each deadline relative to now.
-type Essence = (usize, bool, Vec<(Millis, Millis)>);
+type NodeProjection = (usize, bool, Vec<(Millis, Millis)>);
 
 impl State {
-    fn essence(&self) -> Whole<'_> {
+    fn projection(&self) -> StateProjection<'_> {
         let of = |node: &Node| {
             let left = |until: Millis| until - self.now;
             let peers = MEMBERS.iter().map(|m| &m.id);
@@ -115,13 +115,13 @@ impl State {
 
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
-        self.essence() == other.essence()
+        self.projection() == other.projection()
     }
 }
 
 impl Hash for State {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.essence().hash(hasher);
+        self.projection().hash(hasher);
     }
 }
 
@@ -134,12 +134,12 @@ enum Action {
         to: Place,
     },
     /// A ping from `to`, whose pong `from` delays.
-    Owe {
+    DeferPong {
         from: Place,
         to: Place,
     },
     /// The delayed pong is sent, and arrives.
-    Pay,
+    SendDeferredPong,
     /// A late pong arrives.
     Arrive(Place, Place, usize, Millis),
     Propose(View),
@@ -268,7 +268,7 @@ impl Model for Config {
                     actions.push(Action::Pong { from: *at, to: *to });
                     // One delayed pong at a time is enough.
                     if self.owed && state.owed.is_none() {
-                        actions.push(Action::Owe { from: *at, to: *to });
+                        actions.push(Action::DeferPong { from: *at, to: *to });
                     }
                 }
             }
@@ -279,7 +279,7 @@ impl Model for Config {
                 actions.push(Action::Crash(*at));
             }
         }
-        actions.extend(state.owed.map(|_| Action::Pay));
+        actions.extend(state.owed.map(|_| Action::SendDeferredPong));
         let pongs = state.pongs.iter();
         actions.extend(pongs.map(|&(from, to, epoch, sent)| Action::Arrive(from, to, epoch, sent)));
         let living = state
@@ -355,16 +355,16 @@ impl Model for Config {
                         .pong(now, &member(from).id, now);
                 }
             }
-            Action::Owe { from, to } => {
+            Action::DeferPong { from, to } => {
                 let node = state.nodes.get_mut(&from)?;
-                node.lease.owe(&member(to).id, now);
+                node.lease.defer_pong(&member(to).id, now);
                 state.owed = Some((from, to, now));
             }
-            Action::Pay => {
+            Action::SendDeferredPong => {
                 let (from, to, _) = state.owed.take()?;
                 let ponger = state.nodes.get_mut(&from)?;
                 let epoch = ponger.epoch;
-                let sent = ponger.lease.pay(now, &member(to).id)?;
+                let sent = ponger.lease.take_deferred_pong(now, &member(to).id)?;
                 let pinger = state.nodes.get_mut(&to)?;
                 if pinger.epoch == epoch {
                     pinger.lease.pong(now, &member(from).id, sent);

@@ -13,7 +13,7 @@
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
 //! | `Outage`, `View` | `Copies`, `Losses::judge`, `outages.rs` and `Restore::next_view`, reimplemented in `cluster.rs` |
 //! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
-//! | `Disks` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
+//! | `Durability` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
 //! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs` run the shipped membership and engine.
 //!
@@ -46,7 +46,7 @@ const NEAREST: usize = 5_000;
 /// The parameters of one search. Nodes are named by letters.
 #[derive(Clone, Copy)]
 struct Config {
-    founders: &'static str,
+    initial_members: &'static str,
     /// The other nodes that may join.
     newcomers: &'static str,
     /// The nodes that may crash, one or two at a time. Each may come back at any time, or never.
@@ -68,7 +68,7 @@ struct Config {
 
 /// Two of five nodes crash, together or one after the other.
 const TWO_OF_FIVE: Config = Config {
-    founders: "abcde",
+    initial_members: "abcde",
     newcomers: "",
     fallible: "de",
     crashes: 2,
@@ -83,7 +83,7 @@ const TWO_OF_FIVE: Config = Config {
 
 /// The fifth node has just joined, or has yet to.
 const NEWCOMER: Config = Config {
-    founders: "abcd",
+    initial_members: "abcd",
     newcomers: "e",
     rankings: &["deab", "edab", "daeb", "eadb", "adeb", "aedb"],
     ..TWO_OF_FIVE
@@ -91,7 +91,7 @@ const NEWCOMER: Config = Config {
 
 /// The seventh node has joined, and the barrier is not complete. The view before has more missing members than backups, too.
 const THREE_OF_SEVEN: Config = Config {
-    founders: "abcdef",
+    initial_members: "abcdef",
     newcomers: "g",
     fallible: "efg",
     crashes: 3,
@@ -117,7 +117,7 @@ fn assert_holds(config: &Config, states_max: usize) -> Option<(usize, usize)> {
     let graph = Graph::explore(config, states_max);
     let states = graph
         .check()
-        .unwrap_or_else(|(wrong, scene)| panic!("{wrong:?}: {scene}"));
+        .unwrap_or_else(|(wrong, trace)| panic!("{wrong:?}: {trace}"));
     graph.is_complete.then_some(states)
 }
 
@@ -130,7 +130,7 @@ fn check(config: Config, states: (usize, usize)) {
 }
 
 /// Explores the states that are nearest to the opening.
-fn check_scene(config: Config) {
+fn check_scenario(config: Config) {
     assert_holds(&config, at_depth(FIRST, NEAREST, 10 * NEAREST));
 }
 
@@ -203,7 +203,7 @@ fn a_store_that_lacks_copies_does_not_stand_in_after_a_power_loss() {
 
 #[test]
 fn a_third_node_may_crash_during_the_outage() {
-    check_scene(Config {
+    check_scenario(Config {
         fallible: "cde",
         crashes: 3,
         calls: 0,
@@ -214,13 +214,13 @@ fn a_third_node_may_crash_during_the_outage() {
 
 #[test]
 fn an_outage_covers_the_keys_that_have_moved_to_a_newcomer() {
-    check_scene(THREE_OF_SEVEN);
+    check_scenario(THREE_OF_SEVEN);
 }
 
 #[test]
 fn a_second_outage_may_follow_the_first() {
     let config = Config {
-        founders: "abcdefg",
+        initial_members: "abcdefg",
         fallible: "defg",
         crashes: 4,
         calls: 0,
@@ -228,7 +228,7 @@ fn a_second_outage_may_follow_the_first() {
         opening: const { &[Step::Crash(named("fg"))] },
         ..TWO_OF_FIVE
     };
-    check_scene(config);
+    check_scenario(config);
 }
 
 /// Two barriers move a key to d and e, which crash before their stores have it.
@@ -241,8 +241,8 @@ fn members_that_have_gone_earlier_may_have_the_only_durable_copies() {
         Step::Barrier,
         Step::Crash(named("de")),
     ];
-    check_scene(Config {
-        founders: "abcdefg",
+    check_scenario(Config {
+        initial_members: "abcdefg",
         fallible: "defg",
         crashes: 4,
         calls: 0,

@@ -228,12 +228,12 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
         passivations: 1,
         ..WATCHED
     };
-    holds(two_changes, &[TOLD_AFAR], 22_410);
+    holds(two_changes, &[NOTIFIED_REMOTELY], 22_410);
     let two_watchers = Cfg {
         watchers: 2,
         ..WATCHED
     };
-    holds(two_watchers, &[TOLD_AFAR], 2_840);
+    holds(two_watchers, &[NOTIFIED_REMOTELY], 2_840);
 }
 
 #[test]
@@ -242,7 +242,7 @@ fn a_watcher_follows_its_server_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[TOLD_AFAR], 23_033);
+    holds(cfg, &[NOTIFIED_REMOTELY], 23_033);
 }
 
 #[test]
@@ -299,13 +299,13 @@ mod defects {
 
     #[test]
     fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
-        violates(FIRES, Defect::FailureEndsRounds, TIMERS);
+        violates(FIRES, Defect::FailureEndsRepeats, TIMERS);
     }
 
     #[test]
     fn a_watched_actor_that_is_passivated_changes_unnoticed() {
         violates(
-            TOLD,
+            NOTIFIED,
             Defect::WatchedPassivates,
             Cfg {
                 passivations: 1,

@@ -44,7 +44,7 @@ struct Node {
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-struct Letter {
+struct Envelope {
     epoch: Epoch,
     from: Place,
     to: Place,
@@ -57,7 +57,7 @@ struct State {
     nodes: BTreeMap<Place, Node>,
     crashed: BTreeMap<Place, View>,
     dead: Vec<NodeId>,
-    net: BTreeSet<Letter>,
+    net: BTreeSet<Envelope>,
     decided: BTreeMap<Epoch, View>,
     fork: bool,
     half: bool,
@@ -70,7 +70,7 @@ enum Action {
     Propose(Place, View),
     /// A proposal by a node that is not a member.
     Intrude(Place, View),
-    Deliver(Letter),
+    Deliver(Envelope),
     Install(Place, Epoch),
     Crash(Place),
     Declare(Place),
@@ -127,7 +127,7 @@ impl Config {
                 if place(&to) == at {
                     own.push(msg.clone());
                 } else {
-                    state.net.insert(Letter {
+                    state.net.insert(Envelope {
                         epoch: view.epoch,
                         from: at,
                         to: place(&to),
@@ -191,17 +191,17 @@ impl Config {
     /// changes nothing).
     fn tidy(&self, state: &mut State) {
         let (nodes, crashed) = (&state.nodes, &state.crashed);
-        state.net.retain(|letter| {
-            let Some(node) = nodes.get(&letter.to) else {
-                return !crashed.contains_key(&letter.to) || self.planted.has(Defect::Amnesia);
+        state.net.retain(|envelope| {
+            let Some(node) = nodes.get(&envelope.to) else {
+                return !crashed.contains_key(&envelope.to) || self.planted.has(Defect::Amnesia);
             };
-            if node.view.epoch != letter.epoch {
-                return node.view.epoch < letter.epoch;
+            if node.view.epoch != envelope.epoch {
+                return node.view.epoch < envelope.epoch;
             }
             let mut after = node.agreement.clone();
             after.receive(
-                &member(letter.from).id,
-                letter.msg.clone(),
+                &member(envelope.from).id,
+                envelope.msg.clone(),
                 &state.dead,
                 |_| true,
                 &mut Vec::new(),
@@ -276,13 +276,13 @@ impl Model for Config {
                 actions.push(Action::Declare(*at));
             }
         }
-        for letter in &state.net {
+        for envelope in &state.net {
             if state
                 .nodes
-                .get(&letter.to)
-                .is_some_and(|node| node.view.epoch == letter.epoch)
+                .get(&envelope.to)
+                .is_some_and(|node| node.view.epoch == envelope.epoch)
             {
-                actions.push(Action::Deliver(letter.clone()));
+                actions.push(Action::Deliver(envelope.clone()));
             }
         }
         for (epoch, view) in &state.decided {
@@ -326,7 +326,7 @@ impl Model for Config {
                 state.nodes.insert(at, node);
                 self.perform(&mut state, at, effects);
             }
-            Action::Deliver(Letter {
+            Action::Deliver(Envelope {
                 epoch: _,
                 from,
                 to,

@@ -6,7 +6,7 @@
 //! any node, and pings are delayed arbitrarily.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{CHAIN_MAX, DrainPhases, Step};
+use statekeeper::protocol::disks::{CHAIN_MAX, DrainPhases, DrainStep};
 use stateright::{Checker, Model, Property};
 
 use crate::support::depth::at_depth;
@@ -25,7 +25,7 @@ struct Config {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Node {
     drain: DrainPhases,
-    step: Option<Step>,
+    step: Option<DrainStep>,
     /// The drain phase that it has last heard from each node.
     heard: Vec<u8>,
     fires_timers: bool,
@@ -47,7 +47,7 @@ enum Action {
     Fire(usize),
     /// The handler of the outstanding call runs on that node.
     Handle(usize),
-    Quiet(usize),
+    Drained(usize),
     /// The first node hears the drain phase of the second one.
     Hear(usize, usize),
 }
@@ -88,8 +88,8 @@ impl Model for Config {
                 Chain::NotBegun | Chain::Ended => {}
             }
             let has_open = matches!(chain, Chain::Open { at, .. } if *at == me);
-            if node.step == Some(Step::AwaitQuiet) && !has_open {
-                actions.push(Action::Quiet(me));
+            if node.step == Some(DrainStep::AwaitDrained) && !has_open {
+                actions.push(Action::Drained(me));
             }
             let has_update = |it: &usize| *it != me && node.heard[*it] < nodes[*it].drain.phase();
             let with_update = (0..self.nodes).filter(has_update);
@@ -113,8 +113,8 @@ impl Model for Config {
                 chain = Chain::Open { at, left: left - 1 };
             }
             (Action::Handle(_), _) => chain = Chain::Ended,
-            (Action::Quiet(me), _) => {
-                nodes[me].drain.on_quiet();
+            (Action::Drained(me), _) => {
+                nodes[me].drain.on_drained();
                 nodes[me].step = None;
                 self.drive(&mut nodes, me);
             }
@@ -128,7 +128,7 @@ impl Model for Config {
 
     fn properties(&self) -> Vec<Property<Self>> {
         fn has_stopped(node: &Node) -> bool {
-            node.step == Some(Step::Stop)
+            node.step == Some(DrainStep::Stop)
         }
         vec![
             Property::always(ARRIVES, |_, (nodes, chain): &State| {
@@ -158,7 +158,7 @@ fn a_chain_of_casts_arrives_before_any_node_stops() {
 }
 
 #[test]
-fn a_longer_chain_may_be_cut() {
+fn a_longer_chain_may_be_cut_short() {
     check(2, CHAIN_MAX + 1, Planted::NONE).assert_any_discovery(ARRIVES);
 }
 

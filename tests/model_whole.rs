@@ -13,7 +13,7 @@ const NOTHING: Budget = Budget {
     requests: 0,
     holds: 0,
     crashes: 0,
-    obituaries: 0,
+    death_notices: 0,
     restarts: 0,
     partitions: 0,
     forgets: 0,
@@ -29,7 +29,7 @@ const THREE: Cfg = Cfg {
     listed: false,
     files: true,
     reckless: false,
-    heals: true,
+    recovers: true,
     budget: NOTHING,
     ticks: 20,
     recovery_ticks: 14,
@@ -140,7 +140,7 @@ fn a_witnessed_crash() {
     let budget = Budget {
         requests: 1,
         crashes: 1,
-        obituaries: 1,
+        death_notices: 1,
         ..NOTHING
     };
     holds(
@@ -290,15 +290,15 @@ fn nodes_that_connect_to_each_other_become_one_cluster() {
 }
 
 #[test]
-fn nodes_that_connect_in_a_circle_become_one_cluster() {
-    let circle = Budget {
+fn nodes_that_connect_in_a_cycle_become_one_cluster() {
+    let cycle = Budget {
         connects: &[(0, 1), (1, 2), (2, 0)],
         ..NOTHING
     };
     holds(
         &Cfg {
             formed: false,
-            budget: circle,
+            budget: cycle,
             ..THREE
         },
         &[goals::RECOVERED],
@@ -315,7 +315,7 @@ const LISTED: Cfg = Cfg {
 };
 
 #[test]
-fn nodes_with_one_list_found_one_cluster() {
+fn nodes_with_one_list_bootstrap_one_cluster() {
     let budget = Budget {
         holds: 1,
         crashes: 1,
@@ -343,7 +343,7 @@ fn after_the_loss_of_a_majority_the_survivor_goes_on_with_those_that_are_back() 
             restarts: 2,
             ..NOTHING
         };
-        let goals = [goals::ANSWERED, goals::RECOVERED, goals::TOLD];
+        let goals = [goals::ANSWERED, goals::RECOVERED, goals::LOSS_REPORTED];
         holds(
             &Cfg {
                 listed,
@@ -369,7 +369,7 @@ fn everything_that_fits() {
             Budget {
                 crashes: 1,
                 holds: 1,
-                obituaries: 1,
+                death_notices: 1,
                 ..one
             },
             THREE,
@@ -398,7 +398,7 @@ fn everything_that_fits() {
         (
             Budget {
                 crashes: 1,
-                obituaries: 1,
+                death_notices: 1,
                 restarts: 1,
                 forgets: 1,
                 ..one

@@ -33,7 +33,7 @@ const SUSPICION: &str = "STATEKEEPER_OVERLOAD_SUSPICION";
 /// The prefix of answers, which sets them apart from the output of the test harness.
 const MARK: &str = "@ ";
 /// The timeout of every wait.
-const PATIENCE: Duration = Duration::from_secs(600);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The size of each request. Large requests take less time for the same number of bytes.
 fn ballast() -> usize {
@@ -262,7 +262,7 @@ impl Process {
     }
 
     fn answer(&self) -> String {
-        let answer = self.answers.recv_timeout(PATIENCE);
+        let answer = self.answers.recv_timeout(WAIT_TIMEOUT);
         answer.unwrap_or_else(|e| panic!("{} does not answer: {e}", self.name))
     }
 
@@ -272,7 +272,7 @@ impl Process {
     }
 
     fn wait(&mut self, line: &str, what: impl Fn(&str) -> bool) {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + WAIT_TIMEOUT;
         loop {
             let answer = self.ask(line);
             if what(&answer) {

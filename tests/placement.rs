@@ -15,7 +15,7 @@ use statekeeper::{
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -78,7 +78,7 @@ async fn start(counter: &Counter, more: fn(NodeBuilder) -> NodeBuilder) -> Res<C
     let counter = counter.clone();
     let builder = move |config| {
         let config = Config {
-            call_timeout: PATIENCE,
+            call_timeout: WAIT_TIMEOUT,
             ..config
         };
         more(Node::builder(config).register(counter.clone()))
@@ -137,7 +137,7 @@ async fn add_evenly(cluster: &Cluster, is_over: &AtomicBool) -> Res<u64> {
 async fn until(what: &str, mut holds: impl AsyncFnMut() -> Res<bool>) -> Res {
     let began = Instant::now();
     while !holds().await? {
-        assert!(began.elapsed() < PATIENCE, "never: {what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "never: {what}");
         sleep(Duration::from_millis(50)).await;
     }
     Ok(())
@@ -251,7 +251,7 @@ async fn an_actor_that_is_never_idle_moves_with_its_timer_and_its_followers() ->
     tokio::try_join!(try_join_all((0..16).map(|_| client())), rebalance)?;
     // Only the timer adds from now on.
     let last = hot.call(Call::Read).await?;
-    while timeout(PATIENCE, totals.next())
+    while timeout(WAIT_TIMEOUT, totals.next())
         .await?
         .ok_or("the stream has ended")??
         < last + 3

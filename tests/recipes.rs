@@ -14,7 +14,7 @@ use statekeeper::testing::Cluster;
 use statekeeper::{BoxError, CallError, GenServer, Node, NodeName, ReplyTo};
 use tempfile::TempDir;
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::depth::at_depth;
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
@@ -111,7 +111,7 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
             }
             // Two nodes were killed while they had the call, so it is quarantined.
             Err(CallError::Crashed(_)) => return false,
-            Err(error) => assert!(begun.elapsed() < PATIENCE / 2, "{from}: {error}"),
+            Err(error) => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{from}: {error}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -129,7 +129,7 @@ async fn until<G: GenServer, T: DeserializeOwned + fmt::Debug>(
         let shown = server.call(show).await;
         match shown {
             Ok(shown) if is_wanted(&shown) => return shown,
-            shown => assert!(begun.elapsed() < PATIENCE / 2, "{name} says {shown:?}"),
+            shown => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{name} says {shown:?}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -107,11 +107,11 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
     });
     let players = load::players("player", 30);
     let ways = [Path::new(PROGRAM), &BEFORE];
-    let book = Load::run(&cluster, &NODES, &players, |load| {
+    let ledger = Load::run(&cluster, &NODES, &players, |load| {
         for program in ways.into_iter().take(at_depth(1, 2, 2)) {
             for name in NODES {
                 let node = cluster.take(name);
-                assert_eq!(node.last_words("leave"), "left");
+                assert_eq!(node.ask_to_exit("leave"), "left");
                 assert_eq!(node.wait_for_end().code(), Some(0));
                 cluster.add_as(node.spec.clone().program(program));
                 cluster.wait_serving();
@@ -122,15 +122,15 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
         }
     });
     // Only the clients of a leaving node are refused, and they get the reason.
-    let is_told = |failure: &&Reward| {
+    let is_reported = |failure: &&Reward| {
         let outcome = format!("{:?}", failure.outcome);
         outcome.contains("this node is leaving") || outcome.contains("the node ended")
     };
-    let failures = failures(&book);
-    let strange: Vec<_> = failures.iter().filter(|it| !is_told(it)).collect();
+    let failures = failures(&ledger);
+    let strange: Vec<_> = failures.iter().filter(|it| !is_reported(it)).collect();
     assert!(strange.is_empty(), "{strange:?}");
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
@@ -162,10 +162,10 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
 fn the_list_has_all_releases_of_the_changelog() {
     let changelog = include_str!("../CHANGELOG.md").lines();
     let heads = changelog.filter_map(|line| line.strip_prefix("## "));
-    let told = heads.filter(|head| ![env!("CARGO_PKG_VERSION"), "Unreleased"].contains(head));
+    let reported = heads.filter(|head| ![env!("CARGO_PKG_VERSION"), "Unreleased"].contains(head));
     let listed: Vec<&str> = releases().iter().map(|(version, _)| *version).collect();
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        reported.collect::<Vec<_>>(),
         listed,
         "add the line of a release to releases.txt"
     );

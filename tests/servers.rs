@@ -305,7 +305,7 @@ async fn a_state_that_could_not_be_read_back_is_refused() {
 }
 
 #[tokio::test]
-async fn a_client_can_have_a_patience_of_its_own() {
+async fn a_client_can_have_a_timeout_of_its_own() {
     let node = start().await;
     let hasty = node
         .server::<Desk>("one")

@@ -21,7 +21,7 @@ const WANTED: u64 = 20;
 const IN_STOCK: u64 = 500;
 
 /// The timeout of the test.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn each_order_buys_once_while_a_backend_is_killed() -> Result<(), BoxError> {
@@ -36,7 +36,7 @@ async fn each_order_buys_once_while_a_backend_is_killed() -> Result<(), BoxError
         }
     });
     let cluster = cluster.await?;
-    timeout(PATIENCE, buy_all(&cluster)).await?
+    timeout(TEST_TIMEOUT, buy_all(&cluster)).await?
 }
 
 async fn buy_all(cluster: &Cluster) -> Result<(), BoxError> {

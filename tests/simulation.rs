@@ -12,7 +12,7 @@
 use std::thread;
 
 use crate::sim::run::{Counts, Failure, run};
-use crate::sim::runner::{number, run_all, tell};
+use crate::sim::runner::{format_failure, number, run_all};
 use crate::sim::{memory, moves, outages, power};
 use crate::support::depth::at_depth;
 #[cfg(debug_assertions)]
@@ -104,7 +104,7 @@ const OF_DISKS: [Defect; 6] = [
     Defect::LossFromLatest,
     Defect::OldCopyUnseen,
     Defect::JoinerKeeps,
-    Defect::BaseWithoutRound,
+    Defect::BaseWithoutSyncRound,
     Defect::DurableOnOne,
     Defect::AnswersFirst,
 ];
@@ -133,7 +133,7 @@ const UNSEEN: [Defect; 44] = [
     Defect::SurplusDroppedEarly,
     Defect::DrainsAlone,
     Defect::FullDiskWitness,
-    Defect::FailureEndsRounds,
+    Defect::FailureEndsRepeats,
     Defect::NoEpochCheckOnPut,
     Defect::TombstoneDroppedEarly,
     Defect::OnlyDeadOwnersPushed,
@@ -144,7 +144,7 @@ const UNSEEN: [Defect; 44] = [
     Defect::NoGrace,
     Defect::NoWedge,
     Defect::WedgeButSelf,
-    Defect::NamesUntold,
+    Defect::NamesNotGossiped,
     Defect::HelloIsEnough,
     Defect::AnyIncarnationFollows,
     Defect::AnotherCluster,
@@ -153,7 +153,7 @@ const UNSEEN: [Defect; 44] = [
     Defect::LastLeavesAtOnce,
     Defect::AllLeaveAtOnce,
     Defect::ForeignFollowed,
-    Defect::PartedBefore,
+    Defect::LeftInOtherView,
     Defect::UnmetAdmitted,
     Defect::PoisonRetriedAtOnce,
     Defect::PoisonRetriedForever,
@@ -173,22 +173,22 @@ const UNSEEN: [Defect; 44] = [
 ];
 
 /// One kind of run.
-type Play = fn(u64, Planted, bool) -> Result<Counts, Failure>;
+type Simulate = fn(u64, Planted, bool) -> Result<Counts, Failure>;
 
 /// Simulates this many seeds. If there are at least `case_seeds`, they must cover all `cases`.
 /// `test` is the name by which a seed is replayed.
-fn play_all(test: &str, play: Play, seeds: u64, (cases, case_seeds): (&[&str], u64)) {
+fn simulate_all(test: &str, simulate: Simulate, seeds: u64, (cases, case_seeds): (&[&str], u64)) {
     // Runs a seed with a trace: again after it failed, or for the first time.
     let replay = |seed| {
-        play(seed, Planted::NONE, true)
-            .unwrap_or_else(|failure| panic!("{}", tell(test, seed, &failure)))
+        simulate(seed, Planted::NONE, true)
+            .unwrap_or_else(|failure| panic!("{}", format_failure(test, seed, &failure)))
     };
     if let Some(seed) = number("SIM_SEED") {
         return println!("{:#?}", replay(seed));
     }
     let from = number("SIM_FROM").unwrap_or(1);
     let end = from.max(seeds) + 1;
-    match run_all(from..end, |seed| play(seed, Planted::NONE, false)) {
+    match run_all(from..end, |seed| simulate(seed, Planted::NONE, false)) {
         Ok(total) => {
             println!("{} seeds: {total:#?}", end - from);
             let missing = cases.iter().find(|case| !total.contains_key(*case));
@@ -206,7 +206,7 @@ fn play_all(test: &str, play: Play, seeds: u64, (cases, case_seeds): (&[&str], u
 
 #[test]
 fn clusters_lose_nothing_under_faults_and_heal_after_them() {
-    play_all(
+    simulate_all(
         "clusters",
         run,
         at_depth(10, 6_000, 1_000_000),
@@ -216,7 +216,7 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
 
 #[test]
 fn disks_bring_a_cluster_back_after_power_losses() {
-    play_all(
+    simulate_all(
         "disks",
         power::run,
         at_depth(6, DISK_SEEDS, 200_000),
@@ -226,7 +226,7 @@ fn disks_bring_a_cluster_back_after_power_losses() {
 
 #[test]
 fn outages_give_up_nothing_that_is_on_a_disk() {
-    play_all(
+    simulate_all(
         "outages",
         outages::run,
         at_depth(4, OUTAGE_SEEDS, 100_000),
@@ -237,13 +237,13 @@ fn outages_give_up_nothing_that_is_on_a_disk() {
 #[test]
 fn moves_lose_no_call_timer_or_watcher() {
     let seeds = at_depth(4, MOVE_SEEDS, 200_000);
-    play_all("moves", moves::run, seeds, (&MOVE_CASES, MOVE_SEEDS));
+    simulate_all("moves", moves::run, seeds, (&MOVE_CASES, MOVE_SEEDS));
 }
 
 #[test]
 fn full_members_report_every_loss() {
     let seeds = at_depth(3, MEMORY_SEEDS, 100_000);
-    play_all(
+    simulate_all(
         "full_members",
         memory::run,
         seeds,
@@ -254,7 +254,7 @@ fn full_members_report_every_loss() {
 #[test]
 fn full_stores_give_up_nothing_that_is_on_a_disk() {
     let (seeds, cases) = (at_depth(2, MEMORY_SEEDS, 100_000), &MEMORY_CASES[..2]);
-    play_all(
+    simulate_all(
         "full_stores",
         memory::run_with_disks,
         seeds,
@@ -279,7 +279,7 @@ fn each_defect_is_found() {
         .step_by(at_depth(18, 1, 1))
     {
         let planted = Planted::from(*defect);
-        let play: Play = if OF_DISKS.contains(defect) {
+        let simulate: Simulate = if OF_DISKS.contains(defect) {
             power::run
         } else if OF_OUTAGES.contains(defect) {
             outages::run
@@ -290,7 +290,7 @@ fn each_defect_is_found() {
         } else {
             run
         };
-        match run_all(1..DEFECT_SEEDS + 1, |seed| play(seed, planted, false)) {
+        match run_all(1..DEFECT_SEEDS + 1, |seed| simulate(seed, planted, false)) {
             Ok(_) => unseen.push(defect),
             Err((seed, failure)) => {
                 let what = failure.what.lines().next().unwrap_or_default();

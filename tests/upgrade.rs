@@ -23,7 +23,7 @@ type Res = Result<(), BoxError>;
 const CLIENTS: usize = 8;
 
 /// The timeout of the test.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The actor type of the first release.
 struct First;
@@ -189,7 +189,7 @@ impl Upgrade {
 
 #[tokio::test]
 async fn no_call_fails_while_a_cluster_goes_to_the_next_release_and_back() -> Res {
-    timeout(PATIENCE, Box::pin(there_and_back())).await?
+    timeout(TEST_TIMEOUT, Box::pin(there_and_back())).await?
 }
 
 async fn there_and_back() -> Res {

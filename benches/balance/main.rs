@@ -44,7 +44,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const NODES: usize = 3;
 
 fn main() -> ExitCode {
-    support::main(node::play, drive)
+    support::main(node::run_role, drive)
 }
 
 #[derive(Clone, Copy)]

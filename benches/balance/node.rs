@@ -92,7 +92,7 @@ impl GenServer for Counter {
 }
 
 /// Runs the role `NUMBER SETTINGS`.
-pub(crate) async fn play(role: String) -> Res<()> {
+pub(crate) async fn run_role(role: String) -> Res<()> {
     let (number, settings) = role.split_once(' ').ok_or("no settings")?;
     let (number, settings): (usize, Settings) = (number.parse()?, serde_json::from_str(settings)?);
     let clients = Arc::new(Clients {
@@ -165,10 +165,10 @@ struct Clients {
 impl Clients {
     /// One client: calls these actors at random.
     async fn run(self: Arc<Self>, actors: Range<usize>) {
-        let mut dice: SmallRng = rand::make_rng();
+        let mut rng: SmallRng = rand::make_rng();
         while !self.stops.load(Relaxed) {
-            let actor = name("counter", dice.random_range(actors.clone()));
-            let (points, asked) = (dice.random_range(1..=POINTS_MAX), Instant::now());
+            let actor = name("counter", rng.random_range(actors.clone()));
+            let (points, asked) = (rng.random_range(1..=POINTS_MAX), Instant::now());
             let server = self.node.server::<Counter>(&actor);
             let outcome = server.call(|to| Call::Add(points, to)).await;
             self.record(points, asked.elapsed(), &outcome);

@@ -49,7 +49,7 @@ const STALL: Duration = Duration::from_secs(5);
 const STALL_WITH_NEW_NODE: Duration = Duration::from_secs(20);
 
 fn main() -> ExitCode {
-    support::main(node::play, drive)
+    support::main(node::run_role, drive)
 }
 
 struct Row {

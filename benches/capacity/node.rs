@@ -114,7 +114,7 @@ impl GenServer for Blob {
 }
 
 /// Runs the role `NAME SETTINGS`.
-pub(crate) async fn play(role: String) -> Res<()> {
+pub(crate) async fn run_role(role: String) -> Res<()> {
     let (name, settings) = role.split_once(' ').ok_or("no settings")?;
     let settings: Settings = serde_json::from_str(settings)?;
     let clients = Arc::new(Clients {

@@ -14,7 +14,7 @@ use crate::{naive, node};
 const IN_FLIGHT: [usize; 4] = [1, 64, 1_024, 8_192];
 
 /// Runs the role of a child process of this bench.
-pub(crate) async fn play(role: String) -> Res<()> {
+pub(crate) async fn run_role(role: String) -> Res<()> {
     let words: Vec<&str> = role.split(' ').collect();
     match words[..] {
         ["node", name, index, backups] => node::run(name, index.parse()?, backups.parse()?).await,

@@ -64,7 +64,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    support::main(drive::play, drive::drive)
+    support::main(drive::run_role, drive::drive)
 }
 
 /// This bench does not count allocations, since counting costs time.

@@ -18,7 +18,7 @@ use crate::support::process::lines;
 /// The number of keepers on the other node. Each player uses one of them.
 const KEEPERS: usize = 16;
 const COOKIE: &str = "a benchmark on loopback";
-const PATIENCE: Duration = Duration::from_secs(30);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Keeper;
 
@@ -130,7 +130,7 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await?;
+    tokio::time::timeout(DISCOVERY_TIMEOUT, found).await?;
     let mut players = Vec::new();
     for number in 0..PLAYERS {
         let player = Player {

@@ -46,19 +46,19 @@ impl Players {
         }
     }
 
-    async fn reward<G: Asked>(&self, node: &Node, at: usize) -> Res<()> {
+    async fn reward<G: PlayerType>(&self, node: &Node, at: usize) -> Res<()> {
         let player = node.server::<G>(&self.keys[at]);
         player.call(|to| Call::Reward(1, to)).await?;
         self.given[at].fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
-    async fn points<G: Asked>(&self, node: &Node, at: usize) -> Res<i64> {
+    async fn points<G: PlayerType>(&self, node: &Node, at: usize) -> Res<i64> {
         Ok(node.server::<G>(&self.keys[at]).call(Call::Points).await?)
     }
 
     /// Checks every player's total: no reward is lost or duplicated.
-    async fn check<G: Asked>(&self, node: &Node) -> Res<()> {
+    async fn check<G: PlayerType>(&self, node: &Node) -> Res<()> {
         for (at, given) in self.given.iter().enumerate() {
             let given = i64::try_from(given.load(Ordering::Relaxed))?;
             let points = self.points::<G>(node, at).await?;
@@ -72,13 +72,13 @@ impl Players {
 }
 
 /// Both actor types take the same calls.
-trait Asked: GenServer<Call = Call> {}
+trait PlayerType: GenServer<Call = Call> {}
 
-impl<G: GenServer<Call = Call>> Asked for G {}
+impl<G: GenServer<Call = Call>> PlayerType for G {}
 
 /// The kind of request that the clients make.
 #[derive(Clone, Copy)]
-enum Way {
+enum Workload {
     Floor,
     Local,
     Guests,
@@ -87,7 +87,7 @@ enum Way {
     GuestReads,
 }
 
-impl FromStr for Way {
+impl FromStr for Workload {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
@@ -140,9 +140,9 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
             println!("{}", crate::allocations());
             continue;
         }
-        let (way, in_flight, wait) = order(&line)?;
-        let (bench, way) = (bench.clone(), way.parse()?);
-        let sample = closed_loop(in_flight, wait, Arc::new(Clients { bench, way }));
+        let (workload, in_flight, wait) = order(&line)?;
+        let (bench, workload) = (bench.clone(), workload.parse()?);
+        let sample = closed_loop(in_flight, wait, Arc::new(Clients { bench, workload }));
         println!("{}", sample.await?);
     }
     let _ = bench.node.leave().await;
@@ -175,7 +175,7 @@ async fn prepare(node: Node, index: usize) -> Res<Bench> {
 
 struct Clients {
     bench: Arc<Bench>,
-    way: Way,
+    workload: Workload,
 }
 
 impl Give for Clients {
@@ -187,17 +187,17 @@ impl Give for Clients {
             guests,
             spread,
         } = &*self.bench;
-        match self.way {
-            Way::Floor => {
+        match self.workload {
+            Workload::Floor => {
                 ractor::call!(plain[at], |port| Reward(1, port))?;
             }
-            Way::Local => local.reward::<Player>(node, at).await?,
-            Way::Guests => guests.reward::<Guest>(node, at).await?,
-            Way::Spread => spread.reward::<Player>(node, at).await?,
-            Way::Reads => {
+            Workload::Local => local.reward::<Player>(node, at).await?,
+            Workload::Guests => guests.reward::<Guest>(node, at).await?,
+            Workload::Spread => spread.reward::<Player>(node, at).await?,
+            Workload::Reads => {
                 local.points::<Player>(node, at).await?;
             }
-            Way::GuestReads => {
+            Workload::GuestReads => {
                 guests.points::<Guest>(node, at).await?;
             }
         }

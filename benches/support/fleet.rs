@@ -10,7 +10,7 @@ use super::{Res, node, node_of};
 
 /// One request in this many is for a player of any node. The others are for players of the client's
 /// own node.
-const STRANGER_IN: u32 = 16;
+const ANY_PLAYER_ONE_IN: u32 = 16;
 
 /// A running node.
 pub(crate) struct Running {
@@ -32,7 +32,7 @@ pub(crate) struct Mode {
     /// Whether the nodes write their records to disk.
     pub(crate) has_disk: bool,
     /// Whether each node has the HTTP API, and is monitored through it.
-    pub(crate) has_door: bool,
+    pub(crate) has_http: bool,
     /// The bench executable that runs the nodes, if it is not this one.
     pub(crate) program: Option<&'static Path>,
 }
@@ -103,13 +103,13 @@ impl Fleet {
             idle_ms,
             shared,
             has_disk,
-            has_door,
+            has_http,
             ..
         } = self.mode;
         // The benches of earlier releases know the role only without these extras.
         let mut role = format!("node {name} {idle_ms} {shared}");
         role.extend(has_disk.then_some(" disk"));
-        role.extend(has_door.then_some(" door"));
+        role.extend(has_http.then_some(" door"));
         self.add_as(name, &role)
     }
 
@@ -193,7 +193,7 @@ impl Fleet {
         self.each(
             |node| {
                 let (from, to) = share(players, nodes, node);
-                format!("load {in_flight} {from} {to} {STRANGER_IN} {players} {start}")
+                format!("load {in_flight} {from} {to} {ANY_PLAYER_ONE_IN} {players} {start}")
             },
             |_, _| Ok(()),
         )

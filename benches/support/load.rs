@@ -102,22 +102,22 @@ pub(crate) async fn closed_loop(
     wait: Duration,
     give: Arc<impl Give>,
 ) -> Res<Sample> {
-    let clock = Arc::new(Clock::new()?);
+    let measurement = Arc::new(Measurement::new()?);
     let clients: Vec<_> = (0..in_flight)
-        .map(|client| tokio::spawn(one(client, clock.clone(), give.clone())))
+        .map(|client| tokio::spawn(run_client(client, measurement.clone(), give.clone())))
         .collect();
-    clock.enter(WARMING);
+    measurement.enter(WARMING);
     tokio::time::sleep(WARM_UP).await;
     let start = Instant::now();
-    clock.enter(COUNTING);
+    measurement.enter(COUNTING);
     tokio::time::sleep(wait).await;
-    clock.enter(OVER);
+    measurement.enter(OVER);
     let elapsed = start.elapsed();
     let mut uncounted = 0;
     for client in clients {
         uncounted += client.await??;
     }
-    let latency = clock.sum()?;
+    let latency = measurement.sum()?;
     Ok(Sample {
         count: latency.len(),
         uncounted,
@@ -141,7 +141,7 @@ thread_local! {
 }
 
 /// The data that the clients share: the phase of the measurement, and the latencies.
-struct Clock {
+struct Measurement {
     phase: AtomicU8,
     go: Notify,
     /// One histogram for each thread, or for a few threads. A histogram takes 140 KiB: if each client had one, the clients
@@ -149,7 +149,7 @@ struct Clock {
     latencies: Vec<Mutex<Histogram<u64>>>,
 }
 
-impl Clock {
+impl Measurement {
     fn new() -> Res<Self> {
         let histogram = || Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).map(Mutex::new);
         Ok(Self {
@@ -187,17 +187,21 @@ impl Clock {
 }
 
 /// Runs one client. Returns how many of its answers came before or after the measured time.
-async fn one(client: usize, clock: Arc<Clock>, give: Arc<impl Give>) -> Res<u64> {
-    let mut dice = SmallRng::seed_from_u64(client as u64);
+async fn run_client(
+    client: usize,
+    measurement: Arc<Measurement>,
+    give: Arc<impl Give>,
+) -> Res<u64> {
+    let mut rng = SmallRng::seed_from_u64(client as u64);
     let mut uncounted = 0;
-    clock.started().await;
+    measurement.started().await;
     let mut asked = Instant::now();
-    while clock.phase() != OVER {
-        give.give(dice.random_range(0..PLAYERS)).await?;
+    while measurement.phase() != OVER {
+        give.give(rng.random_range(0..PLAYERS)).await?;
         let answered = Instant::now();
-        if clock.phase() == COUNTING {
+        if measurement.phase() == COUNTING {
             let us = u64::try_from((answered - asked).as_micros()).unwrap_or(u64::MAX);
-            let latency = &clock.latencies[THREAD.with(|thread| *thread) % HISTOGRAMS];
+            let latency = &measurement.latencies[THREAD.with(|thread| *thread) % HISTOGRAMS];
             let mut latency = latency.lock().expect("no client panicked");
             latency.saturating_record(us.max(1));
         } else {

@@ -30,7 +30,7 @@ pub(crate) const ROLE: &str = "STATEKEEPER_BENCH_ROLE";
 pub(crate) const GUARDIAN: &str = "--guardian";
 
 /// Runs the bench or, if this process has a role, that role.
-pub(crate) fn main<F, G>(play: F, drive: impl FnOnce() -> Res<()>) -> ExitCode
+pub(crate) fn main<F, G>(run_role: F, drive: impl FnOnce() -> Res<()>) -> ExitCode
 where
     F: FnOnce(String) -> G,
     G: Future<Output = Res<()>>,
@@ -42,7 +42,7 @@ where
     let outcome = match std::env::var(ROLE) {
         Ok(role) => tokio::runtime::Runtime::new()
             .map_err(Into::into)
-            .and_then(|runtime| runtime.block_on(play(role))),
+            .and_then(|runtime| runtime.block_on(run_role(role))),
         Err(_) => drive(),
     };
     match outcome {

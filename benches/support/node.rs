@@ -31,7 +31,7 @@ use tower::ServiceExt;
 
 use super::player::{Call, Player, name};
 use super::process::lines;
-use super::timeline::{Timeline, Whom, now_us};
+use super::timeline::{Targets, Timeline, now_us};
 use super::{GUARDIAN, Res};
 
 /// How many players are created concurrently.
@@ -41,18 +41,18 @@ const MADE_AT_A_TIME: usize = 512;
 type Views = Arc<Mutex<Vec<(u64, usize, bool)>>>;
 
 /// Runs the role of a node.
-pub(crate) async fn play(role: String) -> Res<()> {
+pub(crate) async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["node", name, idle_ms, shared, ref extras @ ..] => {
-            let (has_disk, has_door) = (extras.contains(&"disk"), extras.contains(&"door"));
-            run(name, idle_ms.parse()?, shared.parse()?, has_disk, has_door).await
+            let (has_disk, has_http) = (extras.contains(&"disk"), extras.contains(&"door"));
+            run(name, idle_ms.parse()?, shared.parse()?, has_disk, has_http).await
         }
         _ => Err(format!("no such role: {role}").into()),
     }
 }
 
 /// Runs the node of that name until its input ends. If `shared`, its players share ractor actors.
-async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_door: bool) -> Res<()> {
+async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_http: bool) -> Res<()> {
     let this = std::env::current_exe()?.into_os_string();
     let config = Config {
         call_timeout: Duration::from_secs(60),
@@ -70,11 +70,11 @@ async fn run(name: &str, idle_ms: u64, shared: bool, has_disk: bool, has_door: b
         builder.register(Player {})
     };
     let node = builder.start().await?;
-    if has_door {
+    if has_http {
         let token =
             Token::read_or_create(node.data().ok_or("no data directory")?.join("http-token"))?;
-        let door = Http::new(&node, token.clone()).service();
-        tokio::spawn(look_in(door, token, name == "n0"));
+        let service = Http::new(&node, token.clone()).service();
+        tokio::spawn(poll_http(service, token, name == "n0"));
     }
     let views = Views::default();
     let watcher = tokio::spawn(watch(node.clone(), views.clone()));
@@ -149,14 +149,22 @@ impl Role {
                     .filter(|player| player.keepers.iter().any(|name| name.short() == keeper));
                 format!("{} {}", here.len(), kept.count())
             }
-            ["load", in_flight, from, to, stranger_in, all, start_us] => {
-                let whom = Whom {
+            [
+                "load",
+                in_flight,
+                from,
+                to,
+                any_player_one_in,
+                all,
+                start_us,
+            ] => {
+                let targets = Targets {
                     own: (from.parse()?, to.parse()?),
-                    stranger_in: stranger_in.parse()?,
+                    any_player_one_in: any_player_one_in.parse()?,
                     all: all.parse()?,
                 };
                 let (in_flight, start_us) = (in_flight.parse()?, start_us.parse()?);
-                self.load = Some(Timeline::start(&self.node, in_flight, whom, start_us)?);
+                self.load = Some(Timeline::start(&self.node, in_flight, targets, start_us)?);
                 "loading".to_owned()
             }
             ["window", from, to] => {
@@ -224,12 +232,15 @@ impl Role {
 }
 
 /// Polls the HTTP API as Prometheus does, and as the dashboard does if it is open on this node.
-async fn look_in(door: Service, token: Token, has_page: bool) {
+async fn poll_http(service: Service, token: Token, has_dashboard: bool) {
     loop {
-        for path in ["metrics"].into_iter().chain(has_page.then_some("cluster")) {
+        for path in ["metrics"]
+            .into_iter()
+            .chain(has_dashboard.then_some("cluster"))
+        {
             let request = Request::get(format!("http://localhost/{path}?token={}", token.as_str()));
             let request = request.body(Body::empty()).expect("it is a request");
-            let Ok(response) = door.clone().oneshot(request).await;
+            let Ok(response) = service.clone().oneshot(request).await;
             assert!(response.status().is_success(), "{response:?}");
         }
         tokio::time::sleep(Duration::from_millis(500)).await;

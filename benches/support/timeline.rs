@@ -39,11 +39,11 @@ struct Slot {
 
 /// The players that the clients of one node call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Whom {
+pub(crate) struct Targets {
     /// The players of this node: from, to.
     pub(crate) own: (usize, usize),
     /// One request in this many is for any player.
-    pub(crate) stranger_in: u32,
+    pub(crate) any_player_one_in: u32,
     pub(crate) all: usize,
 }
 
@@ -71,7 +71,7 @@ impl Timeline {
     pub(crate) fn start(
         node: &Node,
         in_flight: usize,
-        whom: Whom,
+        targets: Targets,
         start_us: u64,
     ) -> Res<(Arc<Self>, Vec<JoinHandle<()>>)> {
         let histogram = || Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).map(Mutex::new);
@@ -85,19 +85,19 @@ impl Timeline {
                 .map(|_| histogram())
                 .collect::<Result<_, _>>()?,
         });
-        let client = |number| tokio::spawn(timeline.clone().client(node.clone(), number, whom));
+        let client = |number| tokio::spawn(timeline.clone().client(node.clone(), number, targets));
         let clients = (0..in_flight).map(client).collect();
         Ok((timeline, clients))
     }
 
-    async fn client(self: Arc<Self>, node: Node, number: usize, whom: Whom) {
-        let mut dice = SmallRng::seed_from_u64(number as u64);
+    async fn client(self: Arc<Self>, node: Node, number: usize, targets: Targets) {
+        let mut rng = SmallRng::seed_from_u64(number as u64);
         let mut asked = now_us();
         while !self.stop.load(Relaxed) {
-            let player = if dice.random_ratio(1, whom.stranger_in) {
-                dice.random_range(0..whom.all)
+            let player = if rng.random_ratio(1, targets.any_player_one_in) {
+                rng.random_range(0..targets.all)
             } else {
-                dice.random_range(whom.own.0..whom.own.1)
+                rng.random_range(targets.own.0..targets.own.1)
             };
             let answer = node
                 .server::<Player>(&name("player", player))

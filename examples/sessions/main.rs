@@ -39,8 +39,8 @@ async fn main() -> Result<(), BoxError> {
         token.as_str()
     );
 
-    let door = Http::new(&node, token).expose::<Session>();
-    let app = Router::new().fallback_service(door.service());
+    let api = Http::new(&node, token).expose::<Session>();
+    let app = Router::new().fallback_service(api.service());
     tokio::spawn(axum::serve(listener, app).into_future());
 
     let (mut term, mut int) = (

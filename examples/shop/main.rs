@@ -70,7 +70,7 @@ async fn main() -> Result<(), BoxError> {
         };
         let listener = TcpListener::bind(("0.0.0.0", port)).await?;
         println!("http://localhost:{port}");
-        tokio::spawn(tell_backends(node.clone()));
+        tokio::spawn(print_backends(node.clone()));
         axum::serve(listener, web::routes(node.clone())).await
     };
     tokio::select! {
@@ -101,7 +101,7 @@ async fn introduce(node: Node, frontends: Vec<u16>) {
 }
 
 /// Prints which backends come and go.
-async fn tell_backends(node: Node) {
+async fn print_backends(node: Node) {
     let mut known: Vec<NodeName> = Vec::new();
     loop {
         let of = |hosts: Option<&Vec<NodeName>>| hosts.cloned().unwrap_or_default();

@@ -17,9 +17,9 @@ use statekeeper::{CallError, Node, Server};
 use super::store::{Call, Item, Refusal, STORE, Store};
 
 /// How long an item is cached.
-const SHOWN: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(2);
 /// How long an order is retried.
-const TRIED: Duration = Duration::from_secs(30);
+const RETRY_FOR: Duration = Duration::from_secs(30);
 
 /// A frontend's cache. It can be lost at any time.
 #[derive(Default)]
@@ -126,7 +126,7 @@ async fn all(State(shop): State<Shop>) -> Result<Html<String>, Problem> {
 }
 
 async fn show(State(shop): State<Shop>, Path(id): Path<u32>) -> Result<Html<String>, Problem> {
-    let is_fresh = |(asked, _): &&(Instant, Item)| asked.elapsed() < SHOWN;
+    let is_fresh = |(asked, _): &&(Instant, Item)| asked.elapsed() < CACHE_TTL;
     let known = shop.cache(|cache| Some(cache.shown.get(&id).filter(is_fresh)?.1.clone()));
     let item = match known {
         Some(item) => item,
@@ -161,7 +161,7 @@ async fn buy(
     Path(item): Path<u32>,
     Form(Order { order }): Form<Order>,
 ) -> Result<Html<String>, Problem> {
-    let store = shop.store().retry_for(TRIED);
+    let store = shop.store().retry_for(RETRY_FOR);
     let bought = store.call(|to| Call::Buy { item, order, to }).await?;
     shop.cache(|cache| cache.shown.remove(&item));
     match bought {

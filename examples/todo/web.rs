@@ -15,7 +15,7 @@ use statekeeper::{CallError, Node, Server};
 use crate::list::{Call, Entry, List, Refusal};
 
 /// How long a change is retried.
-const TRIED: Duration = Duration::from_secs(10);
+const RETRY_FOR: Duration = Duration::from_secs(10);
 
 pub(crate) fn routes(node: Node) -> Router {
     Router::new()
@@ -104,7 +104,7 @@ impl Asked {
 }
 
 async fn add(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
-    let (entry, list) = (asked.entry()?, asked.list(&node)?.retry_for(TRIED));
+    let (entry, list) = (asked.entry()?, asked.list(&node)?.retry_for(RETRY_FOR));
     let id = list.call(|to| Call::Add(entry, to)).await??;
     Ok(format!("{id}\n"))
 }
@@ -127,13 +127,13 @@ async fn entries(State(node): State<Node>, Query(asked): Query<Asked>) -> Result
 
 async fn change(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
     let (id, entry) = (asked.id()?, asked.entry()?);
-    let list = asked.list(&node)?.retry_for(TRIED);
+    let list = asked.list(&node)?.retry_for(RETRY_FOR);
     list.call(|to| Call::Change(id, entry, to)).await??;
     Ok("changed\n".to_owned())
 }
 
 async fn delete(State(node): State<Node>, Query(asked): Query<Asked>) -> Result<String, Problem> {
-    let (id, list) = (asked.id()?, asked.list(&node)?.retry_for(TRIED));
+    let (id, list) = (asked.id()?, asked.list(&node)?.retry_for(RETRY_FOR));
     list.call(|to| Call::Delete(id, to)).await??;
     Ok("deleted\n".to_owned())
 }

@@ -5,14 +5,14 @@
 use crate::sync::{AtomicBool, Mutex, Ordering, lock};
 
 /// The buffer.
-pub(crate) struct Batch<T> {
+pub(crate) struct BatchBuffer<T> {
     /// None once the buffer is closed.
     items: Mutex<Option<Vec<T>>>,
     /// Whether a reader is taking items, or is about to.
     is_claimed: AtomicBool,
 }
 
-impl<T> Batch<T> {
+impl<T> BatchBuffer<T> {
     pub(crate) fn new() -> Self {
         Self {
             items: Mutex::new(Some(Vec::new())),

@@ -9,38 +9,38 @@ use slab::Slab;
 use tokio::sync::oneshot;
 
 use crate::panics::caught;
-use crate::protocol::engine::{Answer, Located, Page};
+use crate::protocol::engine::{CallAnswer, Located, Page};
 use crate::protocol::part::TICK_MS;
 use crate::protocol::types::Key;
 
-use super::load::{Load, Waits};
+use super::load::{ShardLoad, WaitingGuard};
 
 /// The sending half of a client's reply channel.
-pub(crate) enum Port {
+pub(crate) enum ReplySender {
     /// A client that called an actor.
-    Call(oneshot::Sender<Answer>, Client),
+    Call(oneshot::Sender<CallAnswer>, ClientInfo),
     /// A client that asked where an actor is.
-    Locate(oneshot::Sender<Result<Option<Located>, Answer>>),
+    Locate(oneshot::Sender<Result<Option<Located>, CallAnswer>>),
     /// A client that lists keys.
-    List(oneshot::Sender<Result<Page, Answer>>),
+    List(oneshot::Sender<Result<Page, CallAnswer>>),
 }
 
 /// What a shard must know about a client.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Client {
+pub(crate) struct ClientInfo {
     /// The client's timeout, in ticks.
-    patience: u32,
+    timeout: u32,
     /// Whether the client is a handler on this node. Its calls run even while the node is leaving,
     /// because another call may be waiting for that handler.
-    is_inside: bool,
+    is_handler: bool,
 }
 
-impl Client {
-    pub(crate) fn new(patience: Duration, is_inside: bool) -> Self {
-        let patience = in_ticks(patience);
+impl ClientInfo {
+    pub(crate) fn new(timeout: Duration, is_handler: bool) -> Self {
+        let timeout = in_ticks(timeout);
         Self {
-            patience,
-            is_inside,
+            timeout,
+            is_handler,
         }
     }
 }
@@ -55,26 +55,26 @@ pub(super) fn in_ticks(time: Duration) -> u32 {
     u32::try_from(ticks).unwrap_or(u32::MAX).min(u32::MAX / 2)
 }
 
-impl Port {
+impl ReplySender {
     /// Whether the client is a handler on this node.
-    pub(super) fn is_inside(&self) -> bool {
-        matches!(self, Self::Call(_, client) if client.is_inside)
+    pub(super) fn is_handler(&self) -> bool {
+        matches!(self, Self::Call(_, client) if client.is_handler)
     }
 
     /// Answers the client, unless it has given up.
-    pub(super) fn answer(self, answer: Answer) {
+    pub(super) fn answer(self, answer: CallAnswer) {
         match self {
             // This wakes the client, whose waker may be application code.
-            Self::Call(port, _) => drop(caught(|| port.send(answer))),
-            Self::Locate(port) => drop(port.send(Err(answer))),
-            Self::List(port) => drop(port.send(Err(answer))),
+            Self::Call(reply_tx, _) => drop(caught(|| reply_tx.send(answer))),
+            Self::Locate(reply_tx) => drop(reply_tx.send(Err(answer))),
+            Self::List(reply_tx) => drop(reply_tx.send(Err(answer))),
         }
     }
 }
 
 /// Why a call is rejected before it has any effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Refused {
+pub(crate) enum CallRejection {
     /// Too many clients or bytes are waiting (backpressure).
     Overloaded,
     /// The shard has shut down.
@@ -82,29 +82,29 @@ pub(crate) enum Refused {
 }
 
 /// How the client receives the reply to its call.
-pub(crate) enum Reply {
+pub(crate) enum CallReply {
     /// The actor has already answered.
-    Now(Answer),
+    Now(CallAnswer),
     /// The shard will answer, and enforces the timeout.
-    Later(Wait<Answer>),
+    Later(ReplyReceiver<CallAnswer>),
     /// The actor's handler is suspended, and the shard sets no timeout for it. The client must
     /// enforce its own.
-    FromHandler(Wait<Answer>),
+    FromHandler(ReplyReceiver<CallAnswer>),
 }
 
 /// The receiving half of a client's reply channel. It counts the client as waiting.
 #[derive(Debug)]
-pub(crate) struct Wait<T> {
+pub(crate) struct ReplyReceiver<T> {
     answer: oneshot::Receiver<T>,
-    _counted: Waits,
+    _counted: WaitingGuard,
 }
 
-impl<T> Wait<T> {
+impl<T> ReplyReceiver<T> {
     /// Creates a reply channel, and returns both halves.
-    pub(super) fn begin(load: &Arc<Load>) -> (oneshot::Sender<T>, Self) {
-        let (port, answer) = oneshot::channel();
+    pub(super) fn begin(load: &Arc<ShardLoad>) -> (oneshot::Sender<T>, Self) {
+        let (reply_tx, answer) = oneshot::channel();
         let _counted = load.wait();
-        (port, Self { answer, _counted })
+        (reply_tx, Self { answer, _counted })
     }
 
     /// Waits for the answer. Returns None if the sender was dropped.
@@ -116,33 +116,33 @@ impl<T> Wait<T> {
 /// The reply senders of the calls that are pending in the shard, by token. The shard identifies a
 /// client only by its token. If a sender is dropped, its client learns that the outcome is unknown.
 #[derive(Default)]
-pub(super) struct Ports {
-    entries: Slab<Entry>,
+pub(super) struct PendingReplies {
+    entries: Slab<PendingReply>,
     /// Counts the calls so far, so that no token is used twice.
     serial: u32,
     /// The shard's clock. It may wrap around, since no call waits that long.
     tick: u32,
 }
 
-struct Entry {
+struct PendingReply {
     serial: u32,
     since: u32,
     /// The key under which the shard holds the call, needed to cancel it. None if the actor has
     /// already handled the call.
     key: Option<Key>,
-    port: Port,
+    reply_tx: ReplySender,
 }
 
-impl Ports {
+impl PendingReplies {
     /// Adds a client, and returns its token.
-    pub(super) fn add(&mut self, key: Option<Key>, port: Port) -> u64 {
+    pub(super) fn add(&mut self, key: Option<Key>, reply_tx: ReplySender) -> u64 {
         self.serial = self.serial.wrapping_add(1);
         let (serial, since) = (self.serial, self.tick);
-        let entry = Entry {
+        let entry = PendingReply {
             serial,
             since,
             key,
-            port,
+            reply_tx,
         };
         token_of(serial, self.entries.insert(entry))
     }
@@ -150,38 +150,38 @@ impl Ports {
     /// Prefetches the reply channels of these clients in one pass. They have left the CPU cache
     /// while the clients waited.
     pub(super) fn prefetch(&self, tokens: impl Iterator<Item = u64>) {
-        for entry in tokens.filter_map(|token| self.entries.get(place_of(token))) {
-            if let Port::Call(port, _) = &entry.port {
-                std::hint::black_box(port.is_closed());
+        for entry in tokens.filter_map(|token| self.entries.get(index_of(token))) {
+            if let ReplySender::Call(reply_tx, _) = &entry.reply_tx {
+                std::hint::black_box(reply_tx.is_closed());
             }
         }
     }
 
     /// Removes and returns a client's sender, if the client is still waiting.
-    pub(super) fn take(&mut self, token: u64) -> Option<Port> {
-        let place = place_of(token);
-        let entry = self.entries.get(place)?;
-        (token_of(entry.serial, place) == token).then(|| self.entries.remove(place).port)
+    pub(super) fn take(&mut self, token: u64) -> Option<ReplySender> {
+        let index = index_of(token);
+        let entry = self.entries.get(index)?;
+        (token_of(entry.serial, index) == token).then(|| self.entries.remove(index).reply_tx)
     }
 
     /// Advances the clock by one tick, and drops the clients that have timed out. Clients that
     /// called an actor have their own timeout; the argument applies to all others. Returns the
     /// tokens and keys of the calls that the shard must cancel.
-    pub(super) fn tick(&mut self, patience: Duration) -> Vec<(u64, Key)> {
-        let patience = in_ticks(patience);
+    pub(super) fn tick(&mut self, timeout: Duration) -> Vec<(u64, Key)> {
+        let timeout = in_ticks(timeout);
         let mut late = Vec::new();
         self.tick = self.tick.wrapping_add(1);
         let now = self.tick;
-        self.entries.retain(|place, entry| {
-            let patience = match entry.port {
-                Port::Call(_, client) => client.patience,
-                Port::Locate(_) | Port::List(_) => patience,
+        self.entries.retain(|index, entry| {
+            let timeout = match entry.reply_tx {
+                ReplySender::Call(_, client) => client.timeout,
+                ReplySender::Locate(_) | ReplySender::List(_) => timeout,
             };
             // Allow one more tick, since the tick after a late one comes early. No client may time
             // out too soon.
-            let waits = now.wrapping_sub(entry.since) <= patience + 1;
+            let waits = now.wrapping_sub(entry.since) <= timeout + 1;
             if !waits && let Some(key) = entry.key.take() {
-                late.push((token_of(entry.serial, place), key));
+                late.push((token_of(entry.serial, index), key));
             }
             waits
         });
@@ -189,57 +189,63 @@ impl Ports {
     }
 }
 
-fn place_of(token: u64) -> usize {
+fn index_of(token: u64) -> usize {
     (token & u64::from(u32::MAX)) as usize
 }
 
 /// The highest bit stays clear: tokens with that bit are reserved for the shard itself.
-fn token_of(serial: u32, place: usize) -> u64 {
-    u64::from(serial & u32::MAX >> 1) << 32 | place as u64
+fn token_of(serial: u32, index: usize) -> u64 {
+    u64::from(serial & u32::MAX >> 1) << 32 | index as u64
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::Kind;
+    use crate::protocol::types::ActorKind;
 
-    fn port() -> (Port, oneshot::Receiver<Answer>) {
-        let (port, answer) = oneshot::channel();
-        (Port::Call(port, Client::new(TICK, false)), answer)
+    fn reply_tx() -> (ReplySender, oneshot::Receiver<CallAnswer>) {
+        let (reply_tx, answer) = oneshot::channel();
+        (
+            ReplySender::Call(reply_tx, ClientInfo::new(TICK, false)),
+            answer,
+        )
     }
 
     #[test]
     fn an_answer_goes_to_who_asked_and_to_nobody_who_came_after() {
-        let mut ports = Ports::default();
-        let answer = |ports: &mut Ports, token, answer| {
-            let port = ports.take(token);
-            port.map(|port| port.answer(answer)).is_some()
+        let mut pending = PendingReplies::default();
+        let answer = |pending: &mut PendingReplies, token, answer| {
+            let reply_tx = pending.take(token);
+            reply_tx.map(|reply_tx| reply_tx.answer(answer)).is_some()
         };
-        let (first, mut to_first) = port();
-        let token = ports.add(None, first);
-        assert!(answer(&mut ports, token, Answer::Overloaded));
-        assert_eq!(to_first.try_recv(), Ok(Answer::Overloaded));
-        let (second, mut to_second) = port();
-        let other = ports.add(None, second);
-        assert!(!answer(&mut ports, token, Answer::Overloaded));
+        let (first, mut to_first) = reply_tx();
+        let token = pending.add(None, first);
+        assert!(answer(&mut pending, token, CallAnswer::Overloaded));
+        assert_eq!(to_first.try_recv(), Ok(CallAnswer::Overloaded));
+        let (second, mut to_second) = reply_tx();
+        let other = pending.add(None, second);
+        assert!(!answer(&mut pending, token, CallAnswer::Overloaded));
         assert!(to_second.try_recv().is_err());
-        assert!(answer(&mut ports, other, Answer::Leaving));
-        assert_eq!(to_second.try_recv(), Ok(Answer::Leaving));
+        assert!(answer(&mut pending, other, CallAnswer::Leaving));
+        assert_eq!(to_second.try_recv(), Ok(CallAnswer::Leaving));
     }
 
     #[test]
-    fn who_has_waited_too_long_is_given_up_with_its_call() {
-        let mut ports = Ports::default();
-        let key = Key::new(Kind(1), "a");
-        let (reply_tx_of_shard, mut late) = port();
-        let token = ports.add(Some(key.clone()), reply_tx_of_shard);
-        let (port_of_handled, mut late_too) = port();
-        ports.add(None, port_of_handled);
-        let (port, mut patient) = oneshot::channel();
-        ports.add(None, Port::Call(port, Client::new(3 * TICK, false)));
-        assert_eq!(ports.tick(TICK), []);
-        assert_eq!(ports.tick(TICK), []);
-        assert_eq!(ports.tick(TICK), [(token, key)]);
+    fn a_client_that_times_out_is_dropped_and_its_call_cancelled() {
+        let mut pending = PendingReplies::default();
+        let key = Key::new(ActorKind(1), "a");
+        let (reply_tx_of_shard, mut late) = reply_tx();
+        let token = pending.add(Some(key.clone()), reply_tx_of_shard);
+        let (reply_tx_of_handled, mut late_too) = reply_tx();
+        pending.add(None, reply_tx_of_handled);
+        let (reply_tx, mut patient) = oneshot::channel();
+        pending.add(
+            None,
+            ReplySender::Call(reply_tx, ClientInfo::new(3 * TICK, false)),
+        );
+        assert_eq!(pending.tick(TICK), []);
+        assert_eq!(pending.tick(TICK), []);
+        assert_eq!(pending.tick(TICK), [(token, key)]);
         assert_eq!(patient.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         for answer in [&mut late, &mut late_too] {
             assert_eq!(answer.try_recv(), Err(oneshot::error::TryRecvError::Closed));

@@ -11,26 +11,26 @@ use tokio::task::JoinHandle;
 use crate::error::DiskError;
 use crate::protocol::load::NodeLoad;
 use crate::protocol::members::Status;
-use crate::protocol::types::{Kind, NodeId};
+use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
 use crate::sync::lock;
 
-use super::memory::Counts;
+use super::memory::MemoryCounts;
 use super::messages::ToShard;
-use super::rebalancer::Progress;
+use super::rebalancer::MoveProgress;
 use super::shared::Shared;
 use super::sure;
 
 /// The sampler. It holds the task that drops surplus records, while one is running.
 #[derive(Default)]
-pub(super) struct Capacity(Option<JoinHandle<()>>);
+pub(super) struct LoadSampler(Option<JoinHandle<()>>);
 
-impl Capacity {
+impl LoadSampler {
     /// Takes a sample. The shards read the result on their next tick.
     pub(super) fn tick(&mut self, shared: &Arc<Shared>) {
         let (me, status) = (shared.me(), shared.info.borrow().status);
-        let mut counts = Counts::default();
-        let mut busy = BTreeMap::<Kind, u64>::new();
+        let mut counts = MemoryCounts::default();
+        let mut busy = BTreeMap::<ActorKind, u64>::new();
         let (mut moves, mut scans) = (0, (u64::MAX, 0));
         for shard in &shared.shards {
             let (holdings, actors) = (*lock(&shard.holdings), lock(&shard.actors));
@@ -50,7 +50,7 @@ impl Capacity {
         memory.sample(&me, counts, status == Status::Syncing);
         let short = memory.limits().map(|it| it.room.short).unwrap_or_default();
         let is_available = status == Status::Serving && !shared.drains.load(Acquire);
-        let counted = (busy.into_iter().collect(), Progress { moves, scans });
+        let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
         lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
         let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
         if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -69,9 +69,9 @@ impl Shared {
     }
 
     /// Records the load that a peer has reported.
-    pub(super) fn hear_load(&self, from: &NodeId, load: NodeLoad) {
-        self.memory().hear(from, load.memory);
-        lock(&self.rebalancer).hear(from, load.actors);
+    pub(super) fn record_peer_load(&self, from: &NodeId, load: NodeLoad) {
+        self.memory().record_peer_usage(from, load.memory);
+        lock(&self.rebalancer).record_peer_activity(from, load.actors);
     }
 
     /// Passes the members of a view to memory admission control and the rebalancer.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::call::{Calls, read_outcome};
+use crate::call::{CallTransport, read_outcome};
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
@@ -18,7 +18,7 @@ pub(super) fn spawn(shard: Arc<ShardHandle>, casts: Vec<Cast>) {
     let queued = shard.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
         send(
-            &*shard.this_node.calls,
+            &*shard.this_node.transport,
             &shard.this_node.throttles.casts,
             casts,
         )
@@ -37,8 +37,8 @@ pub(super) fn report_dropped(shard: &ShardHandle, key: &Key) {
 }
 
 /// Sends casts, and logs those that fail, subject to the rate limit.
-async fn send(calls: &dyn Calls, limit: &Throttle, casts: Vec<Cast>) {
-    let begin = |Cast { key, request }| (calls.ask(key.borrowed(), request, None), key);
+async fn send(transport: &dyn CallTransport, limit: &Throttle, casts: Vec<Cast>) {
+    let begin = |Cast { key, request }| (transport.ask(key.borrowed(), request, None), key);
     let begun: Vec<_> = casts.into_iter().map(begin).collect();
     for (asked, key) in begun {
         let outcome = match asked {

@@ -9,48 +9,48 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use crate::call::Version;
-use crate::protocol::part::ASKED_AGAIN_MS;
+use crate::protocol::part::WATCH_POLL_MS;
 use crate::protocol::types::Key;
 use crate::sync::lock;
 
 /// The longest interval between two polls of a version.
-pub(super) const ASKED_AGAIN: Duration = Duration::from_millis(ASKED_AGAIN_MS);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(WATCH_POLL_MS);
 
 /// The actors to which local clients are subscribed.
 #[derive(Default)]
-pub(crate) struct Changes(Mutex<HashMap<Key, Followed>>);
+pub(crate) struct Subscriptions(Mutex<HashMap<Key, Subscription>>);
 
 /// The subscription to one actor's version.
 #[derive(Clone)]
-pub(super) struct Followed {
+pub(super) struct Subscription {
     version: watch::Sender<Version>,
     /// Wakes the polling task when the actor has changed.
     changed: Arc<Notify>,
 }
 
-impl Changes {
+impl Subscriptions {
     /// Subscribes to the latest version of an actor that this node has seen. For the first
     /// subscriber, `begin` must start the polling task.
     pub(super) fn follow(
         &self,
         key: &Key,
-        begin: impl FnOnce(Followed),
+        begin: impl FnOnce(Subscription),
     ) -> watch::Receiver<Version> {
         match lock(&self.0).entry(key.clone()) {
-            Entry::Occupied(followed) => followed.get().version.subscribe(),
+            Entry::Occupied(subscription) => subscription.get().version.subscribe(),
             Entry::Vacant(entry) => {
                 let (version, latest) = watch::channel(Version::default());
                 let changed = Arc::new(Notify::new());
-                begin(entry.insert(Followed { version, changed }).clone());
+                begin(entry.insert(Subscription { version, changed }).clone());
                 latest
             }
         }
     }
 
     /// Handles a change notification from the actor's owner.
-    pub(super) fn hear(&self, key: &Key) {
-        if let Some(followed) = lock(&self.0).get(key) {
-            followed.changed.notify_one();
+    pub(super) fn notify(&self, key: &Key) {
+        if let Some(subscription) = lock(&self.0).get(key) {
+            subscription.changed.notify_one();
         }
     }
 
@@ -61,17 +61,17 @@ impl Changes {
 
     /// Removes the subscription to an actor if it has no subscribers left. Returns whether it is
     /// gone.
-    pub(super) fn is_over(&self, key: &Key) -> bool {
-        let mut followed = lock(&self.0);
-        let is_over = |it: &Followed| it.version.receiver_count() == 0;
-        followed.get(key).is_none_or(is_over) && {
-            followed.remove(key);
+    pub(super) fn remove_if_unused(&self, key: &Key) -> bool {
+        let mut subscription = lock(&self.0);
+        let is_over = |it: &Subscription| it.version.receiver_count() == 0;
+        subscription.get(key).is_none_or(is_over) && {
+            subscription.remove(key);
             true
         }
     }
 }
 
-impl Followed {
+impl Subscription {
     /// Records the version that the actor's owner has reported.
     pub(super) fn set(&self, now: Version) {
         self.version.send_if_modified(|last| {

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::call::{self, Calls, HandlersCall, Question, WAITING_MAX};
+use crate::call::{self, CALL_CHAIN_MAX, CallTransport, DeadlockProbe, HandlersCall};
 use crate::encoding;
 use crate::protocol::types::Key;
 use crate::sync::lock;
@@ -53,9 +53,9 @@ pub(crate) struct OpenCall {
 pub(crate) struct OpenCalls(Mutex<HashMap<u64, Vec<OpenCall>>>);
 
 /// Counts a call as open until this is dropped.
-struct Noted<'a>(&'a OpenCalls, HandlersCall);
+struct OpenCallGuard<'a>(&'a OpenCalls, HandlersCall);
 
-impl Drop for Noted<'_> {
+impl Drop for OpenCallGuard<'_> {
     fn drop(&mut self) {
         let Self(OpenCalls(open), call) = self;
         let mut open = lock(open);
@@ -69,12 +69,12 @@ impl Drop for Noted<'_> {
 }
 
 impl OpenCalls {
-    fn register(&self, call: HandlersCall, at: Key) -> Noted<'_> {
+    fn register(&self, call: HandlersCall, at: Key) -> OpenCallGuard<'_> {
         let number = call.number;
         let mut open = lock(&self.0);
         let of_handler = open.entry(call.caller).or_default();
         of_handler.push(OpenCall { number, at });
-        Noted(self, call)
+        OpenCallGuard(self, call)
     }
 
     /// The calls that an actor's handler waits for.
@@ -87,43 +87,47 @@ impl OpenCalls {
 /// Waits for the answer to a handler's call, and has the call aborted if it is chosen to break a
 /// deadlock.
 pub(crate) async fn answer<T>(
-    (calls, open): (Arc<dyn Calls>, &OpenCalls),
+    (transport, open): (Arc<dyn CallTransport>, &OpenCalls),
     call: HandlersCall,
     at: Key,
     answer: impl Future<Output = T>,
 ) -> T {
-    let _noted = open.register(call, at.clone());
+    let _guard = open.register(call, at.clone());
     tokio::select! {
         biased;
         answer = answer => answer,
-        never = watch(&*calls, call, &at) => match never {},
+        never = detect_deadlock(&*transport, call, &at) => match never {},
     }
 }
 
 /// Probes for a deadlock repeatedly, with exponential backoff.
-async fn watch(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Infallible {
+async fn detect_deadlock(
+    transport: &dyn CallTransport,
+    call: HandlersCall,
+    at: &Key,
+) -> Infallible {
     let mut pause = PAUSE;
     loop {
-        calls.sleep(pause).await;
+        transport.sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
-        let circle = circle(calls, call, at).await;
-        let is_greatest = circle.iter().max() == Some(&(true, call.number));
-        if is_greatest && self::circle(calls, call, at).await == circle {
-            ask(calls, at, call.number, true).await;
+        let cycle = cycle(transport, call, at).await;
+        let is_greatest = cycle.iter().max() == Some(&(true, call.number));
+        if is_greatest && self::cycle(transport, call, at).await == cycle {
+            ask(transport, at, call.number, true).await;
         }
     }
 }
 
 /// The calls that form a cycle with this one, each as (is it queued, its number). Empty if there is
 /// no cycle.
-async fn circle(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Vec<(bool, u64)> {
+async fn cycle(transport: &dyn CallTransport, call: HandlersCall, at: &Key) -> Vec<(bool, u64)> {
     let mut asked = BTreeSet::new();
     let mut next = vec![(at.clone(), call.number, Vec::new())];
     while let Some((server, number, mut path)) = next.pop() {
-        if asked.len() == WAITING_MAX || !asked.insert(server.hash()) {
+        if asked.len() == CALL_CHAIN_MAX || !asked.insert(server.hash()) {
             continue;
         }
-        let (is_queued, open) = ask(calls, &server, number, false).await;
+        let (is_queued, open) = ask(transport, &server, number, false).await;
         path.push((is_queued, number));
         if server.hash() == call.caller {
             return path;
@@ -135,10 +139,15 @@ async fn circle(calls: &dyn Calls, call: HandlersCall, at: &Key) -> Vec<(bool, u
 }
 
 /// Probes the actor that received a call: is the call still queued, and whom does the actor's own
-/// handler wait for? For `refuses`, see [`Question`].
-async fn ask(calls: &dyn Calls, server: &Key, number: u64, refuses: bool) -> (bool, Vec<OpenCall>) {
-    let question = Question { number, refuses }.request();
-    let Ok(asked) = calls.ask(server.borrowed(), question, Some(PAUSE_MAX)) else {
+/// handler wait for? For `aborts`, see [`DeadlockProbe`].
+async fn ask(
+    transport: &dyn CallTransport,
+    server: &Key,
+    number: u64,
+    aborts: bool,
+) -> (bool, Vec<OpenCall>) {
+    let probe = DeadlockProbe { number, aborts }.request();
+    let Ok(asked) = transport.ask(server.borrowed(), probe, Some(PAUSE_MAX)) else {
         return Default::default();
     };
     // An actor that is lost or is moving is probed again later.

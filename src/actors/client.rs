@@ -10,17 +10,17 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::call::meter::Meter;
-use crate::call::{self, Asked, Calls, Probe, Version};
+use crate::call::{self, CallTransport, ExistenceProbe, StartedCall, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::{Answer, Located, Page, Request, Selection};
+use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::members::Status;
 use crate::protocol::part::requests;
-use crate::protocol::types::{Epoch, Key, KeyRef, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
-use super::calls::{Client, Refused, Reply, Wait};
-use super::changes::{ASKED_AGAIN, Followed};
+use super::calls::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
+use super::changes::{POLL_INTERVAL, Subscription};
 use super::circles;
 use super::condemned;
 use super::messages::ToShard;
@@ -29,7 +29,7 @@ use super::shared::Shared;
 use super::sure;
 
 /// The pause before a failed version poll is retried.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Shared {
     /// Stops accepting calls from clients, and ends their subscriptions.
@@ -60,7 +60,7 @@ impl Shared {
     /// request does prove it.
     async fn refused_probe(
         &self,
-        probe: Probe,
+        probe: ExistenceProbe,
         key: KeyRef<'_>,
         time_left: Duration,
     ) -> Result<Blob, CallError> {
@@ -78,7 +78,7 @@ impl Shared {
     pub(crate) async fn keys(
         &self,
         shard: usize,
-        kind: Kind,
+        kind: ActorKind,
         from: u64,
         selection: Selection,
     ) -> Result<Page, CallError> {
@@ -93,7 +93,7 @@ impl Shared {
     async fn found<T>(
         &self,
         shard: &ShardHandle,
-        asked: Result<Wait<Result<T, Answer>>, Refused>,
+        asked: Result<ReplyReceiver<Result<T, CallAnswer>>, CallRejection>,
     ) -> Result<T, CallError> {
         match asked.map_err(refused)?.answer().await {
             Some(found) => found.map_err(|answer| self.refusal(&answer)),
@@ -101,19 +101,21 @@ impl Shared {
         }
     }
 
-    fn refusal(&self, answer: &Answer) -> CallError {
+    fn refusal(&self, answer: &CallAnswer) -> CallError {
         match answer {
-            Answer::Overloaded => CallError::Overloaded,
-            Answer::Full => {
+            CallAnswer::Overloaded => CallError::Overloaded,
+            CallAnswer::Full => {
                 self.shards[0].this_node.report_refusal();
                 CallError::Full
             }
-            Answer::Unavailable => self.unavailable(),
-            Answer::Leaving => CallError::Leaving,
-            Answer::NotHosted => CallError::NotHosted,
-            Answer::NotServing => self.not_serving(),
-            Answer::Quarantined(request) => CallError::Crashed(self.crash_of(request)),
-            Answer::Unknown | Answer::Reply(_) | Answer::Elsewhere(_) => CallError::Lost,
+            CallAnswer::Unavailable => self.unavailable(),
+            CallAnswer::Leaving => CallError::Leaving,
+            CallAnswer::NotHosted => CallError::NotHosted,
+            CallAnswer::NotServing => self.not_serving(),
+            CallAnswer::Quarantined(request) => CallError::Crashed(self.crash_of(request)),
+            CallAnswer::Unknown | CallAnswer::Reply(_) | CallAnswer::Elsewhere(_) => {
+                CallError::Lost
+            }
         }
     }
 
@@ -146,27 +148,27 @@ impl Shared {
 }
 
 /// The transport from a node's clients to local and remote actors.
-pub(crate) struct NodeCalls {
+pub(crate) struct NodeTransport {
     shared: Arc<Shared>,
     /// Whether the callers are handlers.
-    is_inside: bool,
+    is_handler: bool,
 }
 
-impl NodeCalls {
+impl NodeTransport {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         Self {
             shared: Arc::clone(shared),
-            is_inside: false,
+            is_handler: false,
         }
     }
 }
 
 /// The same transport for use inside the node. It does not keep the node alive.
-pub(crate) struct WeakNodeCalls(pub(crate) Weak<Shared>);
+pub(crate) struct WeakNodeTransport(pub(crate) Weak<Shared>);
 
-impl Calls for NodeCalls {
-    fn meter(&self, kind: Kind, name: &'static str) -> Option<&Meter> {
-        self.shared.tally.meters.get()?.of(kind, name)
+impl CallTransport for NodeTransport {
+    fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {
+        self.shared.stats.meters.get()?.of(kind, name)
     }
 
     fn is_leaving(&self) -> bool {
@@ -174,7 +176,7 @@ impl Calls for NodeCalls {
     }
 
     fn begin_durable(&self) -> Result<Epoch, CallError> {
-        if !self.is_inside {
+        if !self.is_handler {
             self.shared.shard_that_serves(0)?;
         }
         sure::begin(&self.shared)
@@ -183,10 +185,10 @@ impl Calls for NodeCalls {
     fn on_disk(
         &self,
         since: Epoch,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
-        let patience = patience.unwrap_or(self.shared.config.call_timeout);
-        sure::wait(&self.shared, since, patience)
+        let time_limit = time_limit.unwrap_or(self.shared.config.call_timeout);
+        sure::wait(&self.shared, since, time_limit)
     }
 
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
@@ -194,33 +196,37 @@ impl Calls for NodeCalls {
             return Err(CallError::Leaving);
         }
         let key = key.to_key();
-        let begin = |followed| {
-            let task = follow(Arc::downgrade(&self.shared), key.clone(), followed);
+        let begin = |subscription| {
+            let task = follow(Arc::downgrade(&self.shared), key.clone(), subscription);
             // Spawn on the node's runtime, because the client's runtime may shut down sooner.
             drop(self.shared.shards[0].runtime.spawn(task));
         };
-        Ok(self.shared.changes.follow(&key, begin))
+        Ok(self.shared.subscriptions.follow(&key, begin))
     }
 
     fn backed_up(
         &self,
         key: KeyRef<'_>,
         version: Version,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
         let shard = &self.shared.shards[shard_of(key)];
-        let (port, backed_up) = oneshot::channel();
+        let (reply_tx, backed_up) = oneshot::channel();
         let server = shard.residents.get(key);
         let server = server.map(|server| Arc::clone(server.instance()));
         if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
             let ver = version.number;
-            shard.inbox.push(ToShard::AwaitBackup { server, ver, port });
+            shard.inbox.push(ToShard::AwaitBackup {
+                server,
+                ver,
+                reply_tx,
+            });
         }
-        let patience = patience.unwrap_or(self.shared.config.call_timeout);
+        let time_limit = time_limit.unwrap_or(self.shared.config.call_timeout);
         Box::pin(async move {
-            match timeout(patience, backed_up).await {
+            match timeout(time_limit, backed_up).await {
                 Ok(backed_up) => backed_up.map_err(|_| CallError::Lost),
-                Err(_) => Err(waited(patience)),
+                Err(_) => Err(timed_out(time_limit)),
             }
         })
     }
@@ -229,23 +235,23 @@ impl Calls for NodeCalls {
         &self,
         key: KeyRef<'_>,
         request: Request,
-        patience: Option<Duration>,
-    ) -> Result<Asked, CallError> {
+        time_limit: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
         let shared = &self.shared;
-        let is_inside = self.is_inside;
-        let shard = match is_inside && shared.leaving.load(Ordering::Acquire) {
+        let is_handler = self.is_handler;
+        let shard = match is_handler && shared.leaving.load(Ordering::Acquire) {
             true => &shared.shards[shard_of(key)],
             false => shared.shard_that_serves(shard_of(key))?,
         };
-        let call_timeout = patience.unwrap_or(shared.config.call_timeout);
-        let client = Client::new(call_timeout, is_inside);
-        let (of_handler, probe) = (call::of_handler(&request), Probe::of(&request));
+        let call_timeout = time_limit.unwrap_or(shared.config.call_timeout);
+        let client = ClientInfo::new(call_timeout, is_handler);
+        let (of_handler, probe) = (call::of_handler(&request), ExistenceProbe::of(&request));
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));
         let (wait, is_limited) = match shard.call(key, request, client).map_err(refused)? {
-            Reply::Now(Answer::Reply(outcome)) => return Ok(Asked::Now(outcome)),
-            Reply::Now(other) => return Err(shared.refusal(&other)),
-            Reply::Later(wait) => (wait, true),
-            Reply::FromHandler(wait) => (wait, false),
+            CallReply::Now(CallAnswer::Reply(outcome)) => return Ok(StartedCall::Now(outcome)),
+            CallReply::Now(other) => return Err(shared.refusal(&other)),
+            CallReply::Later(wait) => (wait, true),
+            CallReply::FromHandler(wait) => (wait, false),
         };
         let (shard, shared) = (shard_of(key), Arc::clone(shared));
         let outcome = async move {
@@ -254,9 +260,9 @@ impl Calls for NodeCalls {
                 false => timeout(call_timeout, wait.answer()).await.ok().flatten(),
             };
             match answer {
-                Some(Answer::Reply(outcome)) => Ok(outcome),
+                Some(CallAnswer::Reply(outcome)) => Ok(outcome),
                 // This does not count as a refused write.
-                Some(Answer::Full) if probe.is_some() => Err(CallError::Full),
+                Some(CallAnswer::Full) if probe.is_some() => Err(CallError::Full),
                 Some(other) => Err(shared.refusal(&other)),
                 None => Err(unanswered(&shared.shards[shard], call_timeout)),
             }
@@ -264,15 +270,15 @@ impl Calls for NodeCalls {
         let outcome: BoxFuture<'static, _> = match of_handler {
             None => Box::pin(outcome),
             Some((call, at, this_node)) => Box::pin(async move {
-                let ways = (Arc::clone(&this_node.calls), &this_node.open_calls);
+                let ways = (Arc::clone(&this_node.transport), &this_node.open_calls);
                 circles::answer(ways, call, at, outcome).await
             }),
         };
         let Some(probe) = probe else {
-            return Ok(Asked::Later(outcome));
+            return Ok(StartedCall::Later(outcome));
         };
         let (shared, key, began) = (Arc::clone(&self.shared), key.to_key(), Instant::now());
-        Ok(Asked::Later(Box::pin(async move {
+        Ok(StartedCall::Later(Box::pin(async move {
             match outcome.await {
                 Err(CallError::Full) => {
                     let time_left = call_timeout.saturating_sub(began.elapsed());
@@ -284,27 +290,29 @@ impl Calls for NodeCalls {
     }
 }
 
-impl WeakNodeCalls {
-    fn upgrade(&self) -> Result<NodeCalls, CallError> {
+impl WeakNodeTransport {
+    fn upgrade(&self) -> Result<NodeTransport, CallError> {
         let shared = self.0.upgrade().ok_or(CallError::Leaving)?;
-        let is_inside = true;
-        Ok(NodeCalls { shared, is_inside })
+        let is_handler = true;
+        Ok(NodeTransport { shared, is_handler })
     }
 }
 
-impl Calls for WeakNodeCalls {
+impl CallTransport for WeakNodeTransport {
     fn is_leaving(&self) -> bool {
-        self.upgrade().ok().is_none_or(|calls| calls.is_leaving())
+        self.upgrade()
+            .ok()
+            .is_none_or(|transport| transport.is_leaving())
     }
 
     fn backed_up(
         &self,
         key: KeyRef<'_>,
         version: Version,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
         match self.upgrade() {
-            Ok(calls) => calls.backed_up(key, version, patience),
+            Ok(transport) => transport.backed_up(key, version, time_limit),
             Err(error) => Box::pin(async { Err(error) }),
         }
     }
@@ -316,10 +324,10 @@ impl Calls for WeakNodeCalls {
     fn on_disk(
         &self,
         since: Epoch,
-        patience: Option<Duration>,
+        time_limit: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
         match self.upgrade() {
-            Ok(calls) => calls.on_disk(since, patience),
+            Ok(transport) => transport.on_disk(since, time_limit),
             Err(_) => Box::pin(async { Err(CallError::Lost) }),
         }
     }
@@ -332,45 +340,45 @@ impl Calls for WeakNodeCalls {
         &self,
         key: KeyRef<'_>,
         request: Request,
-        patience: Option<Duration>,
-    ) -> Result<Asked, CallError> {
-        self.upgrade()?.ask(key, request, patience)
+        time_limit: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
+        self.upgrade()?.ask(key, request, time_limit)
     }
 }
 
 /// Polls an actor's version until no subscriber is left, or the node begins to leave.
-async fn follow(shared: Weak<Shared>, key: Key, followed: Followed) {
+async fn follow(shared: Weak<Shared>, key: Key, subscription: Subscription) {
     let Some(mut leaves) = shared.upgrade().map(|node| node.leaves.subscribe()) else {
         return;
     };
     tokio::select! {
         biased;
         _ = leaves.wait_for(|leaves| *leaves) => {}
-        () = ask_again_and_again(&shared, &key, followed) => return,
+        () = poll_version(&shared, &key, subscription) => return,
     }
     if let Some(node) = shared.upgrade() {
-        node.changes.end(&key);
+        node.subscriptions.end(&key);
     }
 }
 
-async fn ask_again_and_again(shared: &Weak<Shared>, key: &Key, followed: Followed) {
+async fn poll_version(shared: &Weak<Shared>, key: &Key, subscription: Subscription) {
     while let Some(node) = shared.upgrade() {
         let mut view = node.info.subscribe();
         let pause = match version(&node, key).await {
             Ok(version) => {
-                followed.set(version);
-                ASKED_AGAIN
+                subscription.set(version);
+                POLL_INTERVAL
             }
-            Err(_) => PAUSE,
+            Err(_) => RETRY_PAUSE,
         };
         drop(node);
         tokio::select! {
-            () = followed.until_next_poll(pause) => {}
+            () = subscription.until_next_poll(pause) => {}
             _ = view.changed() => {}
         }
         if shared
             .upgrade()
-            .is_none_or(|node| node.changes.is_over(key))
+            .is_none_or(|node| node.subscriptions.remove_if_unused(key))
         {
             return;
         }
@@ -380,28 +388,28 @@ async fn ask_again_and_again(shared: &Weak<Shared>, key: &Key, followed: Followe
 /// Requests an actor's version, and a notification of its next change.
 async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     let asked = node
-        .calls
+        .transport
         .ask(key.borrowed(), requests::watch(&node.name), None)?;
     let answer = asked.outcome().await?;
     encoding::read(call::read_outcome(&answer)?).map_err(CallError::Answer)
 }
 
 /// The error for a client that got no answer: the shard has shut down, or the call timed out.
-fn unanswered(shard: &ShardHandle, patience: Duration) -> CallError {
+fn unanswered(shard: &ShardHandle, time_limit: Duration) -> CallError {
     if shard.inbox.is_closed() {
         return CallError::Lost;
     }
-    waited(patience)
+    timed_out(time_limit)
 }
 
-fn waited(patience: Duration) -> CallError {
-    let timeout_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+fn timed_out(time_limit: Duration) -> CallError {
+    let timeout_ms = u64::try_from(time_limit.as_millis()).unwrap_or(u64::MAX);
     CallError::Unknown { timeout_ms }
 }
 
-fn refused(reason: Refused) -> CallError {
+fn refused(reason: CallRejection) -> CallError {
     match reason {
-        Refused::Overloaded => CallError::Overloaded,
-        Refused::Closed => CallError::Leaving,
+        CallRejection::Overloaded => CallError::Overloaded,
+        CallRejection::Closed => CallError::Leaving,
     }
 }

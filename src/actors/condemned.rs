@@ -33,7 +33,7 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
             | Operation::Timers
             | Operation::State
             | Operation::Import { .. }
-            | Operation::Whom
+            | Operation::DeadlockProbe
             | Operation::Version,
         )
         | None => "this request".to_owned(),
@@ -57,7 +57,7 @@ mod tests {
     use crate::protocol::part::requests;
 
     #[test]
-    fn the_report_names_the_server_the_nodes_and_the_call_but_not_its_contents() {
+    fn the_report_names_the_actor_the_nodes_and_the_call_but_not_its_contents() {
         #[derive(Serialize, Deserialize)]
         enum Call {
             Stop,

@@ -183,9 +183,9 @@ mod tests {
     }
 
     /// Its destructor blocks until the test releases it or drops the sender.
-    struct Stubborn(Receiver<()>, Arc<AtomicBool>);
+    struct BlocksOnDrop(Receiver<()>, Arc<AtomicBool>);
 
-    impl Drop for Stubborn {
+    impl Drop for BlocksOnDrop {
         fn drop(&mut self) {
             // Use a timeout, so that a failing test ends.
             let is_let_go = self.0.recv_timeout(Duration::from_secs(60)).is_ok();
@@ -197,7 +197,7 @@ mod tests {
     async fn nobody_waits_for_a_destructor_of_the_users() {
         let (let_go, held) = channel();
         let was_let_go = Arc::new(AtomicBool::new(false));
-        discard(Stubborn(held, Arc::clone(&was_let_go)));
+        discard(BlocksOnDrop(held, Arc::clone(&was_let_go)));
         let_go.send(()).unwrap();
         all_dropped().await;
         assert!(was_let_go.load(Ordering::SeqCst));
@@ -205,13 +205,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_destructor_that_panics_does_not_keep_others_from_being_run() {
-        struct Sulk;
-        impl Drop for Sulk {
+        struct PanicsOnDrop;
+        impl Drop for PanicsOnDrop {
             fn drop(&mut self) {
                 panic!("a destructor of the user's");
             }
         }
-        discard(Sulk);
+        discard(PanicsOnDrop);
         all_dropped().await;
     }
 }

@@ -4,45 +4,45 @@
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-use crate::disk::Batch;
+use crate::disk::WriteBatch;
 use crate::protocol::disks::Checkpoint;
-use crate::protocol::engine::{CheckpointEnd, Records, Walk};
+use crate::protocol::engine::{CheckpointEnd, CompactionShare, RecordSink};
 use crate::protocol::part::Shard;
 
 /// A batch that goes back and forth between a shard and the writer thread, until the shard has
 /// finished the checkpoint.
-pub(crate) struct Job {
+pub(crate) struct CheckpointJob {
     /// The index of the shard.
     pub(super) shard: usize,
-    pub(super) batch: Batch,
-    pub(super) outcome: Outcome,
+    pub(super) batch: WriteBatch,
+    pub(super) outcome: JobOutcome,
     checkpoint: Arc<Checkpoint>,
-    walk: Option<Walk>,
+    walk: Option<CompactionShare>,
     has_begun: bool,
-    back: Sender<Box<Job>>,
+    back: Sender<Box<CheckpointJob>>,
 }
 
 /// A shard's progress in a checkpoint.
 #[derive(Clone, Copy)]
-pub(super) enum Outcome {
+pub(super) enum JobOutcome {
     Unfinished,
     Ended(CheckpointEnd),
     /// The shard has lost the memory that the checkpoint was for.
     Void,
 }
 
-impl Job {
+impl CheckpointJob {
     pub(super) fn new(
         shard: usize,
         checkpoint: Arc<Checkpoint>,
-        walk: Option<Walk>,
-        batch: Batch,
+        walk: Option<CompactionShare>,
+        batch: WriteBatch,
         back: Sender<Box<Self>>,
     ) -> Self {
         Self {
             shard,
             batch,
-            outcome: Outcome::Unfinished,
+            outcome: JobOutcome::Unfinished,
             checkpoint,
             walk,
             has_begun: false,
@@ -52,14 +52,14 @@ impl Job {
 
     /// Copies the next records. Returns None once the job is back at the writer thread, because its
     /// batch is full or the checkpoint has ended.
-    pub(super) fn go_on(mut self: Box<Self>, shard: &mut Shard) -> Option<Box<Self>> {
+    pub(super) fn advance(mut self: Box<Self>, shard: &mut Shard) -> Option<Box<Self>> {
         if !std::mem::replace(&mut self.has_begun, true) {
             shard.begin_checkpoint(&self.checkpoint, self.walk);
         }
         if !shard.engine().is_checkpointing(self.checkpoint.number) {
-            self.outcome = Outcome::Void;
+            self.outcome = JobOutcome::Void;
         } else if let Some(end) = shard.copy_next(&mut self.batch) {
-            self.outcome = Outcome::Ended(end);
+            self.outcome = JobOutcome::Ended(end);
         } else if !self.batch.is_full() {
             return Some(self);
         }

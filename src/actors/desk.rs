@@ -10,15 +10,15 @@ use tokio::sync::oneshot;
 use crate::clock::Utc;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{Effect, Input, Standing};
+use crate::protocol::disks::{DiskStatus, Effect, Input};
 use crate::protocol::engine::RecoveredRecords;
-use crate::protocol::types::{Epoch, Kind, NodeId};
+use crate::protocol::types::{ActorKind, Epoch, NodeId};
 use crate::protocol::view::{Restored, View};
 
 use super::journal::TARGET;
 use super::messages::{Loaded, ToDisks, ToMembers, ToShard};
 use super::shared::Shared;
-use super::writer::{Order, Writer};
+use super::writer::{DiskWriter, WriterCommand};
 
 /// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
 /// whose call was admitted, and is dropped when that client has given up.
@@ -27,7 +27,7 @@ pub(super) struct StorageDriver {
     /// The records read from this node's disk, while its view waits for stores.
     loaded: Option<Box<Loaded>>,
     /// The clients of the batch that is being made durable. None if no batch is in progress.
-    asked: Option<Vec<oneshot::Sender<bool>>>,
+    in_flight: Option<Vec<oneshot::Sender<bool>>>,
     /// The clients that have arrived since, each with the epoch of its call.
     waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
 }
@@ -48,8 +48,8 @@ impl StorageDriver {
                 shared.fail(reason);
                 None
             }
-            ToDisks::Durable { since, port } => {
-                self.waiting.push((since, port));
+            ToDisks::Durable { since, reply_tx } => {
+                self.waiting.push((since, reply_tx));
                 None
             }
         }
@@ -62,37 +62,42 @@ impl StorageDriver {
         // complete. Later calls need not wait for that barrier, so drop a batch that all its
         // clients have abandoned.
         let are_gone =
-            |ports: &mut Vec<oneshot::Sender<bool>>| ports.iter().all(|it| it.is_closed());
-        if self.asked.take_if(are_gone).is_some() {
-            self.waiting.retain(|(_, port)| !port.is_closed());
+            |reply_txs: &mut Vec<oneshot::Sender<bool>>| reply_txs.iter().all(|it| it.is_closed());
+        if self.in_flight.take_if(are_gone).is_some() {
+            self.waiting.retain(|(_, reply_tx)| !reply_tx.is_closed());
         }
-        if self.asked.is_some() {
+        if self.in_flight.is_some() {
             if self
                 .waiting
                 .first()
-                .is_some_and(|(_, port)| port.is_closed())
+                .is_some_and(|(_, reply_tx)| reply_tx.is_closed())
             {
-                self.waiting.retain(|(_, port)| !port.is_closed());
+                self.waiting.retain(|(_, reply_tx)| !reply_tx.is_closed());
             }
             return None;
         }
         let since = self.waiting.iter().map(|(since, _)| *since).min()?;
-        self.asked = Some(self.waiting.drain(..).map(|(_, port)| port).collect());
+        self.in_flight = Some(
+            self.waiting
+                .drain(..)
+                .map(|(_, reply_tx)| reply_tx)
+                .collect(),
+        );
         Some(Input::Durable { since })
     }
 
     /// Executes an effect. `view` is the node's latest view.
     pub(super) fn carry_out(&mut self, shared: &Shared, view: &View, effect: Effect) {
         let order = match effect {
-            Effect::Read => Order::Read,
+            Effect::Read => WriterCommand::Read,
             Effect::Clear {
                 manifest,
                 sets_aside,
-            } => Order::Clear {
+            } => WriterCommand::Clear {
                 manifest,
                 sets_aside,
             },
-            Effect::Checkpoint(checkpoint) => Order::Checkpoint(checkpoint),
+            Effect::Checkpoint(checkpoint) => WriterCommand::Checkpoint(checkpoint),
             Effect::Restore {
                 has_disk,
                 has_previous,
@@ -105,9 +110,9 @@ impl StorageDriver {
                 let previous = previous.map_or_else(empty, |it| take(&mut it.previous));
                 let loaded = loaded.filter(|_| has_disk);
                 if let Some(restored) = view.restored() {
-                    tell_restored(shared, restored, loaded.as_deref(), has_memory);
+                    log_restored(shared, restored, loaded.as_deref(), has_memory);
                 }
-                loaded.iter().for_each(|it| tell_unhosted(shared, view, it));
+                loaded.iter().for_each(|it| log_unhosted(shared, view, it));
                 let recovered_by_shard = loaded.map_or_else(empty, |it| it.recovered);
                 for ((shard, recovered), previous) in
                     shared.shards.iter().zip(recovered_by_shard).zip(previous)
@@ -120,28 +125,33 @@ impl StorageDriver {
                 }
                 return;
             }
-            Effect::Stalled => return shared.writer().into_iter().for_each(Writer::mark_stalled),
+            Effect::Stalled => {
+                return shared
+                    .writer()
+                    .into_iter()
+                    .for_each(DiskWriter::mark_stalled);
+            }
             Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
             Effect::Durable(is_on_disk) => {
-                for port in self.asked.take().into_iter().flatten() {
+                for reply_tx in self.in_flight.take().into_iter().flatten() {
                     // The client may have given up.
-                    let _ = port.send(is_on_disk);
+                    let _ = reply_tx.send(is_on_disk);
                 }
                 return;
             }
-            Effect::AwaitQuiet => {
+            Effect::AwaitDrained => {
                 let quiet = shared.ask_all_shards(ToShard::Mute);
                 let members = Arc::clone(&shared.members);
                 tokio::spawn(async move {
                     quiet.await;
-                    members.push(ToMembers::Disk(ToDisks::Input(Input::Quiet)));
+                    members.push(ToMembers::Disk(ToDisks::Input(Input::Drained)));
                 });
                 return;
             }
             Effect::End(ending) => return shared.ending.send_modify(|it| *it = Some(ending)),
         };
         if let Some(writer) = shared.writer() {
-            writer.order(order);
+            writer.send(order);
         }
     }
 
@@ -153,14 +163,14 @@ impl StorageDriver {
 
 /// Publishes the status of all disks in `epoch`. Logs when a disk is given up, and when it has
 /// caught up again.
-pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
-    if standings.is_empty() && shared.standings.borrow().1.is_empty() {
+pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) {
+    if statuses.is_empty() && shared.standings.borrow().1.is_empty() {
         return;
     }
-    let (_, before) = shared.standings.send_replace((epoch, standings.clone()));
-    for Standing {
+    let (_, before) = shared.standings.send_replace((epoch, statuses.clone()));
+    for DiskStatus {
         node, is_given_up, ..
-    } in &standings
+    } in &statuses
     {
         let was_given_up = before.iter().any(|it| it.node == *node && it.is_given_up);
         match (was_given_up, is_given_up) {
@@ -177,7 +187,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, standings: Vec<Standing>) {
 }
 
 /// Logs that the cluster has recovered from its disks, and whether changes may be missing.
-fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
+fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
     let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
     let mut text = format!("back from disks in epoch {}", restored.epoch);
     let is_missing = |id: &NodeId| restored.missing.iter().any(|it| it.name == id.name);
@@ -211,9 +221,10 @@ fn tell_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, 
 }
 
 /// Logs, for each actor type that no member hosts, how many actors of it this node has read.
-fn tell_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
+fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
     let types = loaded.contents.found.manifest.types.iter();
-    let names: BTreeMap<Kind, &str> = types.map(|name| (Kind::of(name), &**name)).collect();
+    let names: BTreeMap<ActorKind, &str> =
+        types.map(|name| (ActorKind::of(name), &**name)).collect();
     for (kind, count) in &loaded.servers {
         if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
             let hash = format!("#{:08x}", kind.0);

@@ -22,23 +22,23 @@ use tokio::sync::oneshot;
 use crate::clock;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
-use crate::protocol::engine::{Answer, PREFETCHED, Progress, Ran, Request};
+use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Request};
 use crate::protocol::part::{
-    Arrived, Cast, Deadline, Effect, Input, Leased, Settings, Shard, TICK_MS,
+    Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
 };
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
-use crate::supervisor::Verdict;
+use crate::supervisor::RestartDecision;
 use crate::sync::lock;
-use crate::wire::{self, Frame};
+use crate::wire::{self, FrameBuffer};
 
-use super::calls::{Port, Ports, in_ticks};
+use super::calls::{PendingReplies, ReplySender, in_ticks};
 use super::casts;
-use super::cutting::Job;
+use super::cutting::CheckpointJob;
 use super::instance::Instance;
 use super::links;
-use super::listing::Listing;
+use super::listing::LocalListing;
 use super::load::Queued;
 use super::messages::{ToMembers, ToShard};
 use super::mover::Mover;
@@ -59,16 +59,16 @@ pub(super) struct Driver {
     /// The lease, as of the beginning of the round.
     lease: Leased,
     servers: Servers,
-    ports: Ports,
+    pending: PendingReplies,
     /// The handlers that wait for replication, by token. The shard bounds their number, and answers
     /// each of them.
     handlers: Slab<oneshot::Sender<()>>,
     /// The driver signals these senders when the shard has drained. A handover has at most one, and
     /// so has a full shutdown.
-    quiet: Vec<oneshot::Sender<()>>,
-    listing: Option<Listing>,
+    drain_waiters: Vec<oneshot::Sender<()>>,
+    listing: Option<LocalListing>,
     /// The checkpoint in progress.
-    checkpoint: Option<Box<Job>>,
+    checkpoint: Option<Box<CheckpointJob>>,
     /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
@@ -85,9 +85,9 @@ struct Round {
     seen: Vec<Queued>,
     /// How many bytes of outcomes were passed to the shard.
     outcomes: usize,
-    answers: Vec<(u64, Answer)>,
+    answers: Vec<(u64, CallAnswer)>,
     casts: Vec<Cast>,
-    frame: Frame,
+    frame: FrameBuffer,
 }
 
 impl Driver {
@@ -103,9 +103,9 @@ impl Driver {
             shard: Shard::new(shared.me(), view, settings(&shared, &handle)),
             lease: Leased::NO,
             servers: Servers::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
-            ports: Ports::default(),
+            pending: PendingReplies::default(),
             handlers: Slab::new(),
-            quiet: Vec::new(),
+            drain_waiters: Vec::new(),
             listing: None,
             checkpoint: None,
             stateless: Vec::new(),
@@ -131,10 +131,10 @@ impl Driver {
             self.flush();
         }
         if let Some(listing) = self.listing.take() {
-            self.listing = listing.go_on(self.shard.engine());
+            self.listing = listing.advance(self.shard.engine());
         }
         if let Some(job) = self.checkpoint.take() {
-            self.checkpoint = job.go_on(&mut self.shard);
+            self.checkpoint = job.advance(&mut self.shard);
         }
     }
 
@@ -182,8 +182,10 @@ impl Driver {
             self.settle_actors();
             self.flush();
         }
-        if !self.quiet.is_empty() && self.is_quiet() {
-            self.quiet.drain(..).for_each(|port| _ = port.send(()));
+        if !self.drain_waiters.is_empty() && self.is_drained() {
+            self.drain_waiters
+                .drain(..)
+                .for_each(|reply_tx| _ = reply_tx.send(()));
         }
         any
     }
@@ -193,33 +195,37 @@ impl Driver {
     }
 
     /// Whether the shard has drained: no actor has a call, and no client is waiting.
-    fn is_quiet(&self) -> bool {
+    fn is_drained(&self) -> bool {
         !self.handle.load.has_queued_calls() && self.round.casts.is_empty() && self.shard.is_quiet()
     }
 
     fn item(&mut self, item: ToShard) {
         match item {
             ToShard::Call {
-                port,
+                reply_tx,
                 key,
                 request,
                 queued,
             } => {
                 self.round.seen.push(queued);
-                self.call(port, key, request);
+                self.call(reply_tx, key, request);
             }
-            ToShard::Locate { port, key, queued } => {
+            ToShard::Locate {
+                reply_tx,
+                key,
+                queued,
+            } => {
                 self.round.seen.push(queued);
-                let token = self.ports.add(Some(key.clone()), port);
+                let token = self.pending.add(Some(key.clone()), reply_tx);
                 self.step(Input::Locate { token, key });
             }
             ToShard::List {
-                port,
+                reply_tx,
                 kind,
                 from,
                 selection,
             } => {
-                let token = self.ports.add(None, port);
+                let token = self.pending.add(None, reply_tx);
                 self.step(Input::List {
                     token,
                     kind,
@@ -230,14 +236,14 @@ impl Driver {
             ToShard::Ran { server, ran } => self.ran(&server, ran, None),
             ToShard::Served {
                 server,
-                port,
+                reply_tx,
                 request,
                 ran,
                 queued,
             } => {
                 self.round.seen.push(queued);
                 server.record_seen();
-                self.ran(&server, ran, Some((port, request)));
+                self.ran(&server, ran, Some((reply_tx, request)));
             }
             ToShard::AnsweredEarly { server, .. }
             | ToShard::Casts { server, .. }
@@ -272,9 +278,13 @@ impl Driver {
                     casts,
                 });
             }
-            ToShard::AwaitBackup { server, ver, port } => {
+            ToShard::AwaitBackup {
+                server,
+                ver,
+                reply_tx,
+            } => {
                 let (key, gen_) = server.name();
-                let token = self.handlers.insert(port) as u64;
+                let token = self.handlers.insert(reply_tx) as u64;
                 self.step(Input::AwaitBackup {
                     token,
                     key,
@@ -287,9 +297,9 @@ impl Driver {
                     self.try_passivate(&key, gen_);
                 }
             }
-            ToShard::DropSurplus(port) => {
+            ToShard::DropSurplus(reply_tx) => {
                 self.step(Input::DropSurplus);
-                let _ = port.send(());
+                let _ = reply_tx.send(());
             }
             ToShard::Ended(server) => self.ended(&server, true),
             ToShard::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
@@ -301,24 +311,24 @@ impl Driver {
             ToShard::Leased => self.step(Input::Leased),
             ToShard::Install { view, left } => self.install(view, left),
             ToShard::Synced(epoch) => self.step(Input::Synced(epoch)),
-            ToShard::Checkpoint(job) => self.checkpoint = job.go_on(&mut self.shard),
+            ToShard::Checkpoint(job) => self.checkpoint = job.advance(&mut self.shard),
             ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToShard::Tick => self.tick(),
-            ToShard::Quiesce(port) => {
-                self.quiet.push(port);
+            ToShard::Quiesce(reply_tx) => {
+                self.drain_waiters.push(reply_tx);
                 self.handle.residents.set_open(false);
                 self.step(Input::Quiesce);
             }
-            ToShard::Mute(port) => {
-                self.quiet.push(port);
-                self.step(Input::Mute);
+            ToShard::Mute(reply_tx) => {
+                self.drain_waiters.push(reply_tx);
+                self.step(Input::StopTimers);
             }
             ToShard::Refuse => self.step(Input::Refuse),
-            ToShard::LocalServers { kind, port } => {
-                self.listing = Some(Listing::begin(self.shard.engine(), kind, port))
+            ToShard::LocalServers { kind, reply_tx } => {
+                self.listing = Some(LocalListing::begin(self.shard.engine(), kind, reply_tx))
             }
-            ToShard::Kill { key, port } => self.kill(&key, port),
+            ToShard::Kill { key, reply_tx } => self.kill(&key, reply_tx),
             ToShard::Reset { me, view } => {
                 self.servers.clear();
                 self.handle.residents.set_open(true);
@@ -327,20 +337,20 @@ impl Driver {
         }
     }
 
-    fn call(&mut self, port: Port, key: Key, request: Request) {
-        let is_inside = port.is_inside();
-        let token = self.ports.add(Some(key.clone()), port);
+    fn call(&mut self, reply_tx: ReplySender, key: Key, request: Request) {
+        let is_handler = reply_tx.is_handler();
+        let token = self.pending.add(Some(key.clone()), reply_tx);
         self.step(Input::Call {
             token,
             key,
             request,
-            is_inside,
+            is_inside: is_handler,
         });
     }
 
     /// Passes the outcome of a request to the shard. `direct` holds the reply sender and the
     /// request if the client called the actor directly, bypassing the shard.
-    fn ran(&mut self, server: &Instance, ran: Ran, direct: Option<(Port, Request)>) {
+    fn ran(&mut self, server: &Instance, ran: Ran, direct: Option<(ReplySender, Request)>) {
         self.round.outcomes += ran.weight();
         let (key, gen_) = server.name();
         if !server.has_ended() {
@@ -348,28 +358,29 @@ impl Driver {
                 self.servers.resize(server, data.len());
                 self.sizes.record(key.kind(), data);
             }
-            let direct = direct.map(|(port, request)| (self.ports.add(None, port), request));
+            let direct =
+                direct.map(|(reply_tx, request)| (self.pending.add(None, reply_tx), request));
             self.step(Input::Ran {
                 key,
                 gen_,
                 ran,
                 direct,
             });
-        } else if let Some((port, request)) = direct {
+        } else if let Some((reply_tx, request)) = direct {
             // The outcome is discarded, and the actor's next activation gets the call.
-            self.call(port, key, request);
+            self.call(reply_tx, key, request);
         }
     }
 
     fn frame(&mut self, from: &NodeId, bytes: &[u8]) {
         let read = wire::read_frame(bytes).and_then(|(cluster, head, messages)| {
-            let frame = Arrived {
+            let frame = ShardFrame {
                 from,
                 cluster,
                 head,
                 messages,
             };
-            self.shard.take_in(self.lease, frame)
+            self.shard.receive_frame(self.lease, frame)
         });
         if let Err(error) = read {
             self.shared.malformed(from, &error);
@@ -379,14 +390,14 @@ impl Driver {
 
     fn install(&mut self, view: View, left: Vec<NodeId>) {
         self.lease = self.lease_in(&view);
-        if view.leaving.contains(&self.shared.me()) && self.is_quiet() {
+        if view.leaving.contains(&self.shared.me()) && self.is_drained() {
             self.servers.retire();
         }
         self.step(Input::Install { view, left });
     }
 
     fn tick(&mut self) {
-        for (token, key) in self.ports.tick(self.shared.config.call_timeout) {
+        for (token, key) in self.pending.tick(self.shared.config.call_timeout) {
             self.step(Input::Cancel { token, key });
         }
         if let Some(limits) = self.shared.memory().limits() {
@@ -409,19 +420,23 @@ impl Driver {
         };
     }
 
-    fn kill(&mut self, key: &Key, port: oneshot::Sender<bool>) {
+    fn kill(&mut self, key: &Key, reply_tx: oneshot::Sender<bool>) {
         let server = self.handle.residents.get(key.borrowed());
-        let _ = port.send(server.is_some());
+        let _ = reply_tx.send(server.is_some());
         if let Some(server) = server {
-            self.hear_last_words(&*server);
+            self.take_final_snapshot(&*server);
             server.kill();
         }
     }
 
-    fn hear_last_words(&mut self, server: &dyn Resident) {
-        if let Ok(Some(words)) = server.last_words() {
+    fn take_final_snapshot(&mut self, server: &dyn Resident) {
+        if let Ok(Some(snapshot)) = server.final_snapshot() {
             let (key, gen_) = server.instance().name();
-            self.step(Input::LastWords { key, gen_, words });
+            self.step(Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            });
         }
     }
 
@@ -429,7 +444,7 @@ impl Driver {
     fn ended(&mut self, server: &Arc<Instance>, abnormal: bool) {
         let (key, gen_) = server.name();
         if let Some(server) = self.servers.get(&key, gen_) {
-            self.hear_last_words(&*server);
+            self.take_final_snapshot(&*server);
         }
         let Some(verdict) = self.servers.ended(server, abnormal) else {
             return;
@@ -438,12 +453,12 @@ impl Driver {
         self.step(Input::Exited {
             key: key.clone(),
             gen_,
-            again: matches!(verdict, Verdict::Again(_)),
+            again: matches!(verdict, RestartDecision::Again(_)),
         });
         match verdict {
-            Verdict::Down => {}
-            Verdict::Again(Duration::ZERO) => self.step(Input::Restart { key, gen_ }),
-            Verdict::Again(wait) => {
+            RestartDecision::Down => {}
+            RestartDecision::Again(Duration::ZERO) => self.step(Input::Restart { key, gen_ }),
+            RestartDecision::Again(wait) => {
                 let handle = Arc::clone(&self.handle);
                 tokio::spawn(async move {
                     tokio::time::sleep(wait).await;
@@ -472,16 +487,16 @@ impl Driver {
         match effect {
             Effect::Answer { token, answer } => self.round.answers.push((token, answer)),
             Effect::Found { token, found } => {
-                if let Some(Port::Locate(port)) = self.ports.take(token) {
-                    let _ = port.send(Ok(found));
+                if let Some(ReplySender::Locate(reply_tx)) = self.pending.take(token) {
+                    let _ = reply_tx.send(Ok(found));
                 }
             }
             Effect::Listed { token, page } => {
-                if let Some(Port::List(port)) = self.ports.take(token) {
-                    let _ = port.send(Ok(page));
+                if let Some(ReplySender::List(reply_tx)) = self.pending.take(token) {
+                    let _ = reply_tx.send(Ok(page));
                 }
             }
-            Effect::Changed(key) => shared.changes.hear(&key),
+            Effect::Changed(key) => shared.subscriptions.notify(&key),
 
             Effect::Start {
                 key,
@@ -511,12 +526,12 @@ impl Driver {
             }
             Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
 
-            Effect::GaveUp(peer) => shared.give_up(&peer, shard),
+            Effect::FrameTimedOut(peer) => shared.give_up(&peer, shard),
             Effect::ShowView(peer) => shared.show_view(&peer, self.shard.engine().view()),
             Effect::WantView(peer) => shared.want_view(&peer),
             Effect::Progress(epoch, progress) => {
                 debug!(node = %shared.name, epoch = epoch.0, shard, "barrier {progress:?}");
-                shared.progress(shard, epoch, progress == Progress::Complete);
+                shared.progress(shard, epoch, progress == BarrierProgress::Complete);
             }
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
             Effect::TurnOver(epoch) => {
@@ -540,11 +555,11 @@ impl Driver {
         handle.active_bytes.store(self.servers.bytes(), Relaxed);
         round.seen.clear();
         handle.load.take_outcomes(take(&mut round.outcomes));
-        self.ports
+        self.pending
             .prefetch(round.answers.iter().map(|(token, _)| *token));
         for (token, answer) in round.answers.drain(..) {
-            if let Some(port) = self.ports.take(token) {
-                port.answer(answer);
+            if let Some(reply_tx) = self.pending.take(token) {
+                reply_tx.answer(answer);
             }
         }
         if !round.casts.is_empty() {
@@ -566,7 +581,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         bytes_max: handle.load.bytes_max(),
         servers_max: (config.actors_max / SHARDS).max(1),
         tombstone_ticks: REMEMBERED_MS / TICK_MS,
-        patience_ticks: in_ticks(config.call_timeout),
+        timeout_ticks: in_ticks(config.call_timeout),
         has_disk: shared.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()

@@ -25,22 +25,22 @@ const BUCKETS: u32 = 64;
 const DUE_MAX: usize = 1_000;
 
 /// A time on the wheel's clock: the number of buckets that have elapsed.
-pub(crate) type Turn = u64;
+pub(crate) type WheelTime = u64;
 
 /// The timing wheel.
-pub(super) struct Idle {
+pub(super) struct IdleWheel {
     start: Instant,
     /// The duration of a bucket.
     step: Duration,
-    now: Turn,
+    now: WheelTime,
     /// The first bucket is the one for the time `reached`.
     buckets: VecDeque<VecDeque<Key>>,
-    reached: Turn,
+    reached: WheelTime,
     /// Keys in the buckets that have no running actor.
     ended: HashSet<Key>,
 }
 
-impl Idle {
+impl IdleWheel {
     /// Creates a wheel for an idle timeout. Zero disables the timeout.
     pub(super) fn new(idle: Duration, start: Instant) -> Self {
         let idle = if idle.is_zero() { Duration::MAX } else { idle };
@@ -56,7 +56,7 @@ impl Idle {
     }
 
     /// The time of the last [`Self::turn`].
-    pub(super) fn now(&self) -> Turn {
+    pub(super) fn now(&self) -> WheelTime {
         self.now
     }
 
@@ -85,12 +85,12 @@ impl Idle {
     }
 
     /// Puts a due key back into the wheel, due one idle timeout after `used`.
-    pub(super) fn watch(&mut self, key: Key, used: Turn) {
+    pub(super) fn watch(&mut self, key: Key, used: WheelTime) {
         // One more, since the bucket of `used` has begun already.
-        let due = used + Turn::from(BUCKETS) + 1;
+        let due = used + WheelTime::from(BUCKETS) + 1;
         let at = due
             .saturating_sub(self.reached)
-            .min(2 * Turn::from(BUCKETS)) as usize;
+            .min(2 * WheelTime::from(BUCKETS)) as usize;
         if self.buckets.len() <= at {
             self.buckets.resize_with(at + 1, VecDeque::new);
         }
@@ -102,14 +102,14 @@ impl Idle {
     /// actors are passivated first.
     pub(super) fn retry(&mut self, key: Key, early: bool) {
         let waited = if early { 0 } else { BUCKETS - BUCKETS / 8 };
-        self.watch(key, self.now.saturating_sub(Turn::from(waited)));
+        self.watch(key, self.now.saturating_sub(WheelTime::from(waited)));
     }
 
     /// Advances the clock, and returns at most [`DUE_MAX`] due keys. The caller passes each one on to
     /// [`watch`](Self::watch), [`retry`](Self::retry) or [`passivated`](Self::passivated).
     pub(super) fn turn(&mut self, now: Instant) -> Vec<Key> {
         let turns = now.duration_since(self.start).as_nanos() / self.step.as_nanos();
-        self.now = Turn::try_from(turns).unwrap_or(Turn::MAX);
+        self.now = WheelTime::try_from(turns).unwrap_or(WheelTime::MAX);
         let mut due = Vec::new();
         while let Some(bucket) = self.buckets.front_mut() {
             if self.reached > self.now {
@@ -144,57 +144,57 @@ impl Idle {
     }
 
     /// Whether the idle timeout has expired for an actor that was last used at `used`.
-    pub(super) fn is_over(&self, used: Turn) -> bool {
-        self.now > used + Turn::from(BUCKETS)
+    pub(super) fn has_expired(&self, used: WheelTime) -> bool {
+        self.now > used + WheelTime::from(BUCKETS)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::Kind;
+    use crate::protocol::types::ActorKind;
 
     const IDLE: Duration = Duration::from_millis(640);
 
     fn key(server: u64) -> Key {
-        Key::new(Kind(1), server.to_string())
+        Key::new(ActorKind(1), server.to_string())
     }
 
-    fn due(idle: &mut Idle, start: Instant, at_ms: u64) -> Vec<Key> {
+    fn due(idle: &mut IdleWheel, start: Instant, at_ms: u64) -> Vec<Key> {
         idle.turn(start + Duration::from_millis(at_ms))
     }
 
     #[test]
-    fn a_server_is_looked_at_when_its_time_is_over_and_not_before() {
+    fn an_actor_is_due_when_its_idle_timeout_expires_and_not_before() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         idle.started(&key(1));
         assert!(due(&mut idle, start, 640).is_empty());
-        assert!(!idle.is_over(0));
+        assert!(!idle.has_expired(0));
         assert_eq!(due(&mut idle, start, 650), [key(1)]);
-        assert!(idle.is_over(0));
+        assert!(idle.has_expired(0));
         assert!(due(&mut idle, start, 5_000).is_empty());
     }
 
     #[test]
-    fn who_was_used_since_is_looked_at_again_later() {
+    fn an_actor_that_was_used_since_is_due_again_later() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         idle.started(&key(1));
         due(&mut idle, start, 300);
         let used = idle.now();
         assert_eq!(due(&mut idle, start, 700), [key(1)]);
-        assert!(!idle.is_over(used));
+        assert!(!idle.has_expired(used));
         idle.watch(key(1), used);
         assert!(due(&mut idle, start, 940).is_empty());
         assert_eq!(due(&mut idle, start, 950), [key(1)]);
-        assert!(idle.is_over(used));
+        assert!(idle.has_expired(used));
     }
 
     #[test]
     fn an_actor_that_could_not_be_passivated_is_due_again_soon() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         due(&mut idle, start, 1_000);
         idle.retry(key(1), false);
         assert!(due(&mut idle, start, 1_080).is_empty());
@@ -202,9 +202,9 @@ mod tests {
     }
 
     #[test]
-    fn many_at_once_are_looked_at_one_lot_after_the_other() {
+    fn many_due_actors_are_returned_in_batches() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         let many = DUE_MAX as u64 * 2 + 500;
         (0..many).for_each(|server| idle.started(&key(server)));
         let mut lots = Vec::new();
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn a_key_is_looked_at_once_however_often_its_server_ends() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         for _ in 0..100 {
             idle.started(&key(1));
             idle.ended(&key(1));
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn where_there_are_too_many_those_that_would_be_due_first_come_first() {
         let start = Instant::now();
-        let mut idle = Idle::new(IDLE, start);
+        let mut idle = IdleWheel::new(IDLE, start);
         idle.started(&key(1));
         due(&mut idle, start, 300);
         (2..5).for_each(|server| idle.started(&key(server)));
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn without_an_idle_timeout_nothing_is_due_but_actors_can_be_evicted() {
         let start = Instant::now();
-        let mut idle = Idle::new(Duration::ZERO, start);
+        let mut idle = IdleWheel::new(Duration::ZERO, start);
         idle.started(&key(1));
         assert!(due(&mut idle, start, u64::from(u32::MAX)).is_empty());
         assert_eq!(idle.first(1), [key(1)]);

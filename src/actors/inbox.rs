@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use ractor::ActorRef;
 
-use super::batch::Batch;
+use super::batch::BatchBuffer;
 
 /// Declares a type as a ractor message that is never sent to other nodes. Without ractor's feature
 /// `cluster`, every type already is one.
@@ -26,14 +26,14 @@ local_message!(Wake);
 
 /// The inbox of one ractor actor.
 pub(crate) struct Inbox<T> {
-    items: Batch<T>,
+    items: BatchBuffer<T>,
     actor: OnceLock<ActorRef<Wake>>,
 }
 
 impl<T> Inbox<T> {
     pub(crate) fn new() -> Self {
         Self {
-            items: Batch::new(),
+            items: BatchBuffer::new(),
             actor: OnceLock::new(),
         }
     }

@@ -4,13 +4,13 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
-use crate::protocol::balance::{Caller, Callers, History};
+use crate::protocol::balance::{CallHistory, Caller, Callers};
 use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
 use crate::sync::lock;
 
-use super::idle::Turn;
-use super::lease::Lease;
+use super::idle::WheelTime;
+use super::lease::SharedLease;
 
 /// One activation of an actor on this node. Once it has ended, the shard discards the outcomes of
 /// its calls.
@@ -24,14 +24,14 @@ pub(crate) struct Instance {
     /// The version that all keepers have, and the view in which they are the keepers.
     backed_up: Mutex<Option<(ClusterId, Epoch, u64)>>,
     has_ended: AtomicBool,
-    is_unfit: AtomicBool,
+    failed_to_start: AtomicBool,
     /// Whether local clients may call the actor directly.
     is_open: AtomicBool,
     /// Whether a write may need room for a whole copy on a keeper.
     lacks_copy: AtomicBool,
     /// Whether the actor drops its deserialized state after each call, because the active actors
     /// took too much memory when it started.
-    is_frugal: AtomicBool,
+    drops_state: AtomicBool,
     /// How many outcomes and casts of direct calls are still in the shard's inbox.
     unseen: AtomicU32,
     /// The size of the serialized state.
@@ -45,7 +45,7 @@ pub(crate) struct Instance {
 /// The recent calls of an actor, as the driver samples them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Traffic {
-    pub(super) history: History,
+    pub(super) history: CallHistory,
     /// Whether the actor counts as busy for rebalancing: it was called repeatedly and recently.
     is_busy: bool,
 }
@@ -54,7 +54,7 @@ impl Traffic {
     /// The traffic of an actor that is activated at this tick.
     pub(super) fn new(tick: u32) -> Self {
         Self {
-            history: History::new(tick),
+            history: CallHistory::new(tick),
             is_busy: false,
         }
     }
@@ -72,17 +72,17 @@ impl Traffic {
 
 impl Instance {
     /// An activation that starts now.
-    pub(crate) fn new(key: Key, gen_: Epoch, now: Turn) -> Self {
+    pub(crate) fn new(key: Key, gen_: Epoch, now: WheelTime) -> Self {
         Self {
             key,
             gen_,
             used: AtomicU64::new(now),
             backed_up: Mutex::new(None),
             has_ended: AtomicBool::new(false),
-            is_unfit: AtomicBool::new(false),
+            failed_to_start: AtomicBool::new(false),
             is_open: AtomicBool::new(true),
             lacks_copy: AtomicBool::new(false),
-            is_frugal: AtomicBool::new(false),
+            drops_state: AtomicBool::new(false),
             unseen: AtomicU32::new(0),
             bytes: AtomicU32::new(0),
             callers: AtomicU64::new(0),
@@ -96,7 +96,7 @@ impl Instance {
     }
 
     /// Records that the actor is used now.
-    pub(super) fn set_used(&self, now: Turn) {
+    pub(super) fn set_used(&self, now: WheelTime) {
         // Usually the value is already set, and a write would take the cache line from the shard's
         // thread.
         if self.used() != now {
@@ -105,7 +105,7 @@ impl Instance {
     }
 
     /// When the actor was last used.
-    pub(super) fn used(&self) -> Turn {
+    pub(super) fn used(&self) -> WheelTime {
         self.used.load(Relaxed)
     }
 
@@ -162,23 +162,23 @@ impl Instance {
         self.lacks_copy.store(lacks_copy, Relaxed);
     }
 
-    pub(super) fn is_frugal(&self) -> bool {
-        self.is_frugal.load(Relaxed)
+    pub(super) fn drops_state(&self) -> bool {
+        self.drops_state.load(Relaxed)
     }
 
-    pub(super) fn set_frugal(&self, is_frugal: bool) {
-        self.is_frugal.store(is_frugal, Relaxed);
+    pub(super) fn set_drops_state(&self, drops_state: bool) {
+        self.drops_state.store(drops_state, Relaxed);
     }
 
     /// Records that the actor failed to start. Must be called before the actor ends for this
     /// reason.
-    pub(super) fn set_unfit(&self) {
-        self.is_unfit.store(true, Relaxed);
+    pub(super) fn set_failed_to_start(&self) {
+        self.failed_to_start.store(true, Relaxed);
     }
 
     /// Whether the actor ended because it failed to start.
-    pub(super) fn is_unfit(&self) -> bool {
-        self.is_unfit.load(Relaxed)
+    pub(super) fn failed_to_start(&self) -> bool {
+        self.failed_to_start.load(Relaxed)
     }
 
     /// Ends the activation. From now on the actor answers no reads by itself. The shard does this
@@ -202,7 +202,7 @@ impl Instance {
     /// version, and this node must hold the lease of the view in which they are the keepers. Both
     /// conditions then held at one moment while the client waited, so the read is linearizable at
     /// that moment.
-    pub(super) fn may_answer(&self, ver: u64, lease: &Lease) -> bool {
+    pub(super) fn may_answer(&self, ver: u64, lease: &SharedLease) -> bool {
         // The lock is released before the lease is read.
         let backed_up = *lock(&self.backed_up);
         backed_up

@@ -13,17 +13,17 @@ pub(crate) const TARGET: &str = "statekeeper::journal";
 
 /// A line of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Line {
+pub(super) enum LogLine {
     /// No action is needed.
     Info(String),
     /// A node was lost, some state may be lost, or this node stopped answering.
-    Trouble(String),
+    Warning(String),
 }
 
 /// How a member seems to have departed. Of two reports the greater one wins, since it is more
 /// exact.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum End {
+pub(super) enum Departure {
     /// Its connection ended.
     Unlinked,
     /// Its guardian saw its process end.
@@ -36,7 +36,7 @@ pub(super) enum End {
 
 /// The cluster as this node saw it at one moment.
 #[derive(Clone, Debug)]
-pub(super) struct Seen {
+pub(super) struct ClusterState {
     /// The view, which has the incarnation of each member.
     pub(super) view: View,
     /// What the node publishes about the cluster.
@@ -45,16 +45,20 @@ pub(super) struct Seen {
 
 /// The lines for the changes between two moments, in this order: members that left, members that joined, possible losses, and
 /// whether this node answers.
-pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> Vec<Line> {
+pub(super) fn lines(
+    before: &ClusterState,
+    now: &ClusterState,
+    ends: &BTreeMap<NodeId, Departure>,
+) -> Vec<LogLine> {
     let mut lines = Vec::new();
     if before.view.cluster == now.view.cluster {
         let gone = before.view.ids().filter(|id| !now.view.contains(id));
-        lines.extend(gone.map(|id| farewell(id, &before.view, ends)));
+        lines.extend(gone.map(|id| departure_line(id, &before.view, ends)));
         let joined = now.view.ids().filter(|id| !before.view.contains(id));
-        lines.extend(joined.map(|id| Line::Info(format!("{} joined", id.name))));
+        lines.extend(joined.map(|id| LogLine::Info(format!("{} joined", id.name))));
     } else if now.view.members.len() > 1 {
         let members = names(&now.info.members);
-        lines.push(Line::Info(format!(
+        lines.push(LogLine::Info(format!(
             "this node is in a cluster now: {members}"
         )));
     }
@@ -64,8 +68,9 @@ pub(super) fn lines(before: &Seen, now: &Seen, ends: &BTreeMap<NodeId, End>) -> 
 }
 
 /// The lines for possible losses that are new, and for outages that begin or end.
-fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
-    let is_outage = |seen: &Seen, epoch| seen.view.outages().iter().any(|it| it.since == epoch);
+fn losses(before: &ClusterState, now: &ClusterState) -> Vec<LogLine> {
+    let is_outage =
+        |seen: &ClusterState, epoch| seen.view.outages().iter().any(|it| it.since == epoch);
     let mut lines = Vec::new();
     for loss @ (epoch, nodes) in &now.info.possible_loss {
         let (is_new, list) = (!before.info.possible_loss.contains(loss), names(nodes));
@@ -79,11 +84,11 @@ fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
             ),
             (false, false) | (true, true) => continue,
         };
-        lines.push(Line::Trouble(format!("possible loss: {text}")));
+        lines.push(LogLine::Warning(format!("possible loss: {text}")));
     }
     let is_same_cluster = before.view.cluster == now.view.cluster;
     if is_same_cluster && !before.view.outages().is_empty() && now.view.outages().is_empty() {
-        lines.push(Line::Info(
+        lines.push(LogLine::Info(
             "no actor waits for a missing node any more".to_owned(),
         ));
     }
@@ -91,36 +96,36 @@ fn losses(before: &Seen, now: &Seen) -> Vec<Line> {
 }
 
 /// Whether a member that has gone since the view `before` was lost, as opposed to having left.
-pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> bool {
-    matches!(farewell(id, before, ends), Line::Trouble(_))
+pub(super) fn was_lost(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, Departure>) -> bool {
+    matches!(departure_line(id, before, ends), LogLine::Warning(_))
 }
 
 /// The line for a member's departure.
-fn farewell(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, End>) -> Line {
+fn departure_line(id: &NodeId, before: &View, ends: &BTreeMap<NodeId, Departure>) -> LogLine {
     let name = &id.name;
     match ends.get(id) {
-        Some(End::Left | End::Stopped) => Line::Info(format!("{name} left")),
-        None if before.leaving.contains(id) => Line::Info(format!("{name} left")),
-        Some(End::Died) => Line::Trouble(format!("{name} was lost: its process ended")),
-        Some(End::Unlinked) => Line::Trouble(format!(
+        Some(Departure::Left | Departure::Stopped) => LogLine::Info(format!("{name} left")),
+        None if before.leaving.contains(id) => LogLine::Info(format!("{name} left")),
+        Some(Departure::Died) => LogLine::Warning(format!("{name} was lost: its process ended")),
+        Some(Departure::Unlinked) => LogLine::Warning(format!(
             "{name} was lost: its connection ended, and did not come back"
         )),
-        None => Line::Trouble(format!(
+        None => LogLine::Warning(format!(
             "{name} was lost: it was not heard any more (its process ended or hangs, or the network failed)"
         )),
     }
 }
 
 /// The line for when this node starts or stops answering requests, with the reason.
-fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
+fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
     let answers = |info: &ViewInfo| info.status.answers();
     if answers(now) {
         let begins = !answers(before);
-        return begins.then(|| Line::Info("this node answers requests".to_owned()));
+        return begins.then(|| LogLine::Info("this node answers requests".to_owned()));
     }
     if answers(before) && now.status == Status::Joining && now.members.len() > 1 {
         let text = "this node answers nobody: the cluster waits for the stores of the lost nodes, and reads them";
-        return Some(Line::Trouble(text.to_owned()));
+        return Some(LogLine::Warning(text.to_owned()));
     }
     if now.status == before.status {
         return None;
@@ -135,11 +140,11 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<Line> {
         Status::Alone if answers(before) => {
             "it is alone, and a backup needs another one".to_owned()
         }
-        Status::Leaving => return Some(Line::Info("this node leaves".to_owned())),
+        Status::Leaving => return Some(LogLine::Info("this node leaves".to_owned())),
         // A node logs the reason elsewhere before it rejoins.
         Status::Alone | Status::Joining | Status::Serving | Status::Syncing => return None,
     };
-    Some(Line::Trouble(format!("this node answers nobody: {why}")))
+    Some(LogLine::Warning(format!("this node answers nobody: {why}")))
 }
 
 fn names(nodes: &[NodeName]) -> String {
@@ -165,11 +170,11 @@ mod tests {
         labels.split_whitespace().map(id).collect()
     }
 
-    fn seen(labels: &str, status: Status) -> Seen {
+    fn seen(labels: &str, status: Status) -> ClusterState {
         let member = |id| Member::new(id, "h:1");
         let members: Vec<Member> = ids(labels).into_iter().map(member).collect();
         let names = members.iter().map(|member| member.id.name.clone());
-        Seen {
+        ClusterState {
             info: ViewInfo {
                 cluster: ClusterId(1),
                 epoch: Epoch(1),
@@ -194,23 +199,28 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(before: &Seen, now: &Seen, ends: &[(&str, End)], expected: &[&str]) {
+    fn check(
+        before: &ClusterState,
+        now: &ClusterState,
+        ends: &[(&str, Departure)],
+        expected: &[&str],
+    ) {
         let ends = ends.iter().map(|(label, end)| (id(label), *end)).collect();
-        let told = lines(before, now, &ends)
+        let logged = lines(before, now, &ends)
             .into_iter()
             .map(|line| match line {
-                Line::Info(text) => text,
-                Line::Trouble(text) => format!("! {text}"),
+                LogLine::Info(text) => text,
+                LogLine::Warning(text) => format!("! {text}"),
             });
-        let told: Vec<String> = told.collect();
-        assert_eq!(told.len(), expected.len(), "{told:?}");
-        for (told, expected) in told.iter().zip(expected) {
-            assert!(told.starts_with(expected), "{told}, not {expected}");
+        let logged: Vec<String> = logged.collect();
+        assert_eq!(logged.len(), expected.len(), "{logged:?}");
+        for (logged, expected) in logged.iter().zip(expected) {
+            assert!(logged.starts_with(expected), "{logged}, not {expected}");
         }
     }
 
     #[test]
-    fn nothing_is_told_of_what_stays_as_it_is() {
+    fn nothing_is_logged_without_a_change() {
         let all = seen("a1 b1 c1", Status::Serving);
         check(&all, &all, &[], &[]);
         check(&all, &seen("a1 b1 c1", Status::Syncing), &[], &[]);
@@ -223,10 +233,10 @@ mod tests {
             seen("a1 b1 c1", Status::Serving),
         );
         check(&two, &three, &[], &["c joined"]);
-        check(&three, &two, &[("c1", End::Left)], &["c left"]);
-        let died = [("c1", End::Died)];
+        check(&three, &two, &[("c1", Departure::Left)], &["c left"]);
+        let died = [("c1", Departure::Died)];
         check(&three, &two, &died, &["! c was lost: its process ended"]);
-        let unlinked = [("c1", End::Unlinked)];
+        let unlinked = [("c1", Departure::Unlinked)];
         let why = "! c was lost: its connection ended";
         check(&three, &two, &unlinked, &[why]);
         check(&three, &two, &[], &["! c was lost: it was not heard"]);
@@ -239,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_tells_when_and_why_it_stops_answering_and_when_it_goes_on() {
+    fn a_node_logs_when_and_why_it_stops_answering_and_when_it_resumes() {
         let serving = seen("a1 b1 c1", Status::Serving);
         let mut suspended = seen("a1 b1 c1", Status::Suspended);
         suspended.info.waiting_for = ids("b1 c1").into_iter().map(|id| id.name).collect();
@@ -248,7 +258,7 @@ mod tests {
         check(&suspended, &suspended, &[], &[]);
         check(&suspended, &serving, &[], &["this node answers requests"]);
         let alone = seen("a1", Status::Alone);
-        let left = [("b1", End::Left), ("c1", End::Left)];
+        let left = [("b1", Departure::Left), ("c1", Departure::Left)];
         let is_alone = "! this node answers nobody: it is alone";
         check(&serving, &alone, &left, &["b left", "c left", is_alone]);
     }
@@ -268,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_possible_loss_is_told_once() {
+    fn a_possible_loss_is_logged_once() {
         let before = seen("a1 b1 c1 d1", Status::Serving);
         let mut now = seen("a1 b1", Status::Serving);
         let lost = ids("c1 d1").into_iter().map(|id| id.name).collect();

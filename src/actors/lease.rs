@@ -19,7 +19,7 @@ const UPTIME: ClockId = ClockId::Monotonic;
 
 /// The node's clock and lease. Only the membership writes the lease.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub(crate) struct SharedLease {
     /// The node's clock counts from here.
     start: Duration,
     /// How long the machine was suspended, in milliseconds; set by tests.
@@ -30,7 +30,7 @@ pub(crate) struct Lease {
     epoch: AtomicU64,
 }
 
-impl Lease {
+impl SharedLease {
     pub(crate) fn new() -> Self {
         Self {
             start: uptime(),
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn a_lease_is_of_one_view() {
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
-        let lease = Lease::new();
+        let lease = SharedLease::new();
         let before = View::alone(ClusterId(7), member);
         let after = before.next(&[], None, &[]);
         let far = Millis(u64::MAX);
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_lease_runs_out_while_the_machine_is_suspended() {
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
-        let (lease, view) = (Lease::new(), View::alone(ClusterId(7), member));
+        let (lease, view) = (SharedLease::new(), View::alone(ClusterId(7), member));
         lease.set(&view, lease.now() + Millis(60_000));
         assert!(lease.is_valid_in(&view));
         lease.suspended.store(60_000, SeqCst);

@@ -1,23 +1,23 @@
 //! Sends the frames of a shard over the links of its node.
 
-use crate::net::{Net, Ties};
-use crate::protocol::part::{Input, Leased, Links, Shard};
+use crate::net::{AckFlags, Net};
+use crate::protocol::part::{FrameLinks, Input, Leased, Shard};
 use crate::protocol::types::NodeId;
-use crate::wire::Frame;
+use crate::wire::FrameBuffer;
 
 /// The lane that one shard has on each link.
-struct Lane<'a> {
+struct ShardLane<'a> {
     net: &'a Net,
     lane: usize,
 }
 
 /// Sends each peer the frames that flow control allows now. `frame` is the buffer to fill.
-pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut Frame) {
+pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut FrameBuffer) {
     let cluster = shard.engine().view().cluster;
-    while let Some((peer, head)) = shard.next_frame(&mut Lane { net, lane }, frame) {
-        let ties = Ties {
+    while let Some((peer, head)) = shard.next_frame(&mut ShardLane { net, lane }, frame) {
+        let ties = AckFlags {
             asks: head.number > 0,
-            answers: head.taken.is_some(),
+            answers: head.ack.is_some(),
         };
         if !net.send(peer, lane, ties, frame.finish(cluster, head)) {
             // This only clears an outbox: it needs no lease, and has no effects.
@@ -27,7 +27,7 @@ pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut
     }
 }
 
-impl Links for Lane<'_> {
+impl FrameLinks for ShardLane<'_> {
     fn has_room(&mut self, peer: &NodeId) -> bool {
         self.net.has_room(peer)
     }

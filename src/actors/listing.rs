@@ -5,39 +5,43 @@ use tokio::sync::oneshot;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Engine, PREFETCHED};
-use crate::protocol::types::{Key, Kind, NodeId};
+use crate::protocol::types::{ActorKind, Key, NodeId};
 
 /// The batch size: how many keys are looked up between two rounds.
 const AT_ONCE: usize = 8 * PREFETCHED;
 
 /// An actor on this node: key, state, version, keepers.
-pub(crate) type Local = (Key, Blob, u64, Vec<NodeId>);
+pub(crate) type ListedServer = (Key, Blob, u64, Vec<NodeId>);
 
 /// A listing in progress. An actor that stays on this node from the request to the answer appears
 /// exactly once.
-pub(super) struct Listing {
+pub(super) struct LocalListing {
     /// The keys that are still to be looked up.
     keys: std::vec::IntoIter<Key>,
-    found: Vec<Local>,
-    port: oneshot::Sender<Vec<Local>>,
+    found: Vec<ListedServer>,
+    reply_tx: oneshot::Sender<Vec<ListedServer>>,
 }
 
-impl Listing {
+impl LocalListing {
     /// Begins to list the actors of that type. Collects all their keys at once.
-    pub(super) fn begin(engine: &Engine, kind: Kind, port: oneshot::Sender<Vec<Local>>) -> Self {
+    pub(super) fn begin(
+        engine: &Engine,
+        kind: ActorKind,
+        reply_tx: oneshot::Sender<Vec<ListedServer>>,
+    ) -> Self {
         let keys = engine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
         Self {
             found: Vec::with_capacity(keys.len()),
             keys: keys.into_iter(),
-            port,
+            reply_tx,
         }
     }
 
     /// Looks up the next batch of keys. Returns None when the list is complete and sent, or when
     /// the client has given up.
-    pub(super) fn go_on(mut self, engine: &Engine) -> Option<Self> {
-        if self.port.is_closed() {
+    pub(super) fn advance(mut self, engine: &Engine) -> Option<Self> {
+        if self.reply_tx.is_closed() {
             return None;
         }
         engine.prefetch(self.keys.as_slice().iter().take(AT_ONCE).map(Key::borrowed));
@@ -54,7 +58,7 @@ impl Listing {
             return Some(self);
         }
         // The client may have given up just now.
-        let _ = self.port.send(self.found);
+        let _ = self.reply_tx.send(self.found);
         None
     }
 }
@@ -87,7 +91,7 @@ mod tests {
                 once: false,
                 ..Request::default()
             };
-            let key = Key::new(Kind(1), name.as_str());
+            let key = Key::new(ActorKind(1), name.as_str());
             let hint = None;
             let input = Input::Request {
                 token,
@@ -107,12 +111,12 @@ mod tests {
         let engine = owner_of(&names);
         let mut owned: Vec<Key> = engine.owned_keys().collect();
         assert!(owned.len() > AT_ONCE, "one step must not be enough");
-        let (port, mut answer) = oneshot::channel();
+        let (reply_tx, mut answer) = oneshot::channel();
         let (other, mut none) = oneshot::channel();
-        let mut listing = Some(Listing::begin(&engine, Kind(1), port));
+        let mut listing = Some(LocalListing::begin(&engine, ActorKind(1), reply_tx));
         let mut steps = 0;
         while let Some(made) = listing.take() {
-            listing = made.go_on(&engine);
+            listing = made.advance(&engine);
             steps += 1;
         }
         assert_eq!(steps, owned.len().div_ceil(AT_ONCE));
@@ -126,8 +130,8 @@ mod tests {
         found.sort();
         assert_eq!(found, owned);
         assert!(
-            Listing::begin(&engine, Kind(2), other)
-                .go_on(&engine)
+            LocalListing::begin(&engine, ActorKind(2), other)
+                .advance(&engine)
                 .is_none()
         );
         assert_eq!(none.try_recv().expect("it is complete"), []);
@@ -136,11 +140,11 @@ mod tests {
     #[test]
     fn a_list_that_nobody_waits_for_ends() {
         let engine = owner_of(&(0..5 * AT_ONCE).map(|n| n.to_string()).collect::<Vec<_>>());
-        let (port, answer) = oneshot::channel();
+        let (reply_tx, answer) = oneshot::channel();
         drop(answer);
         assert!(
-            Listing::begin(&engine, Kind(1), port)
-                .go_on(&engine)
+            LocalListing::begin(&engine, ActorKind(1), reply_tx)
+                .advance(&engine)
                 .is_none()
         );
     }

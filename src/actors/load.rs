@@ -18,7 +18,7 @@ const OUTCOMES_SHARE: usize = 4;
 
 /// The counters and limits of one shard.
 #[derive(Debug)]
-pub(crate) struct Load {
+pub(crate) struct ShardLoad {
     bytes_max: usize,
     /// How many bytes the node's memory has room for, at most `bytes_max`.
     room: AtomicUsize,
@@ -37,16 +37,16 @@ pub(crate) struct Load {
 
 /// Counts one client as waiting until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Waits(Arc<Load>);
+pub(crate) struct WaitingGuard(Arc<ShardLoad>);
 
 /// Counts the bytes of a call as queued until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Queued {
-    load: Arc<Load>,
+    load: Arc<ShardLoad>,
     bytes: usize,
 }
 
-impl Load {
+impl ShardLoad {
     pub(crate) fn new(bytes_max: usize, clients_max: usize) -> Self {
         Self {
             bytes_max,
@@ -100,9 +100,9 @@ impl Load {
     }
 
     /// Counts one more client.
-    pub(crate) fn wait(self: &Arc<Self>) -> Waits {
+    pub(crate) fn wait(self: &Arc<Self>) -> WaitingGuard {
         self.clients.fetch_add(1, Relaxed);
-        Waits(Arc::clone(self))
+        WaitingGuard(Arc::clone(self))
     }
 
     /// Counts a call that is on its way to the engine.
@@ -153,7 +153,7 @@ impl Load {
     }
 }
 
-impl Drop for Waits {
+impl Drop for WaitingGuard {
     fn drop(&mut self) {
         self.0.clients.fetch_sub(1, Relaxed);
     }
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_call_is_admitted_while_bytes_and_clients_are_below_their_limits() {
-        let load = Arc::new(Load::new(100, 2));
+        let load = Arc::new(ShardLoad::new(100, 2));
         assert!(load.admits(100));
         assert!(!load.admits(101));
         let queued = load.queue(60);
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_server_waits_until_outcomes_are_taken() {
-        let load = Load::new(100, 1);
+        let load = ShardLoad::new(100, 1);
         assert!(load.room().now_or_never().is_some());
         load.add_outcome(30);
         let mut waiting = Box::pin(load.room());

@@ -16,40 +16,42 @@ use crate::log::unlinked::{self, Reason, Why};
 use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
-use crate::net::registry::Claim;
+use crate::net::registry::NameClaim;
 use crate::protocol::SHARDS;
 use crate::protocol::disks::{self, Absence};
-use crate::protocol::members::{Effect, Input, Members, Msg, Neighbour, Refusal, Status, Wait};
+use crate::protocol::members::{
+    Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status, StoreWait,
+};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::wire::{self, DecodeError};
 
 use super::desk::{self, StorageDriver};
 use super::inbox::Wake;
-use super::journal::{self, End, Line, Seen};
-use super::messages::{CommandPort, ToMembers, ToShard};
-use super::places::Places;
+use super::journal::{self, ClusterState, Departure, LogLine};
+use super::messages::{CommandReplySender, ToMembers, ToShard};
+use super::places::AddressBook;
 use super::shared::Shared;
 use super::terms;
-use super::writer::Order;
+use super::writer::WriterCommand;
 
 /// The membership's ractor actor.
 pub(crate) struct MembersActor {
     pub(crate) shared: Arc<Shared>,
     /// The claim on the node's name, with the node's registry file. It lasts at least as long as
     /// this ractor actor.
-    pub(crate) claim: Arc<Claim>,
+    pub(crate) claim: Arc<NameClaim>,
 }
 
 /// The state of the membership's ractor actor.
-pub(crate) struct State {
+pub(crate) struct MembersState {
     machine: Members,
-    places: Places,
+    address_book: AddressBook,
     storage: StorageDriver,
     /// When this machine's registry was last read.
-    looked: Option<Millis>,
+    registry_read_at: Option<Millis>,
     effects: Vec<Effect>,
-    ports: HashMap<u64, CommandPort>,
+    reply_txs: HashMap<u64, CommandReplySender>,
     /// Counts the commands so far, so that each gets a unique token.
     tokens: u64,
     /// The epoch of the current barrier. `sent` and `complete` have one bit for each shard that has
@@ -60,9 +62,9 @@ pub(crate) struct State {
     /// While the node has no lease: its status, and since when it has had this status.
     unleased: Option<(Status, Millis)>,
     /// What the log has reported so far.
-    seen: Seen,
+    seen: ClusterState,
     /// How members that are still in the view seem to have departed.
-    ends: BTreeMap<NodeId, End>,
+    ends: BTreeMap<NodeId, Departure>,
     /// Suppresses repeated log lines about whom this node waits for.
     waits: Repeats,
 }
@@ -79,26 +81,26 @@ impl Drop for MembersActor {
 
 impl Actor for MembersActor {
     type Msg = Wake;
-    type State = State;
-    type Arguments = (Members, Places);
+    type State = MembersState;
+    type Arguments = (Members, AddressBook);
 
     async fn pre_start(
         &self,
         _: ActorRef<Wake>,
-        (machine, places): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
+        (machine, address_book): Self::Arguments,
+    ) -> Result<MembersState, ActorProcessingErr> {
         let epoch = machine.view().epoch;
-        let seen = Seen {
+        let seen = ClusterState {
             view: machine.view().clone(),
             info: self.shared.info.borrow().clone(),
         };
-        let mut state = State {
+        let mut state = MembersState {
             machine,
-            places,
+            address_book,
             storage: StorageDriver::default(),
-            looked: None,
+            registry_read_at: None,
             effects: Vec::new(),
-            ports: HashMap::new(),
+            reply_txs: HashMap::new(),
             tokens: 0,
             epoch,
             sent: 0,
@@ -112,7 +114,7 @@ impl Actor for MembersActor {
         // know its neighbours might bootstrap a second cluster beside theirs.
         self.item(&mut state, ToMembers::Tick);
         self.publish(&mut state);
-        self.set_pace(&state);
+        self.set_tick_interval(&state);
         Ok(state)
     }
 
@@ -120,7 +122,7 @@ impl Actor for MembersActor {
         &self,
         myself: ActorRef<Wake>,
         Wake: Wake,
-        s: &mut State,
+        s: &mut MembersState,
     ) -> Result<(), ActorProcessingErr> {
         let mut items = Vec::new();
         if self.shared.members.take(&mut items) {
@@ -131,7 +133,7 @@ impl Actor for MembersActor {
                 self.step(s, Input::Disk(durable));
             }
             self.publish(s);
-            self.set_pace(s);
+            self.set_tick_interval(s);
             let _ = myself.cast(Wake);
         }
         Ok(())
@@ -140,16 +142,16 @@ impl Actor for MembersActor {
 
 impl MembersActor {
     /// Publishes the tick interval that the state machine needs.
-    fn set_pace(&self, s: &State) {
-        let pace = Some(Duration::from_millis(s.machine.pace().0));
-        let replace = |old: &mut _| std::mem::replace(old, pace) != pace;
-        self.shared.pace.send_if_modified(replace);
+    fn set_tick_interval(&self, s: &MembersState) {
+        let interval = Some(Duration::from_millis(s.machine.pace().0));
+        let replace = |old: &mut _| std::mem::replace(old, interval) != interval;
+        self.shared.tick_interval.send_if_modified(replace);
     }
 
-    fn item(&self, s: &mut State, item: ToMembers) {
+    fn item(&self, s: &mut MembersState, item: ToMembers) {
         match item {
             ToMembers::Tick => {
-                self.look_around(s);
+                self.read_registry(s);
                 if self.shared.memory().is_refused_anywhere() {
                     self.step(s, Input::OutOfMemory(s.epoch));
                 }
@@ -159,15 +161,15 @@ impl MembersActor {
                     self.shared.for_all_shards(|| ToShard::Refuse);
                 }
             }
-            ToMembers::Respond(port) => {
-                let _ = port.send(());
+            ToMembers::Respond(reply_tx) => {
+                let _ = reply_tx.send(());
             }
             ToMembers::LinkUp(peer) => {
                 s.ends.remove(&peer.id);
                 self.step(s, Input::LinkUp(peer));
             }
             ToMembers::LinkDown { peer, refused } => {
-                ended(s, &peer, End::Unlinked);
+                ended(s, &peer, Departure::Unlinked);
                 self.step(s, Input::LinkDown { peer, refused });
             }
             ToMembers::DialRefused { name, addr } => {
@@ -177,12 +179,12 @@ impl MembersActor {
                 if s.machine.view().contains(&who) && !s.machine.known_dead().contains(&who) {
                     info!(node = %self.shared.name, peer = %who, "its process has ended, says its guardian");
                 }
-                ended(s, &who, End::Died);
+                ended(s, &who, Departure::Died);
                 self.step(s, Input::Died(who));
             }
             ToMembers::Stale { known } => self.step(s, Input::Stale { known }),
             ToMembers::Control { from, bytes } => match wire::read_control(&bytes) {
-                Ok(Msg::Refused(Refusal::Evicted { known })) if !is_credible(known) => {
+                Ok(Msg::Refused(JoinRefusal::Evicted { known })) if !is_credible(known) => {
                     let reason = format!(
                         "a refusal names incarnation {known} of this node, which lies in the future; expected at most {}",
                         incarnation::latest()
@@ -194,13 +196,13 @@ impl MembersActor {
                         Msg::Ping { load, .. } => {
                             load.take()
                                 .into_iter()
-                                .for_each(|it| self.shared.hear_load(&from, *it));
+                                .for_each(|it| self.shared.record_peer_load(&from, *it));
                         }
                         Msg::Farewell { handed_over, .. } => {
                             let end = if *handed_over {
-                                End::Left
+                                Departure::Left
                             } else {
-                                End::Stopped
+                                Departure::Stopped
                             };
                             ended(s, &from, end);
                         }
@@ -209,18 +211,28 @@ impl MembersActor {
                         } => {
                             for who in &*dead {
                                 let left = handed_over.contains(who);
-                                ended(s, who, if left { End::Left } else { End::Died });
+                                ended(
+                                    s,
+                                    who,
+                                    if left {
+                                        Departure::Left
+                                    } else {
+                                        Departure::Died
+                                    },
+                                );
                             }
                         }
                         _ => {}
                     }
                     self.step(s, Input::Message { from, msg });
                 }
-                Err(DecodeError::NotKnown(what)) => self.shared.tell(&from, &Msg::NotKnown(what)),
+                Err(DecodeError::NotKnown(what)) => {
+                    self.shared.send_control(&from, &Msg::NotKnown(what))
+                }
                 Err(error) => self.shared.malformed(&from, &error),
             },
             ToMembers::Answered { called, peer } => {
-                s.places.learn(&called, &peer.id.name);
+                s.address_book.learn(&called, &peer.id.name);
                 self.step(s, Input::Answered { called, peer });
             }
             ToMembers::Progress {
@@ -234,30 +246,32 @@ impl MembersActor {
                     self.step(s, Input::Disk(input));
                 }
             }
-            ToMembers::Connect { peer, port } => {
-                self.command(s, port, None, |token| Input::Connect { peer, token });
+            ToMembers::Connect { peer, reply_tx } => {
+                self.command(s, reply_tx, None, |token| Input::Connect { peer, token });
             }
-            ToMembers::Forget { names, port } => {
+            ToMembers::Forget { names, reply_tx } => {
                 let whom: Vec<&str> = names.iter().map(NodeName::as_str).collect();
                 let message = format!(
                     "an operator says that {} will not come back",
                     whom.join(", ")
                 );
-                self.command(s, port, Some(message), |token| Input::Forget {
+                self.command(s, reply_tx, Some(message), |token| Input::Forget {
                     names,
                     token,
                 });
             }
-            ToMembers::Farewell { for_good, port } => {
+            ToMembers::Farewell { for_good, reply_tx } => {
                 self.step(s, Input::Stop { for_good });
-                let _ = port.send(());
+                let _ = reply_tx.send(());
             }
-            ToMembers::AcceptLoss { port } => {
+            ToMembers::AcceptLoss { reply_tx } => {
                 let message = "an operator accepts the loss".to_owned();
-                self.command(s, port, Some(message), |token| Input::AcceptLoss { token });
+                self.command(s, reply_tx, Some(message), |token| Input::AcceptLoss {
+                    token,
+                });
             }
-            ToMembers::Leave { for_good, port } => {
-                self.command(s, port, None, |token| Input::Leave { for_good, token });
+            ToMembers::Leave { for_good, reply_tx } => {
+                self.command(s, reply_tx, None, |token| Input::Leave { for_good, token });
             }
         }
     }
@@ -265,15 +279,15 @@ impl MembersActor {
     /// Executes an operator's command. Logs `news`, unless the command is refused.
     fn command(
         &self,
-        s: &mut State,
-        port: CommandPort,
+        s: &mut MembersState,
+        reply_tx: CommandReplySender,
         message: Option<String>,
         input: impl FnOnce(u64) -> Input,
     ) {
         s.tokens += 1;
         let token = s.tokens;
-        s.ports.retain(|_, port| !port.is_closed());
-        s.ports.insert(token, port);
+        s.reply_txs.retain(|_, reply_tx| !reply_tx.is_closed());
+        s.reply_txs.insert(token, reply_tx);
         let effects = self.effects(s, input(token));
         if let Some(message) = message.filter(|_| !is_refused(&effects, token)) {
             info!(target: journal::TARGET, node = %self.shared.name, "{message}");
@@ -281,7 +295,7 @@ impl MembersActor {
         self.carry_out(s, effects);
     }
 
-    fn progress(&self, s: &mut State, shard: usize, epoch: Epoch, complete: bool) {
+    fn progress(&self, s: &mut MembersState, shard: usize, epoch: Epoch, complete: bool) {
         if epoch != s.epoch {
             return;
         }
@@ -313,21 +327,21 @@ impl MembersActor {
         }
     }
 
-    fn step(&self, s: &mut State, input: Input) {
+    fn step(&self, s: &mut MembersState, input: Input) {
         let effects = self.effects(s, input);
         self.carry_out(s, effects);
     }
 
     /// Gives the state machine an input, and returns the effects. [`Self::carry_out`] executes
     /// them.
-    fn effects(&self, s: &mut State, input: Input) -> Vec<Effect> {
+    fn effects(&self, s: &mut MembersState, input: Input) -> Vec<Effect> {
         let mut effects = std::mem::take(&mut s.effects);
         let now = self.shared.lease.now();
         s.machine.handle(now, input, &mut effects);
         effects
     }
 
-    fn carry_out(&self, s: &mut State, mut effects: Vec<Effect>) {
+    fn carry_out(&self, s: &mut MembersState, mut effects: Vec<Effect>) {
         if ends_lease(&effects, self.shared.lease.now()) {
             self.shared.lease.set(s.machine.view(), Millis(0));
         }
@@ -337,11 +351,11 @@ impl MembersActor {
                     if let Msg::Ping { load, .. } = &mut msg {
                         *load = Some(Box::new(self.shared.load()));
                     }
-                    self.shared.tell(&to, &msg);
+                    self.shared.send_control(&to, &msg);
                 }
                 Effect::Install(view) => self.install(s, view),
                 Effect::Disk(effect) => {
-                    if effect == disks::Effect::End(disks::Ending::Together) {
+                    if effect == disks::Effect::End(disks::ShutdownMode::Together) {
                         self.pass_last_manifest(s);
                     }
                     s.storage.carry_out(&self.shared, s.machine.view(), effect);
@@ -387,22 +401,22 @@ impl MembersActor {
                     if let Some(net) = self.shared.net() {
                         net.set_identity(Member::new(me.id, me.addr));
                     }
-                    self.shared.bequeath(s.machine.view());
+                    self.shared.update_guardian(s.machine.view());
                 }
                 Effect::Answer { token, result } => {
                     // Publish first, so that the receiver of the result can observe its effect.
                     self.publish(s);
-                    if let Some(port) = s.ports.remove(&token) {
-                        let _ = port.send(result);
+                    if let Some(reply_tx) = s.reply_txs.remove(&token) {
+                        let _ = reply_tx.send(result);
                     }
                 }
                 Effect::Refused { from, reason } => self.shared.refused(&from, &reason),
-                Effect::Founded { former: None } => {
+                Effect::Bootstrapped { former: None } => {
                     info!(target: journal::TARGET, node = %self.shared.name,
                         "bootstraps a cluster, which begins empty");
                     self.warn_of_unused_stores();
                 }
-                Effect::Founded {
+                Effect::Bootstrapped {
                     former: Some(epoch),
                 } => {
                     warn!(target: journal::TARGET, node = %self.shared.name, epoch = epoch.0,
@@ -443,30 +457,33 @@ impl MembersActor {
     }
 
     /// Gives the disk writer the manifest for its last checkpoint.
-    fn pass_last_manifest(&self, s: &State) {
+    fn pass_last_manifest(&self, s: &MembersState) {
         if let (Some(writer), Some(manifest)) = (self.shared.writer(), s.machine.manifest()) {
-            writer.order(Order::FinalManifest(Box::new(manifest.clone())));
+            writer.send(WriterCommand::FinalManifest(Box::new(manifest.clone())));
         }
     }
 
     /// Reads this machine's registry while the node needs it for discovery, at most once per
     /// heartbeat.
-    fn look_around(&self, s: &mut State) {
+    fn read_registry(&self, s: &mut MembersState) {
         let (now, pause) = (
             self.shared.lease.now(),
             self.shared.config.timings.heartbeat,
         );
-        if s.machine.looks_around() && s.looked.is_none_or(|last| now - last >= pause) {
-            s.looked = Some(now);
-            let neighbours = s.places.neighbours().into_iter().map(credible);
+        if s.machine.looks_around() && s.registry_read_at.is_none_or(|last| now - last >= pause) {
+            s.registry_read_at = Some(now);
+            let neighbours = s.address_book.neighbours().into_iter().map(credible);
             self.step(s, Input::Neighbours(neighbours.collect()));
         }
     }
 
     /// Dials a node. If the node is listed, or a different node answers, reports who answered to
     /// the state machine.
-    fn dial(&self, s: &State, name: NodeName, known: &str) {
-        let (place, is_listed) = (s.places.find(&name, known), s.places.is_listed(&name));
+    fn dial(&self, s: &MembersState, name: NodeName, known: &str) {
+        let (place, is_listed) = (
+            s.address_book.find(&name, known),
+            s.address_book.is_listed(&name),
+        );
         if place.addr.is_empty() {
             return;
         }
@@ -475,7 +492,7 @@ impl MembersActor {
         tokio::spawn(async move {
             let Some(net) = shared.net() else { return };
             // The list may be older than the address at which the node was seen last.
-            net.seen_alike(&place.addr, &known);
+            net.add_alias(&place.addr, &known);
             let addr = place.addr.as_str().into();
             let answered = |peer| {
                 let called = name.clone();
@@ -527,14 +544,14 @@ impl MembersActor {
         });
     }
 
-    fn install(&self, s: &mut State, view: View) {
+    fn install(&self, s: &mut MembersState, view: View) {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
         (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
-        self.shared.bequeath(&view);
+        self.shared.update_guardian(&view);
         self.shared.set_members(&view);
         let ends = s.ends.iter();
-        let left = ends.filter(|(id, end)| **end == End::Left && !view.contains(id));
+        let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
         self.shared.for_all_shards(|| ToShard::Install {
             view: view.clone(),
@@ -544,7 +561,7 @@ impl MembersActor {
 
     /// The node's status. The node counts as suspended only after a whole lease duration without a
     /// lease: a view change revokes the lease briefly, and requests wait meanwhile.
-    fn status(&self, s: &mut State) -> Status {
+    fn status(&self, s: &mut MembersState) -> Status {
         let now = self.shared.lease.now();
         let status = s.machine.status(now);
         if !matches!(status, Status::Suspended | Status::Joining) {
@@ -569,7 +586,7 @@ impl MembersActor {
     /// only for one suspicion timeout: by then the node has usually found its cluster, but it may
     /// never find one. If the node is alone and has a list of peers, requests wait that long after
     /// its start, because the peers may be about to start.
-    fn refuses(&self, s: &State, status: Status) -> bool {
+    fn refuses(&self, s: &MembersState, status: Status) -> bool {
         let config = &self.shared.config;
         let waited = || {
             let since = s.unleased.map_or(Millis(0), |(_, since)| since);
@@ -583,7 +600,7 @@ impl MembersActor {
         }
     }
 
-    fn publish(&self, s: &mut State) {
+    fn publish(&self, s: &mut MembersState) {
         let status = self.status(s);
         let mut now = info_of(&s.machine, status);
         let standings = s.machine.standings(self.shared.lease.now());
@@ -602,12 +619,12 @@ impl MembersActor {
         let refuses = self.refuses(s, status);
         self.shared.refuses.store(refuses, Ordering::Release);
         if refuses {
-            self.tell_waits(s, &now);
+            self.log_waits(s, &now);
         }
         if *self.shared.info.borrow() == now {
             return;
         }
-        let now = Seen {
+        let now = ClusterState {
             view: s.machine.view().clone(),
             info: now,
         };
@@ -616,16 +633,16 @@ impl MembersActor {
         }
         for line in journal::lines(&s.seen, &now, &s.ends) {
             match line {
-                Line::Info(text) => {
+                LogLine::Info(text) => {
                     info!(target: journal::TARGET, node = %self.shared.name, "{text}")
                 }
-                Line::Trouble(text) => {
+                LogLine::Warning(text) => {
                     warn!(target: journal::TARGET, node = %self.shared.name, "{text}")
                 }
             }
         }
         self.shared
-            .tally
+            .stats
             .record_view_change(&s.seen.view, &now.view, &s.ends);
         s.ends.retain(|id, _| now.view.contains(id));
         self.shared.info.send_replace(now.info.clone());
@@ -634,7 +651,7 @@ impl MembersActor {
 
     /// Records why this node waits for the stores of other nodes, for all messages that name those
     /// nodes.
-    fn record_waits(&self, s: &State) {
+    fn record_waits(&self, s: &MembersState) {
         let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
         for name in &s.seen.info.waiting_for {
             if waits.iter().all(|(awaited, _)| awaited != name) {
@@ -649,7 +666,7 @@ impl MembersActor {
     }
 
     /// Logs whom this node waits for, once the reasons are known.
-    fn tell_waits(&self, s: &State, now: &ViewInfo) {
+    fn log_waits(&self, s: &MembersState, now: &ViewInfo) {
         let mut names = now.waiting_for.iter().map(NodeName::as_str);
         if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
             return;
@@ -667,16 +684,16 @@ impl MembersActor {
     }
 }
 
-fn why_of(wait: Wait) -> Why {
+fn why_of(wait: StoreWait) -> Why {
     match wait {
-        Wait::Absent(Absence::NotThere) => Why::StoreNeeded,
-        Wait::Absent(Absence::OtherStore) => Why::OtherStore,
-        Wait::Absent(Absence::OldCopy) => Why::OldStore,
-        Wait::Absent(Absence::Outdated) => Why::OutdatedStore,
-        Wait::Absent(Absence::Damaged) => Why::DamagedStore,
-        Wait::IsForeign => Why::OtherCluster,
-        Wait::Reads => Why::ReadingStore,
-        Wait::HasSameStore => Why::ClonedStore,
+        StoreWait::Absent(Absence::NotThere) => Why::StoreNeeded,
+        StoreWait::Absent(Absence::OtherStore) => Why::OtherStore,
+        StoreWait::Absent(Absence::OldCopy) => Why::OldStore,
+        StoreWait::Absent(Absence::Outdated) => Why::OutdatedStore,
+        StoreWait::Absent(Absence::Damaged) => Why::DamagedStore,
+        StoreWait::IsForeign => Why::OtherCluster,
+        StoreWait::Reads => Why::ReadingStore,
+        StoreWait::HasSameStore => Why::ClonedStore,
     }
 }
 
@@ -691,7 +708,7 @@ fn credible(mut neighbour: Neighbour) -> Neighbour {
 }
 
 /// Records for the log how a member seems to have departed, until the member is out of the view.
-fn ended(s: &mut State, who: &NodeId, end: End) {
+fn ended(s: &mut MembersState, who: &NodeId, end: Departure) {
     if s.machine.view().contains(who) {
         let known = s.ends.entry(who.clone()).or_insert(end);
         *known = end.max(*known);
@@ -737,7 +754,7 @@ mod tests {
     use std::sync::Weak;
 
     use super::*;
-    use crate::actors::client::WeakNodeCalls;
+    use crate::actors::client::WeakNodeTransport;
     use crate::config::Config;
     use crate::net::Arrival;
     use crate::net::registry::Registry;
@@ -751,9 +768,9 @@ mod tests {
         let (me, peer, cluster) = (member("a@h"), member("b@h"), ClusterId(1));
         let config = Config::new("a@h");
         let machine = Members::new(me.clone(), cluster, config.timings, config.backups, 1);
-        let calls = Arc::new(WeakNodeCalls(Weak::new()));
+        let transport = Arc::new(WeakNodeTransport(Weak::new()));
         let types = HashMap::new();
-        let shared = Shared::new(calls, me.id, cluster, config, types, Planted::NONE);
+        let shared = Shared::new(transport, me.id, cluster, config, types, Planted::NONE);
         let shared = Arc::new(shared);
         let dir = tempfile::tempdir().unwrap();
         let registry = Registry::open_at(dir.path().join("data")).unwrap();
@@ -761,12 +778,14 @@ mod tests {
             shared: Arc::clone(&shared),
             claim: Arc::new(registry.claim(&shared.name).unwrap()),
         };
-        let places = Places::new(shared.name.clone(), registry, Vec::new());
-        let (actor, _) = Actor::spawn(None, actor, (machine, places)).await.unwrap();
+        let address_book = AddressBook::new(shared.name.clone(), registry, Vec::new());
+        let (actor, _) = Actor::spawn(None, actor, (machine, address_book))
+            .await
+            .unwrap();
         shared.members.push(ToMembers::LinkUp(peer.clone()));
         let now = incarnation::now();
         for known in [1 << 61, now] {
-            let refusal = Msg::Refused(Refusal::Evicted { known });
+            let refusal = Msg::Refused(JoinRefusal::Evicted { known });
             shared.members.push(ToMembers::Control {
                 from: peer.id.clone(),
                 bytes: Arrival::of(wire::control(&refusal)),
@@ -780,7 +799,7 @@ mod tests {
 
     #[test]
     fn a_file_with_an_implausible_incarnation_shows_only_that_there_is_a_node() {
-        let told = |incarnation| {
+        let read = |incarnation| {
             let neighbour = Neighbour {
                 member: Member::new(NodeId::new("b@h", incarnation), "h:1"),
                 runs: true,
@@ -789,8 +808,8 @@ mod tests {
             };
             credible(neighbour).member.id.incarnation
         };
-        assert_eq!(told(7), 7);
-        assert_eq!(told(1 << 61), 0);
+        assert_eq!(read(7), 7);
+        assert_eq!(read(1 << 61), 0);
     }
 
     #[test]

@@ -10,10 +10,10 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use crate::config::memory::Resident;
+use crate::config::memory::RssReader;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::Room;
-use crate::protocol::memory::{Gauge, Ledger, NoRoom, Usage};
+use crate::protocol::memory::{Gauge, MemoryLedger, NoRoom, Usage};
 use crate::protocol::types::{Key, NodeId};
 use crate::protocol::view::View;
 use crate::sync::lock;
@@ -51,7 +51,7 @@ pub(crate) struct Budget {
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct MemoryCounts {
     pub(super) stored: u64,
     pub(super) active: u64,
     pub(super) waiting: u64,
@@ -62,7 +62,7 @@ pub(super) struct Counts {
 
 /// The memory limits of one shard until the next sample.
 #[derive(Clone, Debug)]
-pub(super) struct Limits {
+pub(super) struct MemoryLimits {
     pub(super) room: Room,
     /// The most bytes of active actors.
     pub(super) active: usize,
@@ -72,28 +72,28 @@ pub(super) struct Limits {
 
 /// The memory accounting of one node.
 #[derive(Default)]
-pub(crate) struct Memory {
-    state: Mutex<State>,
+pub(crate) struct NodeMemory {
+    state: Mutex<MemoryState>,
     is_degraded: AtomicBool,
-    is_tight: AtomicBool,
+    is_any_member_short: AtomicBool,
     is_exhausted: AtomicBool,
     refused: AtomicU64,
 }
 
 #[derive(Default)]
-struct State {
+struct MemoryState {
     budget: Budget,
-    process: Option<Resident>,
+    process: Option<RssReader>,
     gauge: Gauge,
-    ledger: Ledger,
-    limits: Option<Limits>,
+    ledger: MemoryLedger,
+    limits: Option<MemoryLimits>,
 }
 
-impl Memory {
+impl NodeMemory {
     /// Sets the budget, before the first sample.
     pub(crate) fn set_budget(&self, budget: Budget) {
         let mut state = lock(&self.state);
-        state.process = Resident::open().filter(|_| !budget.ignores_process);
+        state.process = RssReader::open().filter(|_| !budget.ignores_process);
         state.budget = budget;
     }
 
@@ -108,7 +108,7 @@ impl Memory {
     }
 
     /// The last known memory use of all members.
-    pub(crate) fn ledger(&self) -> Ledger {
+    pub(crate) fn ledger(&self) -> MemoryLedger {
         lock(&self.state).ledger.clone()
     }
 
@@ -135,16 +135,16 @@ impl Memory {
         lock(&self.state).ledger.on_synced();
     }
 
-    pub(super) fn hear(&self, from: &NodeId, usage: Usage) {
-        lock(&self.state).ledger.hear(from, usage);
+    pub(super) fn record_peer_usage(&self, from: &NodeId, usage: Usage) {
+        lock(&self.state).ledger.on_report(from, usage);
     }
 
     /// Measures the process, and renews this node's credit and the limits of its shards.
     /// `is_syncing` is whether copies are missing.
-    pub(super) fn sample(&self, me: &NodeId, counts: Counts, is_syncing: bool) {
+    pub(super) fn sample(&self, me: &NodeId, counts: MemoryCounts, is_syncing: bool) {
         let state = &mut *lock(&self.state);
         let counted = counts.stored + counts.active;
-        let measured = state.process.as_ref().and_then(Resident::bytes);
+        let measured = state.process.as_ref().and_then(RssReader::bytes);
         let resident = measured.unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes.unwrap_or(u64::MAX);
         let buffers =
@@ -161,7 +161,7 @@ impl Memory {
             ..Usage::default()
         });
         let (own, room) = (state.ledger.own(), state.ledger.room(me));
-        self.is_tight
+        self.is_any_member_short
             .store(!room.short.is_empty() || !room.full.is_empty(), Relaxed);
         let lacks_copies = is_syncing && !room.full.is_empty();
         self.is_degraded.store(lacks_copies, Relaxed);
@@ -169,7 +169,7 @@ impl Memory {
             .store(state.ledger.is_exhausted(), Relaxed);
         let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
         let waiting = own.hard_room() / WAITING_FACTOR + counts.waiting;
-        state.limits = Some(Limits {
+        state.limits = Some(MemoryLimits {
             room,
             active: share(own.active_max()),
             waiting: share(waiting).max(WAITING_MIN),
@@ -177,7 +177,7 @@ impl Memory {
     }
 
     /// The limits of a shard. None before the first sample.
-    pub(super) fn limits(&self) -> Option<Limits> {
+    pub(super) fn limits(&self) -> Option<MemoryLimits> {
         lock(&self.state).limits.clone()
     }
 
@@ -196,8 +196,8 @@ impl Memory {
     }
 
     /// Whether any member is short of memory, or full.
-    pub(super) fn is_tight(&self) -> bool {
-        self.is_tight.load(Relaxed)
+    pub(super) fn is_any_member_short(&self) -> bool {
+        self.is_any_member_short.load(Relaxed)
     }
 
     /// Whether a member has no room even for the dedup windows to grow.

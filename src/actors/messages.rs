@@ -12,34 +12,34 @@ use crate::protocol::disks;
 use crate::protocol::engine::{Ran, RecoveredRecords, Request, Selection};
 use crate::protocol::members::Failure;
 use crate::protocol::part::Cast;
-use crate::protocol::types::{Epoch, Key, Kind, Member, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 
-use super::calls::Port;
-use super::cutting::Job;
+use super::calls::ReplySender;
+use super::cutting::CheckpointJob;
 use super::instance::Instance;
-use super::listing::Local;
+use super::listing::ListedServer;
 use super::load::Queued;
 
 /// A message to a shard.
 pub(crate) enum ToShard {
     /// A client calls an actor.
     Call {
-        port: Port,
+        reply_tx: ReplySender,
         key: Key,
         request: Request,
         queued: Queued,
     },
     /// A client asks where an actor is.
     Locate {
-        port: Port,
+        reply_tx: ReplySender,
         key: Key,
         queued: Queued,
     },
     /// A client lists the keys of an actor type whose hashes are `from` or greater.
     List {
-        port: Port,
-        kind: Kind,
+        reply_tx: ReplySender,
+        kind: ActorKind,
         from: u64,
         selection: Box<Selection>,
     },
@@ -56,7 +56,7 @@ pub(crate) enum ToShard {
     /// An actor has handled a call that a local client made directly, bypassing the shard.
     Served {
         server: Arc<Instance>,
-        port: Port,
+        reply_tx: ReplySender,
         request: Request,
         ran: Ran,
         queued: Queued,
@@ -72,7 +72,7 @@ pub(crate) enum ToShard {
     AwaitBackup {
         server: Arc<Instance>,
         ver: u64,
-        port: oneshot::Sender<()>,
+        reply_tx: oneshot::Sender<()>,
     },
     /// An actor without a ractor actor crashed, or was killed.
     Ended(Arc<Instance>),
@@ -99,7 +99,7 @@ pub(crate) enum ToShard {
     /// The shards receive this one after the other.
     Synced(Epoch),
     /// The disk thread requests the next records of a checkpoint.
-    Checkpoint(Box<Job>),
+    Checkpoint(Box<CheckpointJob>),
     /// The next view is restored from the disks. These are the records that our disk has for the
     /// shard.
     Restore(Box<RecoveredRecords>),
@@ -115,13 +115,13 @@ pub(crate) enum ToShard {
     Refuse,
     /// Lists the actors of a type. Only one listing runs at a time.
     LocalServers {
-        kind: Kind,
-        port: oneshot::Sender<Vec<Local>>,
+        kind: ActorKind,
+        reply_tx: oneshot::Sender<Vec<ListedServer>>,
     },
     /// Kills an actor. The answer is false if the actor is not running here.
     Kill {
         key: Key,
-        port: oneshot::Sender<bool>,
+        reply_tx: oneshot::Sender<bool>,
     },
     /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The shard answers when it has taken the step.
     DropSurplus(oneshot::Sender<()>),
@@ -131,7 +131,7 @@ pub(crate) enum ToShard {
 }
 
 /// The reply sender of an operator's command.
-pub(crate) type CommandPort = oneshot::Sender<Result<(), Failure>>;
+pub(crate) type CommandReplySender = oneshot::Sender<Result<(), Failure>>;
 
 /// A message to the membership.
 pub(crate) enum ToMembers {
@@ -164,21 +164,27 @@ pub(crate) enum ToMembers {
     /// A message about the disks.
     Disk(ToDisks),
     /// The operator connects a linked peer.
-    Connect { peer: NodeId, port: CommandPort },
+    Connect {
+        peer: NodeId,
+        reply_tx: CommandReplySender,
+    },
     /// The operator forgets names.
     Forget {
         names: Vec<NodeName>,
-        port: CommandPort,
+        reply_tx: CommandReplySender,
     },
     /// The operator accepts a possible loss.
-    AcceptLoss { port: CommandPort },
+    AcceptLoss { reply_tx: CommandReplySender },
     /// The operator wants the node to leave, perhaps for good.
-    Leave { for_good: bool, port: CommandPort },
+    Leave {
+        for_good: bool,
+        reply_tx: CommandReplySender,
+    },
     /// The node is stopping without having handed over all its data. The membership says farewell
     /// to the others, so that they need not wait for this node.
     Farewell {
         for_good: bool,
-        port: oneshot::Sender<()>,
+        reply_tx: oneshot::Sender<()>,
     },
 }
 
@@ -193,7 +199,7 @@ pub(crate) enum ToDisks {
     /// on all disks.
     Durable {
         since: Epoch,
-        port: oneshot::Sender<bool>,
+        reply_tx: oneshot::Sender<bool>,
     },
 }
 
@@ -205,7 +211,7 @@ pub(crate) struct Loaded {
     /// The records of the previous stores, for each shard.
     pub(super) previous: Vec<RecoveredRecords>,
     /// How many actors of each type are in `recovered`.
-    pub(super) servers: BTreeMap<Kind, u64>,
+    pub(super) servers: BTreeMap<ActorKind, u64>,
 }
 
 impl Loaded {

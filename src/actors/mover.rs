@@ -15,7 +15,7 @@ use super::shared::Shared;
 const SCAN_TICKS: usize = 50;
 
 /// How many table buckets a tick scans while an operator is waiting.
-const URGENT_PLACES: usize = 2_048;
+const URGENT_BUCKETS: usize = 2_048;
 
 /// The rate limit of moves: how many bytes of state a shard moves per tick, and the minimum charge
 /// for a small state. So a node moves 1,600 actors or 26 MB a second.
@@ -47,15 +47,15 @@ impl Mover {
     ) -> Vec<(Arc<Instance>, NodeId)> {
         self.debt = self.debt.saturating_sub(TICK_BYTES);
         let urgency = lock(&shared.rebalancer).urgency();
-        let (places, mut picked) = (servers.places(), Vec::new());
+        let (buckets, mut picked) = (servers.buckets(), Vec::new());
         let least = if urgency == Some(true) {
-            URGENT_PLACES
+            URGENT_BUCKETS
         } else {
             1
         };
-        let end = places.min(self.next + places.div_ceil(SCAN_TICKS).max(least));
+        let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(least));
         let mut candidates = Vec::new();
-        servers.look_at(self.next..end, urgency, |instance, affinity| {
+        servers.scan(self.next..end, urgency, |instance, affinity| {
             // A closed actor is draining already.
             if affinity != Affinity::Here && instance.is_open() {
                 candidates.push((Arc::clone(instance), affinity));
@@ -73,7 +73,7 @@ impl Mover {
             }
         }
         self.next = end;
-        if end == places {
+        if end == buckets {
             self.next = 0;
             self.scans += u64::from(!std::mem::take(&mut self.has_skipped));
         }

@@ -14,23 +14,25 @@ use std::sync::{Arc, Mutex};
 use tokio::runtime::Handle;
 use tokio::task;
 
-use crate::call::Calls;
+use crate::call::CallTransport;
 use crate::error::CallError;
 use crate::log::throttle::Throttle;
 use crate::log::warn;
 use crate::protocol::SHARDS;
-use crate::protocol::engine::{Answer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection};
+use crate::protocol::engine::{
+    CallAnswer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection,
+};
 use crate::protocol::part::requests;
-use crate::protocol::types::{KeyRef, Kind, NodeName};
+use crate::protocol::types::{ActorKind, KeyRef, NodeName};
 
-use super::calls::{Client, Port, Refused, Reply, Wait};
+use super::calls::{CallRejection, CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use super::circles::OpenCalls;
 use super::contain;
-use super::idle::Turn;
+use super::idle::WheelTime;
 use super::inbox::Inbox;
-use super::lease::Lease;
-use super::load::Load;
-use super::memory::Memory;
+use super::lease::SharedLease;
+use super::load::ShardLoad;
+use super::memory::NodeMemory;
 use super::messages::ToShard;
 use super::residents::Residents;
 
@@ -45,7 +47,7 @@ pub(crate) struct ThisNode {
     /// Its name, for reports.
     pub(crate) name: NodeName,
     /// The transport for calls to other actors.
-    pub(crate) calls: Arc<dyn Calls>,
+    pub(crate) transport: Arc<dyn CallTransport>,
     /// The directory for crash files. None if they are disabled.
     pub(crate) crashes: Option<PathBuf>,
     /// The release of the application.
@@ -53,7 +55,7 @@ pub(crate) struct ThisNode {
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
     pub(crate) throttles: Throttles,
-    pub(crate) memory: Memory,
+    pub(crate) memory: NodeMemory,
 }
 
 impl ThisNode {
@@ -70,9 +72,9 @@ impl ThisNode {
 #[derive(Default)]
 pub(crate) struct ActorCounts {
     /// How many of each type are busy.
-    pub(super) busy: Vec<(Kind, u64)>,
+    pub(super) busy: Vec<(ActorKind, u64)>,
     /// The largest state of each type, in bytes.
-    pub(super) largest: Vec<(Kind, usize)>,
+    pub(super) largest: Vec<(ActorKind, usize)>,
     /// See [`Mover`](super::mover::Mover).
     pub(super) moves: u64,
     pub(super) scans: u64,
@@ -98,11 +100,11 @@ pub(crate) struct ShardHandle {
     pub(crate) index: usize,
     pub(crate) this_node: Arc<ThisNode>,
     pub(crate) inbox: Inbox<ToShard>,
-    pub(crate) load: Arc<Load>,
+    pub(crate) load: Arc<ShardLoad>,
     pub(crate) residents: Residents,
-    pub(crate) lease: Arc<Lease>,
+    pub(crate) lease: Arc<SharedLease>,
     /// The time of the idle timing wheel, as of the last tick.
-    pub(crate) turn: AtomicU64,
+    pub(crate) wheel_time: AtomicU64,
     /// The shard's record counts, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
     pub(super) actors: Mutex<ActorCounts>,
@@ -118,8 +120,8 @@ impl ShardHandle {
     pub(crate) fn new(
         index: usize,
         this_node: Arc<ThisNode>,
-        load: Load,
-        lease: Arc<Lease>,
+        load: ShardLoad,
+        lease: Arc<SharedLease>,
     ) -> Self {
         Self {
             index,
@@ -128,7 +130,7 @@ impl ShardHandle {
             load: Arc::new(load),
             residents: Residents::default(),
             lease,
-            turn: AtomicU64::new(0),
+            wheel_time: AtomicU64::new(0),
             holdings: Mutex::default(),
             actors: Mutex::default(),
             stored_bytes: AtomicUsize::new(0),
@@ -144,11 +146,11 @@ impl ShardHandle {
         &self,
         key: KeyRef<'_>,
         request: Request,
-        client: Client,
-    ) -> Result<Reply, Refused> {
+        client: ClientInfo,
+    ) -> Result<CallReply, CallRejection> {
         let bytes = request.weight();
         if !self.load.admits(bytes) {
-            return Err(Refused::Overloaded);
+            return Err(CallRejection::Overloaded);
         }
         // Count the call before looking up the actor. When the node leaves, the shard first closes
         // the actors to direct calls, and then waits for all counted calls.
@@ -170,27 +172,27 @@ impl ShardHandle {
             },
             None => (request, queued),
         };
-        let (port, wait) = Wait::begin(&self.load);
-        self.tell(ToShard::Call {
-            port: Port::Call(port, client),
+        let (reply_tx, wait) = ReplyReceiver::begin(&self.load);
+        self.enqueue(ToShard::Call {
+            reply_tx: ReplySender::Call(reply_tx, client),
             key: key.to_key(),
             request,
             queued,
         })?;
-        Ok(Reply::Later(wait))
+        Ok(CallReply::Later(wait))
     }
 
     /// Locates an actor.
     pub(crate) fn locate(
         &self,
         key: KeyRef<'_>,
-    ) -> Result<Wait<Result<Option<Located>, Answer>>, Refused> {
+    ) -> Result<ReplyReceiver<Result<Option<Located>, CallAnswer>>, CallRejection> {
         if !self.load.admits(REQUEST_BYTES) {
-            return Err(Refused::Overloaded);
+            return Err(CallRejection::Overloaded);
         }
-        let (port, wait) = Wait::begin(&self.load);
-        self.tell(ToShard::Locate {
-            port: Port::Locate(port),
+        let (reply_tx, wait) = ReplyReceiver::begin(&self.load);
+        self.enqueue(ToShard::Locate {
+            reply_tx: ReplySender::Locate(reply_tx),
             key: key.to_key(),
             queued: self.load.queue(REQUEST_BYTES),
         })?;
@@ -200,17 +202,17 @@ impl ShardHandle {
     /// Lists one page of the keys of an actor type, starting at the hash `from`.
     pub(crate) fn keys(
         &self,
-        kind: Kind,
+        kind: ActorKind,
         from: u64,
         selection: Box<Selection>,
-    ) -> Result<Wait<Result<Page, Answer>>, Refused> {
+    ) -> Result<ReplyReceiver<Result<Page, CallAnswer>>, CallRejection> {
         if !self.load.admits(REQUEST_BYTES) {
-            return Err(Refused::Overloaded);
+            return Err(CallRejection::Overloaded);
         }
-        let (port, wait) = Wait::begin(&self.load);
-        let port = Port::List(port);
-        self.tell(ToShard::List {
-            port,
+        let (reply_tx, wait) = ReplyReceiver::begin(&self.load);
+        let reply_tx = ReplySender::List(reply_tx);
+        self.enqueue(ToShard::List {
+            reply_tx,
             kind,
             from,
             selection,
@@ -219,13 +221,13 @@ impl ShardHandle {
     }
 
     /// The current time of the idle timing wheel.
-    pub(super) fn now(&self) -> Turn {
-        self.turn.load(Relaxed)
+    pub(super) fn now(&self) -> WheelTime {
+        self.wheel_time.load(Relaxed)
     }
 
-    fn tell(&self, item: ToShard) -> Result<(), Refused> {
+    fn enqueue(&self, item: ToShard) -> Result<(), CallRejection> {
         if !self.inbox.put(item) {
-            return Err(Refused::Closed);
+            return Err(CallRejection::Closed);
         }
         self.inbox.wake();
         Ok(())
@@ -241,7 +243,7 @@ impl ShardHandle {
     /// Batching: if several clients are waiting, yields so that they can send their next calls
     /// first. Tokio runs a woken task at once, so the shard would otherwise handle these calls one
     /// by one.
-    pub(super) async fn let_others_ask(&self) {
+    pub(super) async fn yield_for_batching(&self) {
         if self.load.clients() > 1 {
             task::yield_now().await;
         }

@@ -5,29 +5,29 @@ use std::collections::HashMap;
 
 use crate::log::info;
 use crate::net::names::PeerSpec;
-use crate::net::registry::{Entry, Process, Registry};
-use crate::net::resolve::{Place, host_and_port, resolve};
+use crate::net::registry::{ProcessState, Registry, RegistryEntry};
+use crate::net::resolve::{DialTarget, host_and_port, resolve};
 use crate::protocol::members::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};
 
 /// Resolves node names to addresses.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct AddressBook {
     me: NodeName,
     registry: Registry,
     /// Listed nodes of this machine.
     local: Vec<PeerSpec>,
     /// The listed addresses of nodes on other machines.
-    listed: HashMap<NodeName, Place>,
+    listed: HashMap<NodeName, DialTarget>,
     /// The same addresses, by the names that the nodes report for themselves. At [`LEARNT_MAX`] the
     /// map is cleared, and fills again.
-    learnt: HashMap<NodeName, Place>,
+    learnt: HashMap<NodeName, DialTarget>,
 }
 
 /// The bound of the cache of learnt names. The replicas of a service may keep getting new names.
 const LEARNT_MAX: usize = 1_024;
 
-impl Places {
+impl AddressBook {
     /// Reads the peer list of the node `me`. The list may contain the node's own name, so that all
     /// nodes can share one list.
     pub(crate) fn new(me: NodeName, registry: Registry, list: Vec<PeerSpec>) -> Self {
@@ -65,8 +65,8 @@ impl Places {
 
     /// The address of `name`: from the list, else from this machine's registry, else `known`, the
     /// last known one.
-    pub(crate) fn find(&self, name: &NodeName, known: &str) -> Place {
-        let elsewhere = || Place {
+    pub(crate) fn find(&self, name: &NodeName, known: &str) -> DialTarget {
+        let elsewhere = || DialTarget {
             expect: name.to_string(),
             addr: match self.registry.lookup(name) {
                 Some(addr) => addr.to_string(),
@@ -97,12 +97,13 @@ impl Places {
     /// Records that the node listed as `called` calls itself `name`. From now on this full name is
     /// expected at that address: other nodes know the node by it, and can relay to it.
     pub(crate) fn learn(&mut self, called: &NodeName, name: &NodeName) {
-        if let Some(Place { addr, .. }) = self.listed.get(called).cloned() {
+        if let Some(DialTarget { addr, .. }) = self.listed.get(called).cloned() {
             if self.learnt.len() >= LEARNT_MAX {
                 self.learnt.clear();
             }
             let expect = name.to_string();
-            self.learnt.insert(name.clone(), Place { expect, addr });
+            self.learnt
+                .insert(name.clone(), DialTarget { expect, addr });
         }
     }
 
@@ -115,17 +116,17 @@ impl Places {
         let others = entries.filter(|entry| entry.name != self.me);
         others
             .map(
-                |Entry {
+                |RegistryEntry {
                      name,
                      record,
                      process,
                  }| Neighbour {
                     listed: self.local.iter().any(|spec| spec.is(&name)),
-                    runs: process != Process::Ended,
+                    runs: process != ProcessState::Ended,
                     // Unless the node is known to be running, its cluster is no reason to contact
                     // it.
                     cluster: record
-                        .filter(|_| process != Process::Unknown)
+                        .filter(|_| process != ProcessState::Unknown)
                         .and_then(|record| Some(record.latest?.cluster)),
                     member: Member::new(
                         NodeId {

@@ -10,23 +10,23 @@ use crate::log::blocked;
 use crate::net::Net;
 
 use super::calls::TICK;
-use super::capacity::Capacity;
+use super::capacity::LoadSampler;
 use super::messages::ToMembers;
 use super::runner::Runner;
 use super::shared::Shared;
 
 /// Ticks the shards and the membership, and monitors the links, until all shards have ended.
 pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
-    let (begin, mut pace) = (Instant::now(), shared.pace.subscribe());
-    let mut vigil = shared.net().map(Net::vigil);
+    let (begin, mut interval) = (Instant::now(), shared.tick_interval.subscribe());
+    let mut path_monitor = shared.net().map(Net::path_monitor);
     let (mut shards_at, mut members_at) = (Duration::ZERO, Duration::MAX);
-    let (mut rested, mut capacity) = (false, Capacity::default());
+    let (mut is_idle, mut sampler) = (false, LoadSampler::default());
     while runners.iter().any(|it| !it.shard().inbox.is_closed()) {
         let now = begin.elapsed();
         if now >= shards_at {
-            let has_missed = rested && now >= shards_at + TICK;
+            let has_missed = is_idle && now >= shards_at + TICK;
             shards_at = next(now, TICK);
-            capacity.tick(&shared);
+            sampler.tick(&shared);
             for runner in &runners {
                 runner.tick();
                 // Make up the missed tick only if no client is waiting: one that arrived meanwhile
@@ -36,25 +36,25 @@ pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
                 }
             }
             blocked::feed_watchdog();
-            if let Some(vigil) = &mut vigil {
-                vigil.look();
+            if let Some(path_monitor) = &mut path_monitor {
+                path_monitor.check();
             }
         }
         if now >= members_at {
             shared.members.push(ToMembers::Tick);
             members_at = Duration::MAX;
         }
-        let pace_now = *pace.borrow_and_update();
-        if let Some(pace) = pace_now {
-            members_at = members_at.min(next(now, pace));
+        let interval_now = *interval.borrow_and_update();
+        if let Some(interval) = interval_now {
+            members_at = members_at.min(next(now, interval));
         }
         // While no local client is waiting, the shards' tick may be up to 100 ms late, so that it
         // coalesces with the membership's.
-        rested = runners.iter().all(|it| it.shard().load.clients() == 0);
-        let shards_until = if rested { shards_at + TICK } else { shards_at };
+        is_idle = runners.iter().all(|it| it.shard().load.clients() == 0);
+        let shards_until = if is_idle { shards_at + TICK } else { shards_at };
         tokio::select! {
             () = sleep_until((begin + shards_until.min(members_at)).into()) => {}
-            _ = pace.changed() => {}
+            _ = interval.changed() => {}
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::clock;
 use crate::protocol::balance::{self, Affinity, Caller};
 use crate::protocol::load::Activity;
 use crate::protocol::ring::Issuer;
-use crate::protocol::types::{Kind, Member, NodeId};
+use crate::protocol::types::{ActorKind, Member, NodeId};
 use crate::protocol::view::View;
 
 /// After a member has gone, the stabilization delay is multiplied by this, because the member may
@@ -48,19 +48,19 @@ pub(crate) struct Rebalancer {
     own: Activity,
     peers: BTreeMap<NodeId, Activity>,
     /// How many local callers wait for a result.
-    askers: usize,
-    request: Option<Request>,
+    waiting_callers: usize,
+    request: Option<RebalanceRequest>,
     plan: Option<Plan>,
     /// The actor types whose load is being balanced.
-    uneven: BTreeSet<Kind>,
+    uneven: BTreeSet<ActorKind>,
 }
 
 /// The operator's request that this node is working on.
 #[derive(Clone, Copy, Debug)]
-struct Request {
+struct RebalanceRequest {
     number: u64,
     /// The shards' progress, and the time, when the request arrived or an actor last moved.
-    quiet_since: (Progress, Instant),
+    quiet_since: (MoveProgress, Instant),
 }
 
 /// The moves that are allowed now.
@@ -69,12 +69,12 @@ struct Plan {
     made: Instant,
     /// The other members that have memory for actors.
     targets: Vec<Member>,
-    quotas: Vec<(Kind, NodeId, u64)>,
+    quotas: Vec<(ActorKind, NodeId, u64)>,
 }
 
 /// The moves and scans of the shards of a node so far.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct MoveProgress {
     pub(super) moves: u64,
     /// The minimum and maximum number of complete scans among the shards.
     pub(super) scans: (u64, u64),
@@ -82,7 +82,7 @@ pub(super) struct Progress {
 
 /// The status of a rebalancing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum RebalanceStatus {
     /// A member runs a release that cannot move actors.
     OlderRelease,
     /// A member is not serving with all copies in place, is leaving, or has not reported yet.
@@ -105,7 +105,7 @@ impl Rebalancer {
                 ..Activity::default()
             },
             peers: BTreeMap::new(),
-            askers: 0,
+            waiting_callers: 0,
             request: None,
             plan: None,
             uneven: BTreeSet::new(),
@@ -126,7 +126,7 @@ impl Rebalancer {
     }
 
     /// Records a peer's report.
-    pub(super) fn hear(&mut self, from: &NodeId, activity: Activity) {
+    pub(super) fn record_peer_activity(&mut self, from: &NodeId, activity: Activity) {
         if self.members.iter().any(|it| it.id == *from) {
             self.peers.insert(from.clone(), activity);
         }
@@ -143,7 +143,7 @@ impl Rebalancer {
         &mut self,
         (me, now): (&NodeId, Instant),
         is_available: bool,
-        (busy, progress): (Vec<(Kind, u64)>, Progress),
+        (busy, progress): (Vec<(ActorKind, u64)>, MoveProgress),
         short: &[NodeId],
     ) {
         self.settled_at = self.settled_at.or(is_available.then_some(now));
@@ -175,7 +175,12 @@ impl Rebalancer {
 
     /// The member to which an actor of the shard `shard` should move. A load-balancing move consumes
     /// quota.
-    pub(super) fn target(&mut self, shard: u16, kind: Kind, affinity: Affinity) -> Option<NodeId> {
+    pub(super) fn target(
+        &mut self,
+        shard: u16,
+        kind: ActorKind,
+        affinity: Affinity,
+    ) -> Option<NodeId> {
         let plan = self.plan.as_mut()?;
         if let Affinity::To(caller) = affinity {
             let is_caller =
@@ -203,28 +208,28 @@ impl Rebalancer {
     /// [end](Self::end_request) it.
     pub(crate) fn begin_request(&mut self) -> u64 {
         let latest = self.all().map(|it| it.asks.max(it.answers)).max();
-        self.askers += 1;
+        self.waiting_callers += 1;
         self.own.asks = clock::now_ms().max(latest.unwrap_or(0).saturating_add(1));
         self.own.asks
     }
 
     pub(crate) fn end_request(&mut self) {
-        self.askers -= 1;
-        if self.askers == 0 {
+        self.waiting_callers -= 1;
+        if self.waiting_callers == 0 {
             self.own.asks = 0;
         }
     }
 
     /// The status of the request with that number.
-    pub(crate) fn answer(&self, number: u64) -> Answer {
+    pub(crate) fn status(&self, number: u64) -> RebalanceStatus {
         if !self.shares_load {
-            Answer::OlderRelease
+            RebalanceStatus::OlderRelease
         } else if !self.is_available() {
-            Answer::Unavailable
+            RebalanceStatus::Unavailable
         } else if self.all().all(|it| it.answers >= number) {
-            Answer::Done
+            RebalanceStatus::Done
         } else {
-            Answer::UnderWay
+            RebalanceStatus::UnderWay
         }
     }
 
@@ -247,13 +252,14 @@ impl Rebalancer {
     }
 
     /// Answers the latest request of any member, as long as nothing is left to move here.
-    fn follow_request(&mut self, now: Instant, progress: Progress) {
+    fn follow_request(&mut self, now: Instant, progress: MoveProgress) {
         let number = self.all().map(|it| it.asks).max().filter(|it| *it > 0);
-        let is_same =
-            |it: &Request| Some(it.number) == number && it.quiet_since.0.moves == progress.moves;
+        let is_same = |it: &RebalanceRequest| {
+            Some(it.number) == number && it.quiet_since.0.moves == progress.moves
+        };
         let known = self.request.filter(is_same).filter(|_| self.plan.is_some());
         let quiet_since = known.map_or((progress, now), |it| it.quiet_since);
-        self.request = number.map(|number| Request {
+        self.request = number.map(|number| RebalanceRequest {
             number,
             quiet_since,
         });

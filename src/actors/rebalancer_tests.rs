@@ -5,8 +5,8 @@ use crate::protocol::types::{ClusterId, Hosts};
 
 const AFTER: Duration = Duration::from_secs(30);
 
-fn kind() -> Kind {
-    Kind::of("player")
+fn kind() -> ActorKind {
+    ActorKind::of("player")
 }
 
 fn id(name: &str) -> NodeId {
@@ -14,16 +14,16 @@ fn id(name: &str) -> NodeId {
 }
 
 /// The node `a`, which owns all 90 busy actors. Its peers report that they are stable.
-struct Scene {
+struct Fixture {
     rebalancer: Rebalancer,
     peer: Activity,
     short: Vec<NodeId>,
-    progress: Progress,
+    progress: MoveProgress,
     is_syncing: bool,
     now: Instant,
 }
 
-impl Scene {
+impl Fixture {
     fn new(after: Option<Duration>) -> Self {
         let rebalancer = Rebalancer::new(after, "1");
         let peer = Activity {
@@ -31,16 +31,16 @@ impl Scene {
             is_stable: true,
             ..rebalancer.own.clone()
         };
-        let mut scene = Self {
+        let mut fixture = Self {
             rebalancer,
             peer,
             short: Vec::new(),
-            progress: Progress::default(),
+            progress: MoveProgress::default(),
             is_syncing: false,
             now: Instant::now(),
         };
-        scene.install(&["a", "b", "c"]);
-        scene
+        fixture.install(&["a", "b", "c"]);
+        fixture
     }
 
     /// A member named "frontend" hosts nothing, and one named "old" runs an older release.
@@ -64,7 +64,8 @@ impl Scene {
     fn after(&mut self, time: Duration) -> Vec<(String, usize)> {
         self.now += time;
         for member in self.rebalancer.members.clone().iter().skip(1) {
-            self.rebalancer.hear(&member.id, self.peer.clone());
+            self.rebalancer
+                .record_peer_activity(&member.id, self.peer.clone());
         }
         let counted = (vec![(kind(), 90)], self.progress);
         self.rebalancer
@@ -88,31 +89,31 @@ fn moves(moves: &[(&str, usize)]) -> Vec<(String, usize)> {
 
 #[test]
 fn nothing_moves_in_the_middle_of_a_rolling_restart() {
-    let mut scene = Scene::new(Some(AFTER));
-    assert_eq!(scene.after(AFTER / 2), []);
-    scene.install(&["a", "b"]);
+    let mut fixture = Fixture::new(Some(AFTER));
+    assert_eq!(fixture.after(AFTER / 2), []);
+    fixture.install(&["a", "b"]);
     assert_eq!(
-        scene.after(AFTER * 9),
+        fixture.after(AFTER * 9),
         [],
         "a member that has gone may return"
     );
-    scene.install(&["a", "b", "c"]);
-    assert_eq!(scene.after(AFTER / 2), []);
-    assert_eq!(scene.follows("b"), None);
-    scene.install(&["a", "b", "c"]);
-    assert_eq!(scene.after(AFTER / 2), moves(&[("b", 15), ("c", 15)]));
-    assert_eq!(scene.follows("b"), Some(id("b")));
+    fixture.install(&["a", "b", "c"]);
+    assert_eq!(fixture.after(AFTER / 2), []);
+    assert_eq!(fixture.follows("b"), None);
+    fixture.install(&["a", "b", "c"]);
+    assert_eq!(fixture.after(AFTER / 2), moves(&[("b", 15), ("c", 15)]));
+    assert_eq!(fixture.follows("b"), Some(id("b")));
 }
 
 #[test]
 fn the_wait_begins_when_all_copies_are_in_place() {
-    let mut scene = Scene::new(Some(AFTER));
-    scene.is_syncing = true;
-    scene.install(&["a", "b", "d"]);
-    scene.after(AFTER * 2);
-    scene.is_syncing = false;
-    assert_eq!(scene.after(Duration::ZERO), []);
-    assert_eq!(scene.after(AFTER), moves(&[("b", 15), ("d", 15)]));
+    let mut fixture = Fixture::new(Some(AFTER));
+    fixture.is_syncing = true;
+    fixture.install(&["a", "b", "d"]);
+    fixture.after(AFTER * 2);
+    fixture.is_syncing = false;
+    assert_eq!(fixture.after(Duration::ZERO), []);
+    assert_eq!(fixture.after(AFTER), moves(&[("b", 15), ("d", 15)]));
 }
 
 #[test]
@@ -123,51 +124,54 @@ fn nothing_moves_while_any_member_objects() {
         |it| it.release += 1,
     ];
     for object in objections {
-        let mut scene = Scene::new(Some(AFTER));
-        object(&mut scene.peer);
-        assert_eq!(scene.after(AFTER), []);
+        let mut fixture = Fixture::new(Some(AFTER));
+        object(&mut fixture.peer);
+        assert_eq!(fixture.after(AFTER), []);
     }
-    let mut scene = Scene::new(Some(AFTER));
-    scene.install(&["a", "b", "old"]);
-    assert_eq!(scene.after(AFTER), []);
-    assert_eq!(scene.rebalancer.answer(1), Answer::OlderRelease);
+    let mut fixture = Fixture::new(Some(AFTER));
+    fixture.install(&["a", "b", "old"]);
+    assert_eq!(fixture.after(AFTER), []);
+    assert_eq!(fixture.rebalancer.status(1), RebalanceStatus::OlderRelease);
 }
 
 #[test]
 fn only_hosts_with_memory_get_actors() {
-    let mut scene = Scene::new(Some(AFTER));
-    scene.install(&["a", "b", "c", "frontend"]);
-    scene.short = vec![id("a"), id("c")];
-    assert_eq!(scene.after(AFTER), moves(&[("b", 23)]));
+    let mut fixture = Fixture::new(Some(AFTER));
+    fixture.install(&["a", "b", "c", "frontend"]);
+    fixture.short = vec![id("a"), id("c")];
+    assert_eq!(fixture.after(AFTER), moves(&[("b", 23)]));
     assert_eq!(
-        [scene.follows("c"), scene.follows("frontend")],
+        [fixture.follows("c"), fixture.follows("frontend")],
         [None, None]
     );
 }
 
 #[test]
 fn a_request_moves_actors_at_once_and_ends_when_all_members_have_nothing_left() {
-    let mut scene = Scene::new(None);
-    assert_eq!(scene.after(AFTER), []);
-    let number = scene.rebalancer.begin_request();
-    assert_eq!(scene.after(Duration::ZERO), moves(&[("b", 15), ("c", 15)]));
+    let mut fixture = Fixture::new(None);
+    assert_eq!(fixture.after(AFTER), []);
+    let number = fixture.rebalancer.begin_request();
+    assert_eq!(
+        fixture.after(Duration::ZERO),
+        moves(&[("b", 15), ("c", 15)])
+    );
     let mut answer_after = |moves, scans, answers| {
-        (scene.progress, scene.peer.answers) = (Progress { moves, scans }, answers);
-        scene.after(QUIET);
-        scene.rebalancer.answer(number)
+        (fixture.progress, fixture.peer.answers) = (MoveProgress { moves, scans }, answers);
+        fixture.after(QUIET);
+        fixture.rebalancer.status(number)
     };
-    assert_eq!(answer_after(30, (5, 5), number), Answer::UnderWay);
+    assert_eq!(answer_after(30, (5, 5), number), RebalanceStatus::UnderWay);
     assert_eq!(
         answer_after(30, (6, 9), number),
-        Answer::UnderWay,
+        RebalanceStatus::UnderWay,
         "a shard still scans"
     );
     assert_eq!(
         answer_after(30, (7, 9), 0),
-        Answer::UnderWay,
+        RebalanceStatus::UnderWay,
         "a peer still moves"
     );
-    assert_eq!(answer_after(30, (7, 9), number), Answer::Done);
-    scene.rebalancer.end_request();
-    assert_eq!(scene.after(AFTER), []);
+    assert_eq!(answer_after(30, (7, 9), number), RebalanceStatus::Done);
+    fixture.rebalancer.end_request();
+    assert_eq!(fixture.after(AFTER), []);
 }

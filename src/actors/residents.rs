@@ -7,16 +7,16 @@ use hashbrown::HashTable;
 use ractor::ActorId;
 
 use crate::protocol::engine::Request;
-use crate::protocol::part::LastWords;
+use crate::protocol::part::FinalSnapshot;
 use crate::protocol::types::{KeyRef, spread};
 
-use super::calls::{Client, Reply};
+use super::calls::{CallReply, ClientInfo};
 use super::instance::Instance;
 use super::load::Queued;
 
 /// The actor is running a handler or has queued calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Busy;
+pub(crate) struct NotIdle;
 
 /// An active actor on this node, with its type erased.
 pub(crate) trait Resident: Send + Sync {
@@ -28,8 +28,8 @@ pub(crate) trait Resident: Send + Sync {
         self: Arc<Self>,
         request: Request,
         queued: Queued,
-        client: Client,
-    ) -> Result<Reply, (Request, Queued)>;
+        client: ClientInfo,
+    ) -> Result<CallReply, (Request, Queued)>;
     /// Adds a call to the actor's queue. Returns whether the caller must have the queue
     /// [run](Self::run).
     fn queue(&self, request: Request) -> bool;
@@ -37,13 +37,13 @@ pub(crate) trait Resident: Send + Sync {
     /// continues.
     fn run(self: Arc<Self>);
     /// Whether the actor is running a handler or has queued calls.
-    fn is_busy(&self) -> bool;
+    fn has_work(&self) -> bool;
     /// The final snapshot of an idle actor, with its version, if its dedup window has requests that
     /// the shard has not seen. The shard takes it before it ends the actor.
     ///
     /// # Errors
     /// The actor is not idle.
-    fn last_words(&self) -> Result<Option<LastWords>, Busy>;
+    fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle>;
     /// Stops the actor without notifying the shard.
     fn stop(&self);
     /// Ends the actor as a crash would.
@@ -54,15 +54,15 @@ pub(crate) trait Resident: Send + Sync {
 
 /// The active actors by key. Clients read the table, and the shard's driver writes it.
 #[derive(Default)]
-pub(crate) struct Residents(RwLock<Table>);
+pub(crate) struct Residents(RwLock<ResidentTable>);
 
 #[derive(Default)]
-struct Table {
-    servers: HashTable<Entry>,
+struct ResidentTable {
+    servers: HashTable<ResidentEntry>,
     is_closed: bool,
 }
 
-struct Entry {
+struct ResidentEntry {
     /// The [`spread`] hash of the key. It is stored inline so that a lookup does not touch the
     /// memory of other actors.
     hash: u64,
@@ -87,14 +87,14 @@ impl Residents {
     }
 
     /// The number of buckets in the hash table.
-    pub(super) fn places(&self) -> usize {
+    pub(super) fn buckets(&self) -> usize {
         self.read().servers.num_buckets()
     }
 
     /// Passes the actors in these buckets to `visit`.
-    pub(super) fn visit(&self, places: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
+    pub(super) fn visit(&self, buckets: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
         let table = self.read();
-        let entries = places.filter_map(|place| table.servers.get_bucket(place));
+        let entries = buckets.filter_map(|bucket| table.servers.get_bucket(bucket));
         entries.for_each(|entry| visit(entry.server.instance()));
     }
 
@@ -102,13 +102,13 @@ impl Residents {
     pub(super) fn insert(&self, server: Arc<dyn Resident>) {
         let hash = spread(server.instance().key.hash());
         let servers = &mut self.write().servers;
-        servers.insert_unique(hash, Entry { hash, server }, |entry| entry.hash);
+        servers.insert_unique(hash, ResidentEntry { hash, server }, |entry| entry.hash);
     }
 
     /// Ends the activation, and removes its actor if it is still in the table.
     pub(super) fn remove(&self, instance: &Arc<Instance>) -> Option<Arc<dyn Resident>> {
         instance.end();
-        let is_it = |entry: &Entry| Arc::ptr_eq(entry.server.instance(), instance);
+        let is_it = |entry: &ResidentEntry| Arc::ptr_eq(entry.server.instance(), instance);
         let mut table = self.write();
         let found = table.servers.find_entry(spread(instance.key.hash()), is_it);
         Some(found.ok()?.remove().0.server)
@@ -126,19 +126,20 @@ impl Residents {
         self.write().is_closed = !is_open;
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Table> {
+    fn read(&self) -> RwLockReadGuard<'_, ResidentTable> {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Table> {
+    fn write(&self) -> RwLockWriteGuard<'_, ResidentTable> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Table {
+impl ResidentTable {
     fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
         let hash = spread(key.hash());
-        let is_it = |entry: &Entry| entry.hash == hash && key.is(&entry.server.instance().key);
+        let is_it =
+            |entry: &ResidentEntry| entry.hash == hash && key.is(&entry.server.instance().key);
         self.servers.find(hash, is_it).map(|entry| &entry.server)
     }
 }

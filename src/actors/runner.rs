@@ -188,7 +188,7 @@ impl Actor for ShardActor {
             // Background work can wait: other tasks go first.
             tokio::task::yield_now().await;
         } else {
-            self.runner.shard.let_others_ask().await;
+            self.runner.shard.yield_for_batching().await;
         }
         let is_done = self.runner.run(|driver| {
             let is_done = driver.rounds();

@@ -5,21 +5,21 @@ use std::time::Duration;
 use ractor::{ActorCell, ActorId, ActorStatus};
 use tokio::sync::oneshot;
 
-use crate::actors::calls::{Client, Port, Refused, Reply};
-use crate::actors::client::WeakNodeCalls;
+use crate::actors::calls::{CallRejection, CallReply, ClientInfo, ReplySender};
+use crate::actors::client::WeakNodeTransport;
 use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::instance::Instance;
 use crate::actors::load::Queued;
 use crate::actors::messages::ToShard;
-use crate::actors::residents::Busy;
+use crate::actors::residents::NotIdle;
 use crate::config::Config;
 use crate::gen_server::{Answer, BoxError, Context, GenServer};
 use crate::net::until;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::LastWords;
+use crate::protocol::part::FinalSnapshot;
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
 
 use super::*;
 
@@ -69,8 +69,8 @@ impl Resident for Fake {
         self: Arc<Self>,
         request: Request,
         queued: Queued,
-        _: Client,
-    ) -> Result<Reply, (Request, Queued)> {
+        _: ClientInfo,
+    ) -> Result<CallReply, (Request, Queued)> {
         Err((request, queued))
     }
 
@@ -82,11 +82,11 @@ impl Resident for Fake {
         (self.run)();
     }
 
-    fn is_busy(&self) -> bool {
+    fn has_work(&self) -> bool {
         false
     }
 
-    fn last_words(&self) -> Result<Option<LastWords>, Busy> {
+    fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle> {
         Ok(None)
     }
 
@@ -102,7 +102,7 @@ impl Resident for Fake {
 }
 
 fn key(name: &str) -> Key {
-    Key::new(Kind::of(Idlers::NAME), name)
+    Key::new(ActorKind::of(Idlers::NAME), name)
 }
 
 fn member(name: &str) -> Member {
@@ -113,10 +113,17 @@ fn member(name: &str) -> Member {
 async fn start() -> (Arc<Runner>, ActorCell) {
     let (cluster, config, me) = (ClusterId(1), Config::new("a@h"), member("a@h"));
     let idlers: Arc<dyn ServerType> = Arc::new(Hosted::new(Idlers, true));
-    let types = HashMap::from([(Kind::of(Idlers::NAME), idlers)]);
+    let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
     let shared = Arc::new_cyclic(|itself| {
-        let calls = Arc::new(WeakNodeCalls(itself.clone()));
-        Shared::new(calls, me.id.clone(), cluster, config, types, Planted::NONE)
+        let transport = Arc::new(WeakNodeTransport(itself.clone()));
+        Shared::new(
+            transport,
+            me.id.clone(),
+            cluster,
+            config,
+            types,
+            Planted::NONE,
+        )
     });
     let runner = Arc::new(Runner::new(Arc::clone(&shared.shards[0])));
     let actor = ShardActor {
@@ -146,9 +153,9 @@ async fn until_idle(shard: &ShardHandle) {
 /// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor is
 /// active there.
 fn kill(shard: &ShardHandle) -> oneshot::Receiver<bool> {
-    let (port, answer) = oneshot::channel();
+    let (reply_tx, answer) = oneshot::channel();
     let key = key("fake");
-    shard.inbox.put(ToShard::Kill { key, port });
+    shard.inbox.put(ToShard::Kill { key, reply_tx });
     answer
 }
 
@@ -184,9 +191,9 @@ async fn a_panic_of_the_driver_ends_the_shard_and_nobody_waits() {
     let refused = shard.call(
         key("one").borrowed(),
         request(),
-        Client::new(Duration::MAX, false),
+        ClientInfo::new(Duration::MAX, false),
     );
-    assert!(matches!(refused, Err(Refused::Closed)));
+    assert!(matches!(refused, Err(CallRejection::Closed)));
 }
 
 fn request() -> Request {
@@ -211,7 +218,11 @@ async fn server_of(shard: &Arc<ShardHandle>) -> Key {
     let key = key.expect("half of them are at home here");
     let left = Vec::new();
     shard.inbox.push(ToShard::Install { view, left });
-    let _reply = shard.call(key.borrowed(), request(), Client::new(Duration::MAX, false));
+    let _reply = shard.call(
+        key.borrowed(),
+        request(),
+        ClientInfo::new(Duration::MAX, false),
+    );
     let is_here = || shard.residents.get_open(key.borrowed()).is_some();
     until("it is active here", is_here).await;
     key
@@ -219,7 +230,7 @@ async fn server_of(shard: &Arc<ShardHandle>) -> Key {
 
 /// An outcome arrives after its activation has ended. The call then goes to the next activation.
 #[tokio::test]
-async fn what_a_server_did_that_has_ended_does_not_count() {
+async fn the_outcome_of_an_ended_activation_is_discarded() {
     let (runner, _actor) = start().await;
     let shard = &runner.shard;
     let key = server_of(shard).await;
@@ -228,7 +239,7 @@ async fn what_a_server_did_that_has_ended_does_not_count() {
     shard.inbox.push(ToShard::Ended(Arc::clone(&server)));
     until("it has ended", || server.has_ended()).await;
 
-    let (port, _answer) = oneshot::channel();
+    let (reply_tx, _answer) = oneshot::channel();
     let ran = Ran::Done {
         reply: Default::default(),
         data: Some(Default::default()),
@@ -236,7 +247,7 @@ async fn what_a_server_did_that_has_ended_does_not_count() {
     shard.load.add_outcome(ran.weight());
     shard.inbox.push(ToShard::Served {
         server: Arc::clone(&server),
-        port: Port::Call(port, Client::new(Duration::MAX, false)),
+        reply_tx: ReplySender::Call(reply_tx, ClientInfo::new(Duration::MAX, false)),
         request: request(),
         ran,
         queued: shard.load.queue(request().weight()),
@@ -267,11 +278,11 @@ async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
     let (unblock, blocked) = mpsc::channel::<()>();
     let blocked = Mutex::new(blocked);
     let slow = Fake::server(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
-    let (port, has_run) = oneshot::channel();
-    let port = Mutex::new(Some(port));
+    let (reply_tx, has_run) = oneshot::channel();
+    let reply_tx = Mutex::new(Some(reply_tx));
     let quick = Fake::server(move || {
-        let port = lock(&port).take().expect("it runs once");
-        let _ = port.send(());
+        let reply_tx = lock(&reply_tx).take().expect("it runs once");
+        let _ = reply_tx.send(());
     });
     lock(&runner.runnable).extend([slow, quick]);
     runner.run_servers();

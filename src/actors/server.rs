@@ -17,21 +17,23 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use futures_util::FutureExt;
 use serde::Serialize;
 
-use crate::call::{self, CallFailure, Calls, ListedTimer, Operation, REASON_MAX, Version, Waiting};
+use crate::call::{
+    self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX, Version,
+};
 use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::error::Crash;
-use crate::gen_server::{Answer, BoxError, Context, GenServer, Moment};
+use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
 use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{Backup, Cast, Change, Failure, LastWords, Retry};
+use crate::protocol::part::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 
-use self::admission::Admission;
+use self::admission::WriteAdmission;
 use self::done::Done;
 use super::condemned;
 use super::contain::{contained, discard};
@@ -50,10 +52,10 @@ pub(crate) struct Hosting<G> {
 /// One active actor.
 pub(crate) struct ActiveServer<G: GenServer> {
     hosting: Arc<Hosting<G>>,
-    content: Content<G::State>,
+    content: ServerContent<G::State>,
 }
 
-enum Content<S> {
+enum ServerContent<S> {
     /// Not called yet: the serialized backup, and its version. The first call deserializes the
     /// backup, and gets the crash report if that panics.
     Encoded(Blob, u64),
@@ -63,12 +65,12 @@ enum Content<S> {
 struct Live<S> {
     backup: Backup,
     /// The transport for calls to other actors. A running handler takes it.
-    calls: Option<Arc<dyn Calls>>,
+    transport: Option<Arc<dyn CallTransport>>,
     /// None until the state is initialized or deserialized, and after a handler error.
-    state: Option<State<S>>,
+    state: Option<DecodedState<S>>,
 }
 
-struct State<S> {
+struct DecodedState<S> {
     value: S,
     /// The serialized state, if it differs from the backup: another release wrote the backup, or a
     /// `HashMap` has another order.
@@ -76,10 +78,10 @@ struct State<S> {
 }
 
 /// A call, as its handler receives it.
-struct Call<'a> {
+struct HandlerInput<'a> {
     encoded: &'a [u8],
     /// The chain of actors that wait for the answer.
-    waiting: Waiting,
+    waiting: CallChain,
     now_ms: u64,
 }
 
@@ -90,28 +92,28 @@ pub(crate) struct Served {
     /// The current version of the backup, as the shard will count it.
     pub(crate) ver: u64,
     /// The actor's condition after the request.
-    pub(crate) health: Health,
+    pub(crate) health: ServerHealth,
     /// Casts to send when all keepers have this version.
     pub(crate) casts: Vec<Cast>,
 }
 
 /// The condition of an actor after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Health {
-    Well,
+pub(crate) enum ServerHealth {
+    Healthy,
     /// The request made the actor panic. Its next activation will be healthy.
     Crashed,
     /// The actor failed to start: `init` panicked, or the backup cannot be deserialized. Its next
     /// activation may fail in the same way.
-    Unfit,
+    FailedToStart,
 }
 
 impl<G: GenServer> Drop for ActiveServer<G> {
     fn drop(&mut self) {
         // An actor may be dropped under any lock, but the user's state may not, because its
         // destructor may block.
-        let content = std::mem::replace(&mut self.content, Content::Encoded(Blob::EMPTY, 0));
-        if let Content::Live(live) = content {
+        let content = std::mem::replace(&mut self.content, ServerContent::Encoded(Blob::EMPTY, 0));
+        if let ServerContent::Live(live) = content {
             discard(live.state.map(|state| state.value));
         }
     }
@@ -129,41 +131,41 @@ impl<G: GenServer> Hosting<G> {
     /// Checks that a serialized state survives a round trip. Release builds check a sample of the
     /// changed states; debug builds check all states.
     fn check(&self, state: &G::State, written: &[u8], is_changed: bool) -> Result<(), String> {
-        if cfg!(debug_assertions) || is_changed && is_due(&self.states) {
+        if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
             encoding::check_state(G::VERSION, state, written, discard)?;
         }
         Ok(())
     }
 
     /// The state and the call for a crash file, redacted by the actor type.
-    fn blanked(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
+    fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
         let mut call = encoding::read(call)?;
         let state = state.map(|state| encoding::read_state(G::VERSION, state));
         let mut state = state.transpose()?;
         self.handlers.redact(state.as_mut(), &mut call);
-        let blanked = state
+        let redacted = state
             .as_ref()
             .map(|state| encoding::write_state(G::VERSION, state));
         discard(state);
         Ok((
-            blanked.transpose()?,
+            redacted.transpose()?,
             encoding::collect(|to| encoding::append(&call, to))?,
         ))
     }
 
     /// Deserializes the state of a backup.
-    fn read(&self, backup: &Blob) -> Result<State<G::State>, String> {
+    fn read(&self, backup: &Blob) -> Result<DecodedState<G::State>, String> {
         let value = encoding::read_state(G::VERSION, backup)?;
         let written = encoding::write_state(G::VERSION, &value)?;
         let written = (written != *backup).then(|| Box::new(written));
-        Ok(State { value, written })
+        Ok(DecodedState { value, written })
     }
 }
 
 impl<G: GenServer> ActiveServer<G> {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
-        let content = Content::Encoded(data, ver);
+        let content = ServerContent::Encoded(data, ver);
         Self { hosting, content }
     }
 
@@ -183,16 +185,16 @@ impl<G: GenServer> ActiveServer<G> {
                 .await
         };
         let ((ran, casts), health) = match ran {
-            Ok(done) => (done, Health::Well),
+            Ok(done) => (done, ServerHealth::Healthy),
             Err(reason) => {
-                self.leave_file(instance, this_node, request, &reason);
+                self.write_crash_file(instance, this_node, request, &reason);
                 let (ran, health) = span.in_scope(|| self.crash(this_node, name, request, reason));
                 ((ran, Vec::new()), health)
             }
         };
         let ver = match &self.content {
-            Content::Live(live) => live.backup.ver(),
-            Content::Encoded(_, ver) => *ver,
+            ServerContent::Live(live) => live.backup.ver(),
+            ServerContent::Encoded(_, ver) => *ver,
         };
         Served {
             ran,
@@ -211,28 +213,28 @@ impl<G: GenServer> ActiveServer<G> {
         request: &Request,
     ) -> (Ran, Vec<Cast>) {
         let name = instance.key.name();
-        if let Content::Encoded(data, ver) = &self.content {
+        if let ServerContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
             let mut backup = backup
                 .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
             backup.share(data);
-            self.content = Content::Live(Live {
+            self.content = ServerContent::Live(Live {
                 backup,
-                calls: None,
+                transport: None,
                 state: None,
             });
         }
-        let Content::Live(live) = &mut self.content else {
+        let ServerContent::Live(live) = &mut self.content else {
             unreachable!("it was just decoded");
         };
-        if let Some(retry) = live.backup.of_retry(request) {
+        if let Some(retry) = live.backup.deduplicate(request) {
             return (of_retry(retry), Vec::new());
         }
-        let now_ms = || this_node.calls.now_ms();
+        let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
             Some(Operation::Call { waiting, call }) => {
                 instance.record_call(Some(Caller::of(request.id)));
-                let call = Call {
+                let call = HandlerInput {
                     encoded: call,
                     waiting,
                     now_ms: made_ms(request).unwrap_or_else(now_ms),
@@ -241,21 +243,21 @@ impl<G: GenServer> ActiveServer<G> {
             }
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
-            Some(Operation::State) => live.written_state(),
+            Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => live.import::<G>(replaces, content),
-            Some(Operation::Whom) => live.whom(),
+            Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
                 Some(timer) => {
                     instance.record_call(None);
-                    let call = Call {
+                    let call = HandlerInput {
                         encoded: &timer.call.clone(),
-                        waiting: Waiting::new(),
+                        waiting: CallChain::new(),
                         now_ms: timer.time(),
                     };
                     live.handle(&self.hosting, instance, this_node, call).await
                 }
-                None => Ok(Done::plain(Answer::NONE.outcome, Change::None)),
+                None => Ok(Done::plain(Answer::NONE.outcome, StateChange::None)),
             },
             None => Err(match request.quarantined() {
                 Some((nodes, asked)) => {
@@ -266,7 +268,7 @@ impl<G: GenServer> ActiveServer<G> {
                 None => call::of_another_release(),
             }),
         };
-        let admission = Admission {
+        let admission = WriteAdmission {
             instance,
             this_node,
             request,
@@ -279,7 +281,7 @@ impl<G: GenServer> ActiveServer<G> {
                 Vec::new(),
             );
         }
-        if instance.is_frugal() {
+        if instance.drops_state() {
             discard(live.state.take());
         }
         let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&live.backup));
@@ -291,7 +293,7 @@ impl<G: GenServer> ActiveServer<G> {
             Ok((done.reply, data, done.casts))
         });
         let (reply, data, mut casts) = match written {
-            Ok((reply, data, casts)) if is_read => return (Ran::Read { reply, data }, casts),
+            Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
             Ok(written) => written,
             Err(failure) => {
                 let (reply, data) = live.failed(request, &failure, now_ms);
@@ -308,14 +310,15 @@ impl<G: GenServer> ActiveServer<G> {
     }
 
     /// Writes a crash file with which the panic can be replayed, at most one per second.
-    fn leave_file(
+    fn write_crash_file(
         &self,
         instance: &Instance,
         this_node: &ThisNode,
         request: &Request,
         reason: &str,
     ) {
-        let (Some(dir), Content::Live(Live { backup, .. })) = (&this_node.crashes, &self.content)
+        let (Some(dir), ServerContent::Live(Live { backup, .. })) =
+            (&this_node.crashes, &self.content)
         else {
             return;
         };
@@ -327,7 +330,7 @@ impl<G: GenServer> ActiveServer<G> {
             return;
         }
         // User code redacts what the file must not contain.
-        let redact = async { self.hosting.blanked(backup.state(), call) };
+        let redact = async { self.hosting.redacted(backup.state(), call) };
         let Some(Ok(Ok((state, call)))) = contained(None, pin!(redact)).now_or_never() else {
             return;
         };
@@ -362,7 +365,7 @@ impl<G: GenServer> ActiveServer<G> {
         name: &str,
         request: &Request,
         reason: String,
-    ) -> (Ran, Health) {
+    ) -> (Ran, ServerHealth) {
         let crash = Crash {
             kind: G::NAME.to_owned(),
             key: name.to_owned(),
@@ -372,25 +375,28 @@ impl<G: GenServer> ActiveServer<G> {
         report(this_node, &crash);
         let reply = call::failed(&CallFailure::Crashed(crash));
         let (data, health) = match &mut self.content {
-            Content::Encoded(..) => (None, Health::Unfit),
-            Content::Live(Live { backup, state, .. }) => {
+            ServerContent::Encoded(..) => (None, ServerHealth::FailedToStart),
+            ServerContent::Live(Live { backup, state, .. }) => {
                 let health = match state {
-                    Some(_) => Health::Crashed,
-                    None => Health::Unfit,
+                    Some(_) => ServerHealth::Crashed,
+                    None => ServerHealth::FailedToStart,
                 };
-                let data =
-                    backup.fail(request, &reply, Failure::Crash, || this_node.calls.now_ms());
+                let data = backup.fail(request, &reply, FailureKind::Crash, || {
+                    this_node.transport.now_ms()
+                });
                 (data, health)
             }
         };
         (Ran::Done { reply, data }, health)
     }
 
-    /// See [`Backup::last_words`].
-    pub(crate) fn last_words(&self, this_node: &ThisNode) -> Option<LastWords> {
+    /// See [`Backup::final_snapshot`].
+    pub(crate) fn final_snapshot(&self, this_node: &ThisNode) -> Option<FinalSnapshot> {
         match &self.content {
-            Content::Live(live) => live.backup.last_words(|| this_node.calls.now_ms()),
-            Content::Encoded(..) => None,
+            ServerContent::Live(live) => {
+                live.backup.final_snapshot(|| this_node.transport.now_ms())
+            }
+            ServerContent::Encoded(..) => None,
         }
     }
 }
@@ -408,8 +414,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         discard(self.state.take());
         let reply = call::failed(failure);
         let failure = match failure {
-            CallFailure::Passing(_) => Failure::Passing,
-            _ => Failure::Final,
+            CallFailure::Transient(_) => FailureKind::Transient,
+            _ => FailureKind::Final,
         };
         let data = self.backup.fail(request, &reply, failure, now_ms);
         (reply, data)
@@ -421,31 +427,37 @@ impl<S: Serialize + Send + 'static> Live<S> {
         hosting: &Hosting<G>,
         instance: &Instance,
         this_node: &ThisNode,
-        Call {
+        HandlerInput {
             encoded,
             waiting,
             now_ms,
-        }: Call<'_>,
+        }: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Self {
             backup,
-            calls,
+            transport,
             state,
         } = self;
         let name = instance.key.name();
         let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
         let call = encoding::read(encoded).map_err(unread)?;
         let next = next_version(backup, instance.gen_);
-        let others = calls.take();
-        let others = others.unwrap_or_else(|| Arc::clone(&this_node.calls));
+        let call_transport = transport.take();
+        let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
         let due = backup.overdue(now_ms);
-        let mut cx = Context::new(&instance.key, next, Moment { now_ms, due }, others, waiting);
-        let State { value, written } = match (&mut *state, backup.state()) {
+        let mut cx = Context::new(
+            &instance.key,
+            next,
+            HandlerTime { now_ms, due },
+            call_transport,
+            waiting,
+        );
+        let DecodedState { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
                 let value = hosting.handlers.init(&cx).await.map_err(failed(&cx))?;
                 let written = None;
-                state.insert(State { value, written })
+                state.insert(DecodedState { value, written })
             }
             (None, Some(backup)) => {
                 let read = hosting.read(backup);
@@ -462,18 +474,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
         } = handled.map_err(failed(&cx))?;
         let casts = cx.end();
         let timers = cx.take_timers();
-        *calls = cx.take_calls();
+        *transport = cx.take_transport();
         if call::is_refusal(&reply) {
             // The handler may have changed the state before it refused. The next call reloads it
             // from the backup.
             discard(state.take());
-            return Ok(Done::plain(reply, Change::None));
+            return Ok(Done::plain(reply, StateChange::None));
         }
         if cx.deletes() {
             discard(state.take());
             let change = match backup.state() {
-                Some(_) => Change::Deleted,
-                None => Change::None,
+                Some(_) => StateChange::Deleted,
+                None => StateChange::None,
             };
             return Ok(Done {
                 reply,
@@ -483,10 +495,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             });
         }
         let is_read = is_unchanged && backup.state().is_some();
-        if is_read && !cfg!(debug_assertions) && !is_due(&hosting.reads) {
+        if is_read && !cfg!(debug_assertions) && !is_sampled(&hosting.reads) {
             return Ok(Done {
                 reply,
-                change: Change::None,
+                change: StateChange::None,
                 timers,
                 casts,
             });
@@ -504,9 +516,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         checked.map_err(|reason| state_failed(name, &reason))?;
         let change = if is_changed {
             *written = None;
-            Change::State(now)
+            StateChange::State(now)
         } else {
-            Change::None
+            StateChange::None
         };
         Ok(Done {
             reply,
@@ -524,7 +536,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> Result<Done, CallFailure> {
         let reply = call::answered(&self.backup.state().is_some()).map_err(CallFailure::Codec)?;
         let Some((change, timers)) = import::changes::<G>(&self.backup, replaces, content)? else {
-            return Ok(Done::plain(reply, Change::None));
+            return Ok(Done::plain(reply, StateChange::None));
         };
         // The next call reloads the state from the backup.
         discard(self.state.take());
@@ -535,22 +547,22 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
-    fn whom(&self) -> Result<Done, CallFailure> {
+    fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
         let reply = call::answered(&(false, [(); 0])).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, Change::None))
+        Ok(Done::plain(reply, StateChange::None))
     }
 
     /// Answers with the timers.
     fn timers(&self) -> Result<Done, CallFailure> {
         let timers: Vec<_> = self.backup.timers().iter().map(ListedTimer::of).collect();
         let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, Change::None))
+        Ok(Done::plain(reply, StateChange::None))
     }
 
     /// Answers with the serialized state.
-    fn written_state(&self) -> Result<Done, CallFailure> {
+    fn serialized_state(&self) -> Result<Done, CallFailure> {
         let reply = call::answered(&self.backup.state()).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, Change::None))
+        Ok(Done::plain(reply, StateChange::None))
     }
 
     /// Answers with the version.
@@ -560,7 +572,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             number: self.backup.ver(),
         };
         let reply = call::answered(&version).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, Change::None))
+        Ok(Done::plain(reply, StateChange::None))
     }
 
     /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
@@ -568,8 +580,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         discard(self.state.take());
         let existed = self.backup.state().is_some();
         let change = match existed {
-            true => Change::Deleted,
-            false => Change::None,
+            true => StateChange::Deleted,
+            false => StateChange::None,
         };
         let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, change))
@@ -581,7 +593,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
 fn of_retry(retry: Retry) -> Ran {
     let reply = match retry {
         Retry::Replied(reply) => reply,
-        Retry::CarriedOut => call::failed(&CallFailure::Forgotten),
+        Retry::Executed => call::failed(&CallFailure::Forgotten),
         Retry::Failed => {
             let reason = "the reason is forgotten, many calls came since";
             call::failed(&CallFailure::Failed(reason.to_owned()))
@@ -606,7 +618,7 @@ fn next_version(backup: &Backup, gen_: Epoch) -> Version {
 
 /// Increments the counter, and returns whether it has reached a power of two (exponential
 /// sampling).
-fn is_due(count: &AtomicU64) -> bool {
+fn is_sampled(count: &AtomicU64) -> bool {
     (count.fetch_add(1, Relaxed) + 1).is_power_of_two()
 }
 

@@ -22,21 +22,21 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, Question};
+use crate::call::{self, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
-use crate::protocol::engine::{Answer, REQUEST_BYTES, Ran, Request};
-use crate::protocol::part::{Cast, LastWords};
+use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
+use crate::protocol::part::{Cast, FinalSnapshot};
 
-use super::calls::{Client, Port, Reply, Wait};
+use super::calls::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use super::contain::discard;
 use super::inbox::local_message;
 use super::instance::Instance;
 use super::load::Queued;
 use super::messages::ToShard;
 use super::part::ShardHandle;
-use super::residents::{Busy, Resident};
-use super::server::{ActiveServer, Health, Served};
+use super::residents::{NotIdle, Resident};
+use super::server::{ActiveServer, Served, ServerHealth};
 use super::turns::{Left, Turns};
 
 /// Fairness: how many queued calls of one actor a task runs before it yields to other tasks.
@@ -49,21 +49,21 @@ pub(super) struct ServerSlot<G: GenServer> {
     actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
-    turns: Turns<ActiveServer<G>, Request, Waiting>,
+    turns: Turns<ActiveServer<G>, Request, SuspendedHandler>,
 }
 
 /// A handler that is suspended at an `await`.
-struct Waiting {
+struct SuspendedHandler {
     task: AbortHandle,
     /// None if the call came from the queue.
-    caller: Option<Caller>,
+    caller: Option<DirectCaller>,
 }
 
 /// A client that called the actor directly, bypassing the shard, and its call. The shard gets both
 /// if the actor ends before it answers.
-struct Caller {
-    port: oneshot::Sender<Answer>,
-    client: Client,
+struct DirectCaller {
+    reply_tx: oneshot::Sender<CallAnswer>,
+    client: ClientInfo,
     request: Request,
     /// Counts the call as queued until the shard has its outcome.
     queued: Queued,
@@ -111,13 +111,13 @@ impl<G: GenServer> ServerSlot<G> {
     }
 
     /// Continues a suspended handler in a task of its own.
-    fn go_on(self: Arc<Self>, running: Running<G>, caller: Option<Caller>) {
+    fn continue_in_task(self: Arc<Self>, running: Running<G>, caller: Option<DirectCaller>) {
         let (slot, mut call) = (Arc::clone(&self), Some((running, caller)));
         let has_begun = self.turns.wait(|| {
             let (running, caller) = call.take().expect("it is begun once");
             let task = slot.shard.runtime.clone().spawn(slot.end_of(running));
             let task = task.abort_handle();
-            Waiting { task, caller }
+            SuspendedHandler { task, caller }
         });
         if !has_begun && let Some((running, caller)) = call {
             discard(running);
@@ -129,7 +129,7 @@ impl<G: GenServer> ServerSlot<G> {
     async fn end_of(self: Arc<Self>, running: Running<G>) {
         let (server, served) = running.await;
         // None if the actor was ended meanwhile.
-        if let Some(Waiting { caller, .. }) = self.turns.end_wait() {
+        if let Some(SuspendedHandler { caller, .. }) = self.turns.end_wait() {
             let report = || self.report(served.ran, served.ver, caller);
             self.with_casts(served.ver, served.casts, report);
             self.shard.inbox.wake();
@@ -142,7 +142,7 @@ impl<G: GenServer> ServerSlot<G> {
 
     /// Delivers the outcome of a call: to the client if the actor may answer by itself, otherwise
     /// to the shard.
-    fn report(&self, ran: Ran, ver: u64, caller: Option<Caller>) {
+    fn report(&self, ran: Ran, ver: u64, caller: Option<DirectCaller>) {
         self.instance.set_used(self.shard.now());
         let Some(caller) = caller else {
             self.shard.load.add_outcome(ran.weight());
@@ -152,8 +152,8 @@ impl<G: GenServer> ServerSlot<G> {
         };
         match self.answer_to_read(ran, ver) {
             // The client may have given up.
-            Ok(answer) => drop(caught(|| caller.port.send(answer))),
-            Err(ran) => self.tell_served(caller, ran),
+            Ok(answer) => drop(caught(|| caller.reply_tx.send(answer))),
+            Err(ran) => self.report_served(caller, ran),
         }
     }
 
@@ -177,12 +177,12 @@ impl<G: GenServer> ServerSlot<G> {
         reported
     }
 
-    fn tell_served(&self, caller: Caller, ran: Ran) {
+    fn report_served(&self, caller: DirectCaller, ran: Ran) {
         self.shard.load.add_outcome(ran.weight());
         self.instance.add_unseen();
         self.shard.inbox.put(ToShard::Served {
             server: Arc::clone(&self.instance),
-            port: Port::Call(caller.port, caller.client),
+            reply_tx: ReplySender::Call(caller.reply_tx, caller.client),
             request: caller.request,
             queued: caller.queued,
             ran,
@@ -191,10 +191,15 @@ impl<G: GenServer> ServerSlot<G> {
 
     /// Registers a client that has to wait. Returns the actor's side and the client's side of the
     /// reply channel.
-    fn caller(&self, request: Request, queued: Queued, client: Client) -> (Caller, Wait<Answer>) {
-        let (port, wait) = Wait::begin(&self.shard.load);
-        let caller = Caller {
-            port,
+    fn caller(
+        &self,
+        request: Request,
+        queued: Queued,
+        client: ClientInfo,
+    ) -> (DirectCaller, ReplyReceiver<CallAnswer>) {
+        let (reply_tx, wait) = ReplyReceiver::begin(&self.shard.load);
+        let caller = DirectCaller {
+            reply_tx,
             client,
             request,
             queued,
@@ -207,10 +212,10 @@ impl<G: GenServer> ServerSlot<G> {
     ///
     /// # Errors
     /// Returns the outcome of the call if the shard must answer.
-    fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<Answer, Ran> {
+    fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<CallAnswer, Ran> {
         match ran {
             Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.shard.lease) => {
-                Ok(Answer::Reply(reply))
+                Ok(CallAnswer::Reply(reply))
             }
             ran => Err(ran),
         }
@@ -219,11 +224,11 @@ impl<G: GenServer> ServerSlot<G> {
     /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
     /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
     /// inbox order, and another task may take the actor at once.
-    fn release(&self, server: ActiveServer<G>, health: Health) -> bool {
-        if health == Health::Unfit {
-            self.instance.set_unfit();
+    fn release(&self, server: ActiveServer<G>, health: ServerHealth) -> bool {
+        if health == ServerHealth::FailedToStart {
+            self.instance.set_failed_to_start();
         }
-        if health != Health::Well {
+        if health != ServerHealth::Healthy {
             drop(server);
             self.kill();
             return false;
@@ -249,7 +254,7 @@ impl<G: GenServer> ServerSlot<G> {
             return false;
         };
         drop(server);
-        if let Some(Waiting { task, caller }) = waiting {
+        if let Some(SuspendedHandler { task, caller }) = waiting {
             task.abort();
             self.give_back(caller);
         }
@@ -257,7 +262,7 @@ impl<G: GenServer> ServerSlot<G> {
     }
 
     /// Answers a deadlock probe, first aborting the queued call if the probe requests that.
-    fn answer_question(&self, request: Request, question: Question) {
+    fn answer_deadlock_probe(&self, request: Request, probe: DeadlockProbe) {
         let answer = |request, reply| {
             let server = Arc::clone(&self.instance);
             self.shard.inbox.put(ToShard::AnsweredEarly {
@@ -266,10 +271,10 @@ impl<G: GenServer> ServerSlot<G> {
                 reply,
             });
         };
-        let is_it = |call: &Request| question.is_about(call);
-        if question.refuses {
+        let is_it = |call: &Request| probe.is_about(call);
+        if probe.aborts {
             self.turns
-                .withdraw(is_it, |call| answer(call, Question::refusal()));
+                .withdraw(is_it, |call| answer(call, DeadlockProbe::refusal()));
         }
         let is_queued = self.turns.has(is_it);
         let open = self.shard.this_node.open_calls.of(&self.instance.key);
@@ -279,12 +284,12 @@ impl<G: GenServer> ServerSlot<G> {
     }
 
     /// Returns a call that the actor did not finish to the shard, for the next activation.
-    fn give_back(&self, caller: Option<Caller>) {
+    fn give_back(&self, caller: Option<DirectCaller>) {
         if let Some(caller) = caller
-            && !caller.port.is_closed()
+            && !caller.reply_tx.is_closed()
         {
             self.shard.inbox.push(ToShard::Call {
-                port: Port::Call(caller.port, caller.client),
+                reply_tx: ReplySender::Call(caller.reply_tx, caller.client),
                 key: self.instance.key.clone(),
                 request: caller.request,
                 queued: caller.queued,
@@ -302,8 +307,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         self: Arc<Self>,
         request: Request,
         queued: Queued,
-        client: Client,
-    ) -> Result<Reply, (Request, Queued)> {
+        client: ClientInfo,
+    ) -> Result<CallReply, (Request, Queued)> {
         let Some(server) = self.turns.take_idle() else {
             return Err((request, queued));
         };
@@ -317,8 +322,8 @@ impl<G: GenServer> Resident for ServerSlot<G> {
             Ok(served) => served,
             Err(running) => {
                 let (caller, wait) = self.caller(request, queued, client);
-                self.go_on(running, Some(caller));
-                return Ok(Reply::FromHandler(wait));
+                self.continue_in_task(running, Some(caller));
+                return Ok(CallReply::FromHandler(wait));
             }
         };
         let Served {
@@ -329,26 +334,26 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         } = served;
         self.instance.set_used(self.shard.now());
         let reply = self.with_casts(ver, casts, || match self.answer_to_read(ran, ver) {
-            Ok(answer) => Reply::Now(answer),
+            Ok(answer) => CallReply::Now(answer),
             Err(ran) => {
                 let (caller, wait) = self.caller(request, queued, client);
-                self.tell_served(caller, ran);
-                Reply::Later(wait)
+                self.report_served(caller, ran);
+                CallReply::Later(wait)
             }
         });
         if self.release(server, health) {
             Arc::clone(&self).run_later();
         }
-        if let Reply::Later(_) = reply {
+        if let CallReply::Later(_) = reply {
             self.shard.inbox.wake();
         }
         Ok(reply)
     }
 
     fn queue(&self, request: Request) -> bool {
-        match Question::read(&request) {
-            Some(question) => {
-                self.answer_question(request, question);
+        match DeadlockProbe::read(&request) {
+            Some(probe) => {
+                self.answer_deadlock_probe(request, probe);
                 false
             }
             None => self.turns.queue(request),
@@ -369,23 +374,23 @@ impl<G: GenServer> Resident for ServerSlot<G> {
                     self.with_casts(served.ver, served.casts, report);
                     self.release(server, served.health);
                 }
-                Err(running) => return self.go_on(running, None),
+                Err(running) => return self.continue_in_task(running, None),
             }
         }
         self.run_later();
     }
 
-    fn is_busy(&self) -> bool {
-        self.turns.is_busy()
+    fn has_work(&self) -> bool {
+        self.turns.has_work()
     }
 
-    fn last_words(&self) -> Result<Option<LastWords>, Busy> {
-        let server = self.turns.take_idle().ok_or(Busy)?;
-        let words = server.last_words(&self.shard.this_node);
+    fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle> {
+        let server = self.turns.take_idle().ok_or(NotIdle)?;
+        let snapshot = server.final_snapshot(&self.shard.this_node);
         // Only the driver queues calls, and the driver is executing this. A client that arrived
         // meanwhile has gone to the driver's inbox.
         self.turns.release(server);
-        Ok(words)
+        Ok(snapshot)
     }
 
     fn stop(&self) {

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_panic_ends_one_server_and_no_other() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let (bad, _good) = (bench.server("bad"), bench.server("good"));
         let _replies = [
@@ -24,7 +24,7 @@ async fn a_panic_ends_one_server_and_no_other() {
 
 #[tokio::test]
 async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("slow");
         let _reply = bench.call("slow", -10);
@@ -41,7 +41,7 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
 
 #[tokio::test]
 async fn an_actor_that_its_shard_stops_reports_nothing() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let (server, _other) = (bench.server("gone"), bench.server("other"));
         let _first = bench.call("gone", 1);
@@ -55,15 +55,18 @@ async fn an_actor_that_its_shard_stops_reports_nothing() {
 
 #[tokio::test]
 async fn where_the_shard_has_ended_nobody_waits() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("one");
         bench.shard.inbox.close();
-        let Ok(Reply::Later(wait)) = bench.call("one", 1) else {
+        let Ok(CallReply::Later(wait)) = bench.call("one", 1) else {
             unreachable!("its actor is there");
         };
         assert!(wait.answer().await.is_none());
-        assert!(matches!(bench.call("nobody", 1), Err(Refused::Closed)));
+        assert!(matches!(
+            bench.call("nobody", 1),
+            Err(CallRejection::Closed)
+        ));
         assert_eq!(bench.shard.load.clients(), 0);
     }
 }
@@ -72,10 +75,10 @@ async fn where_the_shard_has_ended_nobody_waits() {
 /// come.
 #[tokio::test]
 async fn nobody_goes_on_where_the_shard_has_ended() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("slow");
-        let Ok(Reply::FromHandler(wait)) = bench.call("slow", -10) else {
+        let Ok(CallReply::FromHandler(wait)) = bench.call("slow", -10) else {
             unreachable!("it waits for a permit");
         };
         bench.shard.close();
@@ -88,7 +91,7 @@ async fn nobody_goes_on_where_the_shard_has_ended() {
 
 #[tokio::test]
 async fn an_own_actor_ends_with_its_server() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         bench.server("stopped").stop();
         bench.server("killed").kill();
@@ -104,9 +107,9 @@ async fn an_own_actor_ends_with_its_server() {
 /// The last holder of an actor drops the user's state, and this may be any task.
 #[tokio::test]
 async fn a_destructor_that_panics_harms_nobody() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = Hosted::new(Sulking, is_shared);
+        let server = Hosted::new(PanicsOnDrop, is_shared);
         let server = bench.server_from(&server, "one", (Blob::EMPTY, 0));
         give(&server, request(5));
         assert_eq!(bench.hears().await, "one gave 5");
@@ -118,17 +121,17 @@ async fn a_destructor_that_panics_harms_nobody() {
 
 /// The supervisor backs off only after a failed start.
 #[tokio::test]
-async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
-    for is_shared in WAYS {
+async fn only_an_actor_whose_init_panics_counts_as_failed_to_start() {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = Hosted::new(Stillborn, is_shared);
-        for (server, is_unfit) in [
+        let server = Hosted::new(PanicsInInit, is_shared);
+        for (server, failed_to_start) in [
             (bench.server_from(&server, "one", (Blob::EMPTY, 0)), true),
             (bench.server("one"), false),
         ] {
             give(&server, request(0));
             assert_eq!(bench.hears_of(2).await, ["one ended", "one gave failed"]);
-            assert_eq!(server.instance().is_unfit(), is_unfit);
+            assert_eq!(server.instance().failed_to_start(), failed_to_start);
         }
     }
 }
@@ -136,8 +139,8 @@ async fn only_a_server_that_cannot_come_up_ends_as_unfit() {
 /// A duplicate of a call may arrive late, for example because its node sent it twice, or
 /// retransmitted it to the actor's new owner.
 #[tokio::test]
-async fn what_failed_is_not_carried_out_by_a_copy_that_comes_late() {
-    for is_shared in WAYS {
+async fn a_late_duplicate_of_a_failed_call_does_not_run() {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let with_id = |id, number| Request {
             id: Some(RequestId(id)),
@@ -177,7 +180,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
     let bench = Bench::new(true).await;
     let snapshot = |call: &[u8; 1]| {
         let (due, after, call, dedup) = (5, 5, Blob::from(call), &DedupWindow::default());
-        let content = Content::Timed(Timer::new(due, after, call), Raw(&[7]));
+        let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&[7]));
         SnapshotRef {
             content,
             dedup,
@@ -187,7 +190,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         .encode()
         .expect("it is written")
     };
-    let instance = Instance::new(Key::new(Kind(1), "one"), Epoch(1), 0);
+    let instance = Instance::new(Key::new(ActorKind(1), "one"), Epoch(1), 0);
     for (written, ends) in [(&[0xc1], false), (&[3], true)] {
         let hosting = Arc::new(Hosting::new(Sums {
             permits: Arc::new(Semaphore::new(0)),
@@ -199,7 +202,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             let served = server.serve(&instance, &bench.shard.this_node, &request);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
-                Ran::Read { .. } | Ran::Unknown => unreachable!("it is no retry"),
+                Ran::Unchanged { .. } | Ran::Unknown => unreachable!("it is no retry"),
             }
         };
         assert_eq!(fire(4).await, None);

@@ -14,15 +14,15 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, watch};
 
 use super::*;
-use crate::actors::calls::{Client, Refused};
+use crate::actors::calls::{CallRejection, ClientInfo};
 use crate::actors::contain::{all_dropped, contained};
 use crate::actors::hosted::{Hosted, ServerType, Start};
 use crate::actors::inbox::Wake;
-use crate::actors::lease::Lease;
-use crate::actors::load::Load;
+use crate::actors::lease::SharedLease;
+use crate::actors::load::ShardLoad;
 use crate::actors::part::ThisNode;
 use crate::actors::server::Hosting;
-use crate::call::{self, Asked, Calls, Operation, Version};
+use crate::call::{self, CallTransport, Operation, StartedCall, Version};
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::{self, BoxError, Context, ReplyTo};
@@ -30,15 +30,15 @@ use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::part::requests;
 use crate::protocol::ring::DedupWindow;
-use crate::protocol::snapshot::{Content, SnapshotRef, Timer, due};
+use crate::protocol::snapshot::{SnapshotContent, SnapshotRef, StoredTimer, due};
 use crate::protocol::types::{
-    ClusterId, Epoch, Key, KeyRef, Kind, Member, Millis, NodeId, NodeName, RequestId,
+    ActorKind, ClusterId, Epoch, Key, KeyRef, Member, Millis, NodeId, NodeName, RequestId,
 };
 use crate::protocol::view::View;
 use crate::sync::{Mutex, lock};
 
 /// Each test runs twice: with one ractor actor per actor (false), and with a shared one (true).
-const WAYS: [bool; 2] = [false, true];
+const SHARING_MODES: [bool; 2] = [false, true];
 
 /// Replies with the sum of all numbers so far. The number 0 makes the handler panic, unless `is_fixed` is set. A negative
 /// number makes it wait for a permit first.
@@ -73,7 +73,7 @@ impl GenServer for Sums {
 }
 
 /// An actor type whose states panic when they are dropped.
-struct Sulking;
+struct PanicsOnDrop;
 
 #[derive(Serialize, Deserialize)]
 struct Sulk;
@@ -84,7 +84,7 @@ impl Drop for Sulk {
     }
 }
 
-impl GenServer for Sulking {
+impl GenServer for PanicsOnDrop {
     const NAME: &'static str = "sulking";
     type State = Sulk;
     type Call = i64;
@@ -104,9 +104,9 @@ impl GenServer for Sulking {
 }
 
 /// An actor type whose actors fail to start.
-struct Stillborn;
+struct PanicsInInit;
 
-impl GenServer for Stillborn {
+impl GenServer for PanicsInInit {
     const NAME: &'static str = "stillborn";
     type State = i64;
     type Call = i64;
@@ -126,9 +126,9 @@ impl GenServer for Stillborn {
 }
 
 /// A transport for actors that call no others.
-struct Nobody;
+struct NoTransport;
 
-impl Calls for Nobody {
+impl CallTransport for NoTransport {
     fn backed_up(
         &self,
         _: KeyRef<'_>,
@@ -138,7 +138,12 @@ impl Calls for Nobody {
         Box::pin(async { Ok(()) })
     }
 
-    fn ask(&self, _: KeyRef<'_>, _: Request, _: Option<Duration>) -> Result<Asked, CallError> {
+    fn ask(
+        &self,
+        _: KeyRef<'_>,
+        _: Request,
+        _: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
         Err(CallError::Leaving)
     }
 
@@ -201,7 +206,7 @@ impl Bench {
     async fn with(clients_max: usize, is_shared: bool) -> Self {
         let permits = Arc::new(Semaphore::new(0));
         let is_fixed = Arc::default();
-        let load = Load::new(1 << 20, clients_max);
+        let load = ShardLoad::new(1 << 20, clients_max);
         let this_node = ThisNode {
             memory: Default::default(),
             crashes: None,
@@ -209,13 +214,13 @@ impl Bench {
             open_calls: Default::default(),
             throttles: Default::default(),
             name: NodeName::new("a@h"),
-            calls: Arc::new(Nobody),
+            transport: Arc::new(NoTransport),
         };
         let shard = Arc::new(ShardHandle::new(
             0,
             Arc::new(this_node),
             load,
-            Arc::new(Lease::new()),
+            Arc::new(SharedLease::new()),
         ));
         let actors = Actors::default();
         let supervisor = Supervisor {
@@ -248,7 +253,7 @@ impl Bench {
         name: &str,
         (data, ver): (Blob, u64),
     ) -> Arc<dyn Resident> {
-        let key = Key::new(Kind::of(server.name()), name);
+        let key = Key::new(ActorKind::of(server.name()), name);
         // The lock blocks the supervisor until the ractor actor is in the map.
         let mut actors = lock(&self.actors);
         let server = server.start(Start {
@@ -266,12 +271,12 @@ impl Bench {
     }
 
     /// A client calls an actor.
-    fn call(&self, name: &str, number: i64) -> Result<Reply, Refused> {
-        let key = Key::new(Kind::of(Sums::NAME), name);
+    fn call(&self, name: &str, number: i64) -> Result<CallReply, CallRejection> {
+        let key = Key::new(ActorKind::of(Sums::NAME), name);
         self.shard.call(
             key.borrowed(),
             request(number),
-            Client::new(Duration::MAX, false),
+            ClientInfo::new(Duration::MAX, false),
         )
     }
 
@@ -340,8 +345,8 @@ fn said(item: &ToShard) -> String {
 
 fn outcome(ran: &Ran) -> String {
     match ran {
-        Ran::Read { data: None, .. } => "read".to_owned(),
-        Ran::Done { reply, .. } | Ran::Read { reply, .. } => match call::read_outcome(reply) {
+        Ran::Unchanged { data: None, .. } => "read".to_owned(),
+        Ran::Done { reply, .. } | Ran::Unchanged { reply, .. } => match call::read_outcome(reply) {
             Ok(sum) => encoding::read::<i64>(sum).unwrap().to_string(),
             Err(_) => "failed".to_owned(),
         },
@@ -351,7 +356,7 @@ fn outcome(ran: &Ran) -> String {
 
 #[tokio::test]
 async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let (slow, _quick) = (bench.server("slow"), bench.server("quick"));
         for number in [-10, -20, 5] {
@@ -371,28 +376,28 @@ async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
 
 #[tokio::test]
 async fn a_call_that_finds_its_server_busy_goes_to_the_shard() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("one");
         let first = bench.call("one", -10).unwrap();
-        assert!(matches!(first, Reply::FromHandler(_)));
-        assert!(server.is_busy());
+        assert!(matches!(first, CallReply::FromHandler(_)));
+        assert!(server.has_work());
         let second = bench.call("one", 1).unwrap();
-        assert!(matches!(second, Reply::Later(_)));
+        assert!(matches!(second, CallReply::Later(_)));
         assert_eq!(bench.hears().await, "one was asked 1");
         bench.permits.add_permits(1);
         assert_eq!(bench.hears().await, "one 10");
-        until("it is idle", || !server.is_busy()).await;
+        until("it is idle", || !server.has_work()).await;
     }
 }
 
 /// Clients and the shard call one actor concurrently. The actor handles one call at a time, and the
 /// shard must receive the outcomes in the same order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_a_server_did_is_told_in_order_whoever_asked() {
+async fn outcomes_are_reported_in_order_whoever_called() {
     const CLIENTS: i64 = 4;
     const CALLS: i64 = 200;
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Arc::new(Bench::new(is_shared).await);
         let server = bench.server("one");
         for _ in 0..CLIENTS {
@@ -427,24 +432,28 @@ async fn what_a_server_did_is_told_in_order_whoever_asked() {
 /// The client gets the answer at once, and the shard never sees the call.
 #[tokio::test]
 async fn a_read_of_what_is_backed_up_waits_for_nobody() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("one");
         let id = Some(RequestId(7));
         let again = || {
-            let key = Key::new(Kind::of(Sums::NAME), "one");
+            let key = Key::new(ActorKind::of(Sums::NAME), "one");
             let request = Request { id, ..request(5) };
             bench
                 .shard
-                .call(key.borrowed(), request, Client::new(Duration::MAX, false))
+                .call(
+                    key.borrowed(),
+                    request,
+                    ClientInfo::new(Duration::MAX, false),
+                )
                 .unwrap()
         };
-        assert!(matches!(again(), Reply::Later(_)));
+        assert!(matches!(again(), CallReply::Later(_)));
         let ToShard::Served { server, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
         };
         // The read must go through the shard, since the new state is not replicated yet.
-        assert!(matches!(again(), Reply::Later(_)));
+        assert!(matches!(again(), CallReply::Later(_)));
         assert_eq!(bench.hears().await, "one 5");
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
         let view = View::alone(ClusterId(7), member);
@@ -452,25 +461,28 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         server.set_backed_up(&view, 1);
         let waits = || (bench.shard.load.bytes(), bench.shard.load.clients());
         let before = waits();
-        let Reply::Now(Answer::Reply(reply)) = again() else {
+        let CallReply::Now(CallAnswer::Reply(reply)) = again() else {
             unreachable!("nobody has to be asked");
         };
         assert_eq!(call::read_outcome(&reply).map(encoding::read), Ok(Ok(5)));
         assert!(bench.heard().is_none());
         assert_eq!(waits(), before);
         server.end();
-        assert!(matches!(again(), Reply::Later(_)));
+        assert!(matches!(again(), CallReply::Later(_)));
     }
 }
 
 #[tokio::test]
 async fn where_too_many_wait_nothing_is_handled() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::with(1, is_shared).await;
         let _server = bench.server("one");
         let first = bench.call("one", 1);
         assert_eq!(bench.hears().await, "one 1");
-        assert!(matches!(bench.call("one", 1), Err(Refused::Overloaded)));
+        assert!(matches!(
+            bench.call("one", 1),
+            Err(CallRejection::Overloaded)
+        ));
         assert!(bench.heard().is_none());
         drop(first);
         let _second = bench.call("one", 1);
@@ -482,7 +494,7 @@ async fn where_too_many_wait_nothing_is_handled() {
 /// panic could get the other's report.
 #[tokio::test]
 async fn a_handler_that_calls_another_server_leaves_the_call_to_the_shard() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("inner");
         let outer = std::pin::pin!(async {
@@ -498,7 +510,7 @@ async fn a_handler_that_calls_another_server_leaves_the_call_to_the_shard() {
 
 #[tokio::test]
 async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("one");
         for _ in 0..10 * AT_ONCE_MAX {
@@ -509,7 +521,7 @@ async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
         assert_eq!(std::iter::from_fn(|| bench.heard()).count(), AT_ONCE_MAX);
         until("the others follow", || {
             std::iter::from_fn(|| bench.heard()).count();
-            !server.is_busy()
+            !server.has_work()
         })
         .await;
     }
@@ -517,7 +529,7 @@ async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
 
 #[tokio::test]
 async fn servers_wait_while_the_shard_has_too_many_outcomes() {
-    for is_shared in WAYS {
+    for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
         let server = bench.server("one");
         bench.shard.load.add_outcome(1 << 20);

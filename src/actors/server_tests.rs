@@ -7,15 +7,15 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::*;
-use crate::call::Asked;
+use crate::call::StartedCall;
 use crate::error::CallError;
 use crate::gen_server::ReplyTo;
 use crate::protocol::blob::Raw;
 use crate::protocol::part::requests;
 use crate::protocol::ring::DedupWindow;
 use crate::protocol::ring::REMEMBERED_MS;
-use crate::protocol::snapshot::{self, Content, SnapshotRef, Timer};
-use crate::protocol::types::{Key, KeyRef, Kind, NodeName, RequestId};
+use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
+use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName, RequestId};
 use crate::sync::{Mutex, lock};
 
 /// Calls another actor the first time, and counts how often it is called.
@@ -46,12 +46,12 @@ impl GenServer for Asking {
 
 /// A transport on which every call to another actor is lost.
 #[derive(Default)]
-struct Silence {
+struct LossyTransport {
     /// The version whose replication a handler awaited before its call.
     backed_up: Mutex<Option<Version>>,
 }
 
-impl Calls for Silence {
+impl CallTransport for LossyTransport {
     fn backed_up(
         &self,
         _: KeyRef<'_>,
@@ -62,7 +62,12 @@ impl Calls for Silence {
         Box::pin(async { Ok(()) })
     }
 
-    fn ask(&self, _: KeyRef<'_>, _: Request, _: Option<Duration>) -> Result<Asked, CallError> {
+    fn ask(
+        &self,
+        _: KeyRef<'_>,
+        _: Request,
+        _: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
         Err(CallError::Lost)
     }
 
@@ -71,11 +76,11 @@ impl Calls for Silence {
     }
 }
 
-fn this_node(calls: Arc<Silence>) -> ThisNode {
+fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
     ThisNode {
         memory: Default::default(),
         name: NodeName::new("a@h"),
-        calls,
+        transport,
         crashes: None,
         release: String::new(),
         open_calls: Default::default(),
@@ -87,7 +92,7 @@ fn this_node(calls: Arc<Silence>) -> ThisNode {
 async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
     let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
-    let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(Arc::default());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
     let of_node = |id| Request {
@@ -116,18 +121,18 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
 async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
     let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
-    let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(5), 0);
-    let calls = Arc::new(Silence::default());
-    let this_node = this_node(Arc::clone(&calls));
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
+    let transport = Arc::new(LossyTransport::default());
+    let this_node = this_node(Arc::clone(&transport));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
         server.serve(&instance, &this_node, &call).await;
-        assert_eq!(*lock(&calls.backed_up), None, "it asked nobody");
+        assert_eq!(*lock(&transport.backed_up), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
         server.serve(&instance, &this_node, &call).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
-        assert_eq!(lock(&calls.backed_up).take(), seen);
+        assert_eq!(lock(&transport.backed_up).take(), seen);
     }
 }
 
@@ -138,7 +143,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
         let state = encoding::write_state(0, &7_usize).expect("it is written");
         let (due, after) = (now - age, 0);
-        let content = Content::Timed(Timer::new(due, after, call), Raw(&state));
+        let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
         let dedup = &DedupWindow::default();
         let backup = SnapshotRef {
             content,
@@ -150,7 +155,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         .expect("it is written");
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
         let mut server = ActiveServer::new(hosting, backup, 1);
-        let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
+        let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(Arc::default());
         let served = server
             .serve(&instance, &this_node, &requests::timer(now, now))
@@ -170,10 +175,10 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
 fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
     let error = |retry| match of_retry(retry) {
         Ran::Done { reply, .. } => call::read_outcome(&reply).err(),
-        Ran::Read { .. } | Ran::Unknown => None,
+        Ran::Unchanged { .. } | Ran::Unknown => None,
     };
     assert!(matches!(
-        error(Retry::CarriedOut),
+        error(Retry::Executed),
         Some(crate::CallError::Answer(_))
     ));
     assert!(matches!(
@@ -186,19 +191,19 @@ fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
 async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
     let state = encoding::write_state(0, &0_usize).expect("it is written");
-    let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| Timer {
+    let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| StoredTimer {
         name: name.into(),
-        ..Timer::new(due, 0, call.clone())
+        ..StoredTimer::new(due, 0, call.clone())
     });
     let backup = SnapshotRef {
-        content: Content::State(Raw(&state)),
+        content: SnapshotContent::State(Raw(&state)),
         dedup: &DedupWindow::default(),
         named: &timers.each_ref(),
         later: &Default::default(),
     };
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
     let mut server = ActiveServer::new(hosting, backup.encode().expect("it is written"), 0);
-    let instance = Instance::new(Key::new(Kind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(Arc::default());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
     while let Some(request) = next {

@@ -14,12 +14,12 @@ use crate::protocol::SHARDS;
 use crate::protocol::balance::Affinity;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{Epoch, Key, Kind};
-use crate::supervisor::{Exit, FailedStarts, Verdict};
+use crate::protocol::types::{ActorKind, Epoch, Key};
+use crate::supervisor::{Exit, FailedStarts, RestartDecision};
 use crate::sync::lock;
 
 use super::hosted::Start;
-use super::idle::Idle;
+use super::idle::IdleWheel;
 use super::instance::{Instance, Traffic};
 use super::part::ShardHandle;
 use super::residents::Resident;
@@ -30,7 +30,7 @@ use super::shared::Shared;
 const FAILED_STARTS_MAX: usize = 4_096;
 
 /// From this size on, a deserialized state is worth dropping after each call while memory is short.
-const FRUGAL_FROM: usize = 64 * 1024;
+const DROP_STATE_FROM_BYTES: usize = 64 * 1024;
 
 /// The active actors of one shard.
 pub(super) struct Servers {
@@ -40,7 +40,7 @@ pub(super) struct Servers {
     supervisor: ActorCell,
     /// The actors that have a ractor actor, by its id.
     actors: HashMap<ActorId, Arc<Instance>>,
-    idle: Idle,
+    idle: IdleWheel,
     failed_starts: HashMap<Key, FailedStarts>,
     /// Actors whose queues a task must run.
     runnable: Vec<Arc<dyn Resident>>,
@@ -50,12 +50,12 @@ pub(super) struct Servers {
     bytes: usize,
     bytes_max: usize,
     /// How many actors of each type are busy.
-    busy: BTreeMap<Kind, u64>,
+    busy: BTreeMap<ActorKind, u64>,
     ticks: u32,
 }
 
 /// A candidate for passivation.
-pub(super) struct Idler {
+pub(super) struct PassivationCandidate {
     pub(super) key: Key,
     /// None if the actor has ended; its shard may still own it.
     pub(super) gen_: Option<Epoch>,
@@ -66,7 +66,7 @@ pub(super) struct Idler {
 impl Servers {
     pub(super) fn new(shared: Arc<Shared>, shard: Arc<ShardHandle>, supervisor: ActorCell) -> Self {
         Self {
-            idle: Idle::new(shared.config.idle, Instant::now()),
+            idle: IdleWheel::new(shared.config.idle, Instant::now()),
             shared,
             shard,
             supervisor,
@@ -98,7 +98,7 @@ impl Servers {
         self.bytes += hosted.active_bytes() + data.len();
         let instance = Instance::new(key, gen_, self.idle.now());
         instance.set_bytes(data.len());
-        instance.set_frugal(self.take_too_much() && data.len() >= FRUGAL_FROM);
+        instance.set_drops_state(self.exceed_memory_limit() && data.len() >= DROP_STATE_FROM_BYTES);
         *lock(&instance.traffic) = Traffic::new(self.ticks);
         let server = hosted.start(Start {
             instance: Arc::new(instance),
@@ -184,7 +184,7 @@ impl Servers {
     }
 
     /// Whether the active actors exceed their memory limit.
-    pub(super) fn take_too_much(&self) -> bool {
+    pub(super) fn exceed_memory_limit(&self) -> bool {
         self.bytes > self.bytes_max && !self.are_retired
     }
 
@@ -195,31 +195,31 @@ impl Servers {
     }
 
     /// How many actors of each type are busy.
-    pub(super) fn busy(&self) -> impl Iterator<Item = (Kind, u64)> {
+    pub(super) fn busy(&self) -> impl Iterator<Item = (ActorKind, u64)> {
         self.busy.iter().map(|(kind, count)| (*kind, *count))
     }
 
     /// The number of buckets in the table of active actors.
-    pub(super) fn places(&self) -> usize {
-        self.shard.residents.places()
+    pub(super) fn buckets(&self) -> usize {
+        self.shard.residents.buckets()
     }
 
     /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each
     /// actor's affinity to `found`.
-    pub(super) fn look_at(
+    pub(super) fn scan(
         &mut self,
-        places: Range<usize>,
+        buckets: Range<usize>,
         urgency: Option<bool>,
         mut found: impl FnMut(&Arc<Instance>, Affinity),
     ) {
-        let (tick, has_room) = (self.ticks, !self.take_too_much());
-        self.shard.residents.visit(places, |instance| {
-            if has_room && instance.is_frugal() {
-                instance.set_frugal(false);
+        let (tick, has_room) = (self.ticks, !self.exceed_memory_limit());
+        self.shard.residents.visit(buckets, |instance| {
+            if has_room && instance.drops_state() {
+                instance.set_drops_state(false);
             }
             let mut traffic = lock(&instance.traffic);
-            traffic.history.look(instance.callers(), tick);
-            let is_busy = traffic.history.is_busy(tick);
+            traffic.history.sample(instance.callers(), tick);
+            let is_busy = traffic.history.has_recent_traffic(tick);
             if is_busy != traffic.is_busy() {
                 traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
             }
@@ -230,10 +230,10 @@ impl Servers {
     }
 
     /// Takes up to `count` of the actors that were started first, skipping those that are not idle.
-    /// The caller passes each one on to [`looked_at`](Self::looked_at).
-    pub(super) fn oldest(&mut self, count: usize) -> Vec<Idler> {
+    /// The caller passes each one on to [`record_passivation`](Self::record_passivation).
+    pub(super) fn oldest(&mut self, count: usize) -> Vec<PassivationCandidate> {
         let keys = self.idle.first(count).into_iter();
-        keys.filter_map(|key| self.idler(key, true)).collect()
+        keys.filter_map(|key| self.candidate(key, true)).collect()
     }
 
     /// Handles the exit of a ractor actor. Returns the activation that it represented, if any.
@@ -243,25 +243,29 @@ impl Servers {
 
     /// Handles the exit of an actor. Returns the restart decision, or None if the shard itself
     /// stopped the actor.
-    pub(super) fn ended(&mut self, instance: &Arc<Instance>, abnormal: bool) -> Option<Verdict> {
+    pub(super) fn ended(
+        &mut self,
+        instance: &Arc<Instance>,
+        abnormal: bool,
+    ) -> Option<RestartDecision> {
         if instance.has_ended() {
             return None;
         }
         self.stop(instance);
         let exit = match abnormal {
-            true if instance.is_unfit() => Exit::Unfit,
+            true if instance.failed_to_start() => Exit::FailedToStart,
             true => Exit::Crashed,
             false => Exit::Normal,
         };
         Some(self.verdict(&instance.key, exit))
     }
 
-    fn verdict(&mut self, key: &Key, exit: Exit) -> Verdict {
+    fn verdict(&mut self, key: &Key, exit: Exit) -> RestartDecision {
         let Some(hosted) = self.shared.types.get(&key.kind()) else {
-            return Verdict::Down;
+            return RestartDecision::Down;
         };
         let (now, policy) = (Instant::now(), hosted.restart());
-        if exit != Exit::Unfit {
+        if exit != Exit::FailedToStart {
             self.failed_starts.remove(key);
             return FailedStarts::new(now).exited(now, &policy, exit);
         }
@@ -272,8 +276,8 @@ impl Servers {
 
     /// Advances the clock. Returns the candidates for passivation: the actors whose idle timeout
     /// has expired and, if too many are active, those whose timeout expires next. The caller passes
-    /// each one on to [`looked_at`](Self::looked_at).
-    pub(super) fn tick(&mut self) -> Vec<Idler> {
+    /// each one on to [`record_passivation`](Self::record_passivation).
+    pub(super) fn tick(&mut self) -> Vec<PassivationCandidate> {
         let now = Instant::now();
         self.ticks = self.ticks.wrapping_add(1);
         if self.failed_starts.len() > FAILED_STARTS_MAX {
@@ -284,34 +288,38 @@ impl Servers {
             });
         }
         let due = self.idle.turn(now);
-        self.shard.turn.store(self.idle.now(), Relaxed);
+        self.shard.wheel_time.store(self.idle.now(), Relaxed);
         let active_max = self.shared.config.awake_max / SHARDS;
         let too_many = self.shard.residents.len().saturating_sub(active_max);
         let early = self.oldest(too_many);
-        let due = due.into_iter().filter_map(|key| self.idler(key, false));
+        let due = due.into_iter().filter_map(|key| self.candidate(key, false));
         due.chain(early).collect()
     }
 
-    fn idler(&mut self, key: Key, early: bool) -> Option<Idler> {
+    fn candidate(&mut self, key: Key, early: bool) -> Option<PassivationCandidate> {
         let Some(server) = self.shard.residents.get(key.borrowed()) else {
             let gen_ = None;
-            return Some(Idler { key, gen_, early });
+            return Some(PassivationCandidate { key, gen_, early });
         };
         let used = server.instance().used();
-        if !early && !self.idle.is_over(used) {
+        if !early && !self.idle.has_expired(used) {
             self.idle.watch(key, used);
             return None;
         }
-        if server.is_busy() {
+        if server.has_work() {
             self.idle.retry(key, early);
             return None;
         }
         let gen_ = Some(server.instance().gen_);
-        Some(Idler { key, gen_, early })
+        Some(PassivationCandidate { key, gen_, early })
     }
 
     /// Records whether the shard could passivate an actor. If not, the actor is retried later.
-    pub(super) fn looked_at(&mut self, Idler { key, early, .. }: Idler, is_passivated: bool) {
+    pub(super) fn record_passivation(
+        &mut self,
+        PassivationCandidate { key, early, .. }: PassivationCandidate,
+        is_passivated: bool,
+    ) {
         if is_passivated {
             self.idle.passivated(&key);
         } else {

@@ -8,35 +8,35 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 
-use crate::call::Calls;
+use crate::call::CallTransport;
 use crate::config::Config;
 use crate::guardian::Guardian;
 use crate::info::ViewInfo;
 use crate::log::warn;
-use crate::net::{Net, Ties};
+use crate::net::{AckFlags, Net};
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
-use crate::protocol::disks::{Ending, Standing};
+use crate::protocol::disks::{DiskStatus, ShutdownMode};
 use crate::protocol::engine::SCANS_MAX;
 use crate::protocol::members::Msg;
-use crate::protocol::types::{ClusterId, Epoch, Kind, Member, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::sync::lock;
 use crate::vitals::LargestState;
 use crate::wire::{self, DecodeError};
 
-use super::changes::Changes;
+use super::changes::Subscriptions;
 use super::circles::OpenCalls;
 use super::hosted::ServerType;
 use super::inbox::Inbox;
-use super::lease::Lease;
-use super::load::Load;
-use super::memory::Memory;
+use super::lease::SharedLease;
+use super::load::ShardLoad;
+use super::memory::NodeMemory;
 use super::messages::{ToMembers, ToShard};
 use super::part::{ShardHandle, ThisNode, Throttles};
 use super::rebalancer::Rebalancer;
-use super::tally::Tally;
-use super::writer::Writer;
+use super::tally::NodeStats;
+use super::writer::DiskWriter;
 
 /// The lane of the membership's messages. The lanes before it belong to the shards.
 pub(crate) const CONTROL_LANE: usize = SHARDS;
@@ -44,15 +44,15 @@ pub(crate) const CONTROL_LANE: usize = SHARDS;
 /// The shared state of one node.
 pub(crate) struct Shared {
     /// The transport for calls to local and remote actors.
-    pub(crate) calls: Arc<dyn Calls>,
+    pub(crate) transport: Arc<dyn CallTransport>,
     pub(crate) name: NodeName,
     pub(crate) config: Config,
-    pub(crate) types: HashMap<Kind, Arc<dyn ServerType>>,
+    pub(crate) types: HashMap<ActorKind, Arc<dyn ServerType>>,
     pub(crate) planted: Planted,
     pub(crate) shards: Vec<Arc<ShardHandle>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
     /// The tick interval that the membership needs. None on a solo node.
-    pub(super) pace: watch::Sender<Option<Duration>>,
+    pub(super) tick_interval: watch::Sender<Option<Duration>>,
     pub(crate) info: watch::Sender<ViewInfo>,
     /// Whether the node refuses requests at the moment. Every request reads this.
     pub(crate) refuses: AtomicBool,
@@ -68,54 +68,54 @@ pub(crate) struct Shared {
     /// Held while this node's actors are listed. Only one listing runs at a time, since it copies
     /// all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
-    pub(crate) changes: Changes,
+    pub(crate) subscriptions: Subscriptions,
     /// The progress of the members' disks, and the epoch that it refers to.
-    pub(crate) standings: watch::Sender<(Epoch, Vec<Standing>)>,
+    pub(crate) standings: watch::Sender<(Epoch, Vec<DiskStatus>)>,
     /// How the durability protocol wants this node to shut down.
-    pub(crate) ending: watch::Sender<Option<Ending>>,
-    pub(crate) tally: Tally,
+    pub(crate) ending: watch::Sender<Option<ShutdownMode>>,
+    pub(crate) stats: NodeStats,
     pub(crate) rebalancer: Mutex<Rebalancer>,
     /// Whether the node has been told to leave. It may still answer: see [`NodeBuilder::drain`](crate::NodeBuilder::drain).
     pub(crate) drains: AtomicBool,
-    writer: OnceLock<Writer>,
+    writer: OnceLock<DiskWriter>,
     net: OnceLock<Net>,
     guardian: OnceLock<Guardian>,
     me: RwLock<NodeId>,
-    pub(crate) lease: Arc<Lease>,
+    pub(crate) lease: Arc<SharedLease>,
 }
 
 impl Shared {
-    /// `calls` must lead to the node that is created here.
+    /// `transport` must lead to the node that is created here.
     pub(crate) fn new(
-        calls: Arc<dyn Calls>,
+        transport: Arc<dyn CallTransport>,
         me: NodeId,
         cluster: ClusterId,
         config: Config,
-        types: HashMap<Kind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn ServerType>>,
         planted: Planted,
     ) -> Self {
         let info = ViewInfo::of(&View::alone(cluster, Member::new(me.clone(), "")));
         let bytes_max = config.waiting_bytes_max / SHARDS;
         let waiting_max = (config.waiting_max / SHARDS).max(1);
-        let lease = Arc::new(Lease::new());
+        let lease = Arc::new(SharedLease::new());
         let data = config.data.as_ref().filter(|_| config.crash_files);
         let this_node = Arc::new(ThisNode {
             name: me.name.clone(),
-            calls: Arc::clone(&calls),
+            transport: Arc::clone(&transport),
             crashes: data.map(|data| data.join("crashes")),
             release: config.release.clone(),
             open_calls: OpenCalls::default(),
             throttles: Throttles::default(),
-            memory: Memory::default(),
+            memory: NodeMemory::default(),
         });
         Self {
-            calls,
+            transport,
             name: me.name.clone(),
             types,
             planted,
             shards: (0..SHARDS)
                 .map(|index| {
-                    let load = Load::new(bytes_max, waiting_max);
+                    let load = ShardLoad::new(bytes_max, waiting_max);
                     let (this_node, lease) = (Arc::clone(&this_node), Arc::clone(&lease));
                     Arc::new(ShardHandle::new(index, this_node, load, lease))
                 })
@@ -123,7 +123,7 @@ impl Shared {
             rebalancer: Mutex::new(Rebalancer::new(None, &config.release)),
             config,
             members: Arc::new(Inbox::new()),
-            pace: watch::Sender::new(None),
+            tick_interval: watch::Sender::new(None),
             info: watch::Sender::new(info),
             refuses: AtomicBool::new(true),
             leaving: AtomicBool::new(false),
@@ -131,10 +131,10 @@ impl Shared {
             failure: watch::Sender::new(None),
             listing: tokio::sync::Mutex::new(()),
             key_scans: tokio::sync::Semaphore::new(SCANS_MAX / 2),
-            changes: Changes::default(),
+            subscriptions: Subscriptions::default(),
             standings: watch::Sender::default(),
             ending: watch::Sender::default(),
-            tally: Tally::default(),
+            stats: NodeStats::default(),
             drains: AtomicBool::new(false),
             writer: OnceLock::new(),
             net: OnceLock::new(),
@@ -145,7 +145,7 @@ impl Shared {
     }
 
     /// The node's memory accounting.
-    pub(crate) fn memory(&self) -> &Memory {
+    pub(crate) fn memory(&self) -> &NodeMemory {
         &self.shards[0].this_node.memory
     }
 
@@ -162,7 +162,7 @@ impl Shared {
 
     /// The largest state of each actor type that this node hosts, sorted by type.
     pub(crate) fn largest_states(&self) -> Vec<LargestState> {
-        let of_kind = |(kind, hosted): (&Kind, &Arc<dyn ServerType>)| {
+        let of_kind = |(kind, hosted): (&ActorKind, &Arc<dyn ServerType>)| {
             let of_shard = |shard: &Arc<ShardHandle>| {
                 let actors = lock(&shard.actors);
                 actors
@@ -192,12 +192,12 @@ impl Shared {
     }
 
     /// Gives the node a disk writer, before its shards start.
-    pub(crate) fn set_writer(&self, writer: Writer) {
+    pub(crate) fn set_writer(&self, writer: DiskWriter) {
         let _ = self.writer.set(writer);
     }
 
     /// The disk writer thread, if the node has one.
-    pub(crate) fn writer(&self) -> Option<&Writer> {
+    pub(crate) fn writer(&self) -> Option<&DiskWriter> {
         self.writer.get()
     }
 
@@ -208,15 +208,15 @@ impl Shared {
 
     /// Gives the guardian a death notice, and the nodes to send it to when this process exits: the
     /// other members of `view`. They then know that this incarnation has ended.
-    pub(crate) fn bequeath(&self, view: &View) {
+    pub(crate) fn update_guardian(&self, view: &View) {
         let (Some(guardian), Some(net)) = (self.guardian.get(), self.net()) else {
             return;
         };
         let me = self.me();
         let others = view.members.iter().filter(|m| m.id.name != me.name);
-        let heirs = others.flat_map(|m| net.addresses(&m.addr)).collect();
-        if let Some(obituary) = net.obituary(&me) {
-            guardian.entrust(obituary, heirs);
+        let recipients = others.flat_map(|m| net.addresses(&m.addr)).collect();
+        if let Some(death_notice) = net.death_notice(&me) {
+            guardian.set_will(death_notice, recipients);
         }
     }
 
@@ -247,21 +247,21 @@ impl Shared {
     }
 
     /// Sends a membership message.
-    pub(crate) fn tell(&self, to: &NodeId, msg: &Msg) {
+    pub(crate) fn send_control(&self, to: &NodeId, msg: &Msg) {
         if let Some(net) = self.net() {
-            net.send(to, CONTROL_LANE, Ties::default(), wire::control(msg));
+            net.send(to, CONTROL_LANE, AckFlags::default(), wire::control(msg));
         }
     }
 
     /// Sends this node's view to a peer in an older epoch.
     pub(crate) fn show_view(&self, to: &NodeId, view: &View) {
         let (view, asked) = (view.clone(), Epoch(0));
-        self.tell(to, &Msg::ViewIs { view, asked });
+        self.send_control(to, &Msg::ViewIs { view, asked });
     }
 
     /// Asks a peer in a later epoch for its view.
     pub(crate) fn want_view(&self, of: &NodeId) {
-        self.tell(of, &Msg::ViewWanted { epoch: Epoch(0) });
+        self.send_control(of, &Msg::ViewWanted { epoch: Epoch(0) });
     }
 
     /// Reports a shard's progress in the barrier to the membership.
@@ -311,9 +311,9 @@ impl Shared {
     ) -> impl Future<Output = ()> + use<> {
         let mut answers = Vec::new();
         self.for_all_shards(|| {
-            let (port, answer) = oneshot::channel();
+            let (reply_tx, answer) = oneshot::channel();
             answers.push(answer);
-            item(port)
+            item(reply_tx)
         });
         async {
             for answer in answers {

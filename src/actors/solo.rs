@@ -10,7 +10,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::info::ViewInfo;
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{self, Disks, Effect, StoreInfo};
+use crate::protocol::disks::{self, Durability, Effect, StoreInfo};
 use crate::protocol::members::Status;
 use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
@@ -26,8 +26,8 @@ pub(crate) struct SoloActor {
 }
 
 /// The state of [`SoloActor`].
-pub(crate) struct State {
-    disks: Disks,
+pub(crate) struct SoloState {
+    durability: Durability,
     storage_driver: StorageDriver,
     view: View,
     /// How many shards have completed the barrier of the view.
@@ -52,7 +52,7 @@ impl Drop for SoloActor {
 
 impl Actor for SoloActor {
     type Msg = Wake;
-    type State = State;
+    type State = SoloState;
     /// The initial view of the shards, and the node's store.
     type Arguments = (View, StoreInfo);
 
@@ -60,21 +60,21 @@ impl Actor for SoloActor {
         &self,
         _: ActorRef<Wake>,
         (view, store): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
+    ) -> Result<SoloState, ActorProcessingErr> {
         let next = view.next(&[], None, &[]);
         let next = match store.manifest().mark() {
             Some(_) => next.waiting(),
             None => next,
         };
-        let mut state = State {
-            disks: Disks::new(Some(store), self.shared.planted),
+        let mut state = SoloState {
+            durability: Durability::new(Some(store), self.shared.planted),
             storage_driver: StorageDriver::default(),
             view,
             complete: 0,
         };
         self.install(&mut state, next);
-        let pace = Duration::from_millis(disks::PACE.0);
-        self.shared.pace.send_replace(Some(pace));
+        let pace = Duration::from_millis(disks::TICK.0);
+        self.shared.tick_interval.send_replace(Some(pace));
         self.drive(&mut state)?;
         Ok(state)
     }
@@ -83,7 +83,7 @@ impl Actor for SoloActor {
         &self,
         myself: ActorRef<Wake>,
         Wake: Wake,
-        s: &mut State,
+        s: &mut SoloState,
     ) -> Result<(), ActorProcessingErr> {
         let mut items = Vec::new();
         if !self.shared.members.take(&mut items) {
@@ -94,7 +94,9 @@ impl Actor for SoloActor {
             match item {
                 ToMembers::Disk(item) => {
                     let input = s.storage_driver.take(&self.shared, item);
-                    input.into_iter().for_each(|it| s.disks.handle(now, it));
+                    input
+                        .into_iter()
+                        .for_each(|it| s.durability.handle(now, it));
                 }
                 ToMembers::Progress {
                     epoch,
@@ -112,11 +114,11 @@ impl Actor for SoloActor {
 }
 
 impl SoloActor {
-    fn drive(&self, s: &mut State) -> Result<(), &'static str> {
+    fn drive(&self, s: &mut SoloState) -> Result<(), &'static str> {
         let (shared, now) = (&self.shared, self.shared.lease.now());
-        match s.disks.store().filter(|_| s.view.waits()) {
+        match s.durability.store().filter(|_| s.view.waits()) {
             Some(store) if store.is_read == Some(true) => {
-                let last = store.manifest().epoch.max(store.found.generation);
+                let last = store.manifest().epoch.max(store.summary.generation);
                 let restored = Restored {
                     epoch: last.after_stop(rand::random(), &shared.me()),
                     disks: vec![shared.me()],
@@ -128,29 +130,30 @@ impl SoloActor {
             Some(_) | None => {}
         }
         if s.complete == SHARDS {
-            s.disks.on_synced();
+            s.durability.on_synced();
         }
         loop {
             let mut effects = Vec::new();
-            s.disks.drive(now, &s.view, &mut effects);
+            s.durability.drive(now, &s.view, &mut effects);
             self.carry_out(s, effects);
             let Some(durable_batch) = s.storage_driver.next_durable_batch() else {
                 break;
             };
-            s.disks.handle(now, durable_batch);
+            s.durability.handle(now, durable_batch);
         }
-        let standings = s.disks.standings(now, &shared.me(), s.view.epoch);
-        desk::publish(shared, s.view.epoch, standings);
-        if !s.disks.holds_answers() && shared.refuses.load(Ordering::Acquire) {
+        let statuses = s.durability.disk_statuses(now, &shared.me(), s.view.epoch);
+        desk::publish(shared, s.view.epoch, statuses);
+        if !s.durability.holds_answers() && shared.refuses.load(Ordering::Acquire) {
             serve(shared, &s.view);
             shared.for_all_shards(|| ToShard::Leased);
         }
         Ok(())
     }
 
-    fn install(&self, s: &mut State, view: View) {
+    fn install(&self, s: &mut SoloState, view: View) {
         let (now, mut effects) = (self.shared.lease.now(), Vec::new());
-        s.disks.install(now, &self.shared.me(), &view, &mut effects);
+        s.durability
+            .install(now, &self.shared.me(), &view, &mut effects);
         s.view = view;
         self.carry_out(s, effects);
         self.shared.for_all_shards(|| ToShard::Install {
@@ -159,7 +162,7 @@ impl SoloActor {
         });
     }
 
-    fn carry_out(&self, s: &mut State, effects: Vec<Effect>) {
+    fn carry_out(&self, s: &mut SoloState, effects: Vec<Effect>) {
         for effect in effects {
             s.storage_driver.carry_out(&self.shared, &s.view, effect);
         }

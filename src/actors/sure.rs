@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::clock;
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
-use crate::protocol::disks::Standing;
+use crate::protocol::disks::DiskStatus;
 use crate::protocol::types::{Epoch, NodeName};
 
 use super::messages::{ToDisks, ToMembers};
@@ -18,10 +18,10 @@ use super::shared::Shared;
 
 /// Checks that each member has a disk, and that none is given up.
 pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
-    let names = |is_it: fn(&Standing) -> bool| -> Vec<NodeName> {
-        let standings = shared.standings.borrow();
-        let named = standings.1.iter().filter(|standing| is_it(standing));
-        named.map(|standing| standing.node.clone()).collect()
+    let names = |is_it: fn(&DiskStatus) -> bool| -> Vec<NodeName> {
+        let statuses = shared.standings.borrow();
+        let named = statuses.1.iter().filter(|status| is_it(status));
+        named.map(|status| status.node.clone()).collect()
     };
     let (without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
     if !without.is_empty() {
@@ -53,7 +53,7 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
         why => CallError::Failed(format!("its answer must be on disk, and {why}")),
     })?;
     match &*shared.standings.borrow() {
-        (epoch, standings) if !standings.is_empty() => Ok(*epoch),
+        (epoch, statuses) if !statuses.is_empty() => Ok(*epoch),
         _ => Err(CallError::Suspended(
             shared.info.borrow().waiting_for.clone(),
         )),
@@ -64,18 +64,18 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
 pub(crate) fn wait(
     shared: &Shared,
     since: Epoch,
-    patience: Duration,
+    max_wait: Duration,
 ) -> BoxFuture<'static, Result<(), CallError>> {
-    let (port, on_disk) = oneshot::channel();
+    let (reply_tx, on_disk) = oneshot::channel();
     shared
         .members
-        .push(ToMembers::Disk(ToDisks::Durable { since, port }));
+        .push(ToMembers::Disk(ToDisks::Durable { since, reply_tx }));
     Box::pin(async move {
-        match timeout(patience, on_disk).await {
+        match timeout(max_wait, on_disk).await {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false) | Err(_)) => Err(CallError::Lost),
             Err(_) => Err(CallError::Unknown {
-                timeout_ms: clock::ms_of(patience),
+                timeout_ms: clock::ms_of(max_wait),
             }),
         }
     })

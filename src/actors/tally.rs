@@ -10,12 +10,12 @@ use crate::protocol::view::View;
 use crate::sync::lock;
 use crate::vitals::Alarm;
 
-use super::journal::{self, End};
+use super::journal::{self, Departure};
 use super::terms;
 
 /// The statistics of one node.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct NodeStats {
     /// Empty until call counting is enabled.
     pub(crate) meters: OnceLock<Meters>,
     pub(crate) joined: AtomicU64,
@@ -28,13 +28,13 @@ pub(crate) struct Tally {
     pub(crate) alarms: Mutex<Vec<Alarm>>,
 }
 
-impl Tally {
+impl NodeStats {
     /// Records the changes between two views.
     pub(super) fn record_view_change(
         &self,
         before: &View,
         now: &View,
-        ends: &BTreeMap<NodeId, End>,
+        ends: &BTreeMap<NodeId, Departure>,
     ) {
         self.backups.store(now.cluster_config.backups, Relaxed);
         *lock(&self.config_mismatch) = terms::differences(now);

@@ -79,7 +79,7 @@ mod tests {
     use crate::protocol::types::{ClusterId, NodeId};
 
     #[test]
-    fn the_log_tells_who_has_other_settings_and_when_they_count() {
+    fn the_log_reports_who_has_another_config_and_when_it_takes_effect() {
         let with = |name: &str, backups| {
             let mut member = Member::new(NodeId::new(name, 1), "h:1");
             member.cluster_config.backups = backups;
@@ -87,9 +87,9 @@ mod tests {
         };
         let alone = View::alone(ClusterId(1), with("a", 1));
         let mixed = alone.next(&[], Some(&with("b", 2)), &[]);
-        let told = change_line(&alone, &mixed);
+        let logged = change_line(&alone, &mixed);
         assert_eq!(
-            told.as_deref(),
+            logged.as_deref(),
             Some(
                 "b was started with --backups 2; the cluster takes other settings over when all its members were started with the same ones"
             )

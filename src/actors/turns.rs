@@ -6,9 +6,9 @@ use crate::sync::{Mutex, MutexGuard, lock};
 
 /// An actor `P` with its queue of calls `C`. A suspended handler holds the actor, and `W`
 /// represents that handler.
-pub(crate) struct Turns<P, C, W>(Mutex<State<P, C, W>>);
+pub(crate) struct Turns<P, C, W>(Mutex<TurnsState<P, C, W>>);
 
-struct State<P, C, W> {
+struct TurnsState<P, C, W> {
     /// None while a task holds the actor, and after the actor has ended.
     server: Option<P>,
     queue: Queue<C>,
@@ -25,7 +25,7 @@ pub(crate) struct Left<P, W> {
 
 impl<P, C, W> Turns<P, C, W> {
     pub(crate) fn new(server: P) -> Self {
-        Self(Mutex::new(State {
+        Self(Mutex::new(TurnsState {
             server: Some(server),
             queue: Queue::default(),
             waiting: None,
@@ -33,7 +33,7 @@ impl<P, C, W> Turns<P, C, W> {
         }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State<P, C, W>> {
+    fn state(&self) -> MutexGuard<'_, TurnsState<P, C, W>> {
         lock(&self.0)
     }
 
@@ -113,7 +113,7 @@ impl<P, C, W> Turns<P, C, W> {
     }
 
     /// Whether the actor is running a handler or has queued calls.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         let state = self.state();
         state.server.is_none() || !state.queue.is_empty()
     }

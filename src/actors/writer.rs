@@ -23,23 +23,23 @@ use smol_str::SmolStr;
 use tokio::sync::oneshot;
 
 use crate::disk::{
-    Batch, Damage, Error, RESCUE, Refusal, Store, listed, old_stores, unused_stores,
+    Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
 };
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{Checkpoint, Compaction, Input, Manifest, Written};
+use crate::protocol::disks::{Checkpoint, CheckpointResult, Compaction, Input, Manifest};
 use crate::protocol::engine::CheckpointEnd;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
-use super::cutting::{Job, Outcome};
+use super::cutting::{CheckpointJob, JobOutcome};
 use super::inbox::Inbox;
 use super::journal::TARGET;
 use super::messages::{ToDisks, ToMembers, ToShard};
 use super::part::ShardHandle;
 
 /// A command for the writer thread.
-pub(crate) enum Order {
+pub(crate) enum WriterCommand {
     Read,
     /// Replaces the store by one that contains only this manifest: see [`Store::replace`]. This is
     /// retried before each checkpoint until it succeeds.
@@ -53,12 +53,12 @@ pub(crate) enum Order {
     FinalManifest(Box<Manifest>),
     /// Ends the thread. The reply says whether the final checkpoint was written, if there was one
     /// to write.
-    End(Last, oneshot::Sender<bool>),
+    End(FinalAction, oneshot::Sender<bool>),
 }
 
 /// What the writer thread does before it exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Last {
+pub(crate) enum FinalAction {
     /// Write all dirty records, and close the store.
     Close,
     /// Do the same, and set the records aside, because the node has left its cluster. The other
@@ -70,10 +70,10 @@ pub(crate) enum Last {
 
 /// The handle of the writer thread.
 #[derive(Debug)]
-pub(crate) struct Writer {
-    orders: Sender<Order>,
+pub(crate) struct DiskWriter {
+    commands: Sender<WriterCommand>,
     gauges: Arc<Gauges>,
-    refusal: Arc<Refusal>,
+    refused_marker: Arc<RefusedMarker>,
     /// The store directory, `NAME.disk`.
     disk: PathBuf,
     bytes_max: u64,
@@ -91,7 +91,7 @@ struct Gauges {
     is_off: AtomicBool,
 }
 
-impl Writer {
+impl DiskWriter {
     /// Starts the writer thread for a store and its latest manifest.
     pub(crate) fn start(
         node: NodeName,
@@ -99,15 +99,15 @@ impl Writer {
         shards: Vec<Arc<ShardHandle>>,
         members: Arc<Inbox<ToMembers>>,
     ) -> std::io::Result<Self> {
-        let (orders, received) = channel();
+        let (commands, received) = channel();
         let gauges = Arc::new(Gauges {
             bytes: store.bytes().into(),
             types: manifest.types.clone().into(),
             ..Gauges::default()
         });
-        let (refusal, disk) = (store.refusal(), store.place().dir().to_owned());
+        let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
         let bytes_max = store.limit().0;
-        let thread = Thread {
+        let thread = WriterThread {
             node,
             logged: store.damage().to_vec(),
             store,
@@ -126,27 +126,27 @@ impl Writer {
         let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
         named.spawn(move || thread.run(&received))?;
         Ok(Self {
-            orders,
+            commands,
             gauges,
-            refusal,
+            refused_marker,
             disk,
             bytes_max,
         })
     }
 
     /// Sends a command to the thread. The command is dropped if the thread has ended.
-    pub(crate) fn order(&self, order: Order) {
-        if matches!(order, Order::Checkpoint(_)) {
-            self.refusal.expect_checkpoint();
+    pub(crate) fn send(&self, send: WriterCommand) {
+        if matches!(send, WriterCommand::Checkpoint(_)) {
+            self.refused_marker.expect_checkpoint();
         }
-        let _ = self.orders.send(order);
+        let _ = self.commands.send(send);
     }
 
     /// Marks the store as lacking changes, because its checkpoint has stalled. The next complete
     /// checkpoint removes the marker. This never blocks.
     pub(crate) fn mark_stalled(&self) {
         if !self.gauges.is_off.load(Relaxed) {
-            self.refusal.mark_stalled();
+            self.refused_marker.mark_stalled();
         }
     }
 
@@ -187,7 +187,7 @@ pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
     warn!(target: TARGET, %node, "{damage}: this node reads all records that are intact, and other nodes may have the rest; check this disk");
 }
 
-struct Thread {
+struct WriterThread {
     node: NodeName,
     store: Store,
     /// The latest manifest in the store.
@@ -196,13 +196,13 @@ struct Thread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
-    /// The manifest of an [`Order::Clear`] that has not succeeded yet, and whether to set the
+    /// The manifest of an [`WriterCommand::Clear`] that has not succeeded yet, and whether to set the
     /// records aside.
     to_clear: Option<(Box<Manifest>, bool)>,
     /// Batches that could not be written yet. They must stay in order, or old versions would
     /// overwrite newer ones.
-    unwritten: VecDeque<Batch>,
-    spare: Vec<Batch>,
+    unwritten: VecDeque<WriteBatch>,
+    spare: Vec<WriteBatch>,
     /// Whether records were written since the last manifest.
     has_records: bool,
     compaction: Option<Compaction>,
@@ -212,20 +212,20 @@ struct Thread {
     logged: Vec<Damage>,
 }
 
-impl Thread {
-    fn run(mut self, orders: &Receiver<Order>) {
-        for order in orders {
-            let answer = match order {
-                Order::End(last, port) => {
+impl WriterThread {
+    fn run(mut self, commands: &Receiver<WriterCommand>) {
+        for command in commands {
+            let answer = match command {
+                WriterCommand::End(last, reply_tx) => {
                     let is_done = self.end(last);
                     // Unlock the store first: the next node may open it as soon as the reply
                     // arrives.
                     drop(self);
-                    let _ = port.send(is_done);
+                    let _ = reply_tx.send(is_done);
                     return;
                 }
                 _ if self.gauges.is_off.load(Relaxed) => continue,
-                Order::Clear {
+                WriterCommand::Clear {
                     manifest,
                     sets_aside,
                 } => {
@@ -233,17 +233,17 @@ impl Thread {
                     self.to_clear = Some((manifest, sets_aside || was_to_be));
                     continue;
                 }
-                Order::FinalManifest(manifest) => {
+                WriterCommand::FinalManifest(manifest) => {
                     self.last_checkpoint
                         .iter_mut()
                         .for_each(|checkpoint| checkpoint.manifest.clone_from(&manifest));
                     continue;
                 }
-                Order::Read => self.load(),
-                Order::Checkpoint(checkpoint) => {
+                WriterCommand::Read => self.load(),
+                WriterCommand::Checkpoint(checkpoint) => {
                     let written = self.write_checkpoint(&checkpoint);
                     self.last_checkpoint = Some(checkpoint);
-                    ToDisks::Input(match self.tell(written).flatten() {
+                    ToDisks::Input(match self.report(written).flatten() {
                         Some(written) => Input::Written(Box::new(written)),
                         None => Input::NotWritten,
                     })
@@ -258,7 +258,7 @@ impl Thread {
     fn write_checkpoint(
         &mut self,
         write_checkpoint: &Checkpoint,
-    ) -> Result<Option<Written>, Error> {
+    ) -> Result<Option<CheckpointResult>, Error> {
         let written = self.try_checkpoint(write_checkpoint);
         if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
             self.store.set_refused(written.is_err());
@@ -266,10 +266,13 @@ impl Thread {
         written
     }
 
-    fn try_checkpoint(&mut self, checkpoint: &Checkpoint) -> Result<Option<Written>, Error> {
-        self.play_faults()?;
-        if self.store.look_at_files()? {
-            let dir = self.store.place().dir().display();
+    fn try_checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+    ) -> Result<Option<CheckpointResult>, Error> {
+        self.inject_faults()?;
+        if self.store.detect_external_change()? {
+            let dir = self.store.store_dir().dir().display();
             warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again");
         }
         self.clear()?;
@@ -317,7 +320,7 @@ impl Thread {
         );
         for shard in &self.shards {
             let batch = self.spare.pop().unwrap_or_default();
-            let job = Job::new(
+            let job = CheckpointJob::new(
                 shard.index,
                 Arc::clone(&checkpoint),
                 walk,
@@ -333,15 +336,15 @@ impl Thread {
             self.unwritten.push_back(std::mem::take(&mut job.batch));
             result = result.and_then(|()| self.write_unwritten());
             match job.outcome {
-                Outcome::Ended(end) => {
+                JobOutcome::Ended(end) => {
                     self.lacks_records |= end.has_lost_track;
                     ends.push(end);
                 }
-                Outcome::Unfinished if result.is_ok() => {
+                JobOutcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
                     self.shards[job.shard].inbox.push(ToShard::Checkpoint(job));
                 }
-                Outcome::Unfinished | Outcome::Void => {}
+                JobOutcome::Unfinished | JobOutcome::Void => {}
             }
         }
         result.map(|()| (ends.len() == SHARDS && !self.lacks_records).then_some(ends))
@@ -358,7 +361,7 @@ impl Thread {
     }
 
     fn write_manifest(&mut self, manifest: &Manifest) -> Result<(), Error> {
-        self.store.write(&mut Batch::of_manifest(manifest))?;
+        self.store.write(&mut WriteBatch::of_manifest(manifest))?;
         if !self.gauges.is_off.load(Relaxed) {
             self.store.sync()?;
         }
@@ -375,12 +378,12 @@ impl Thread {
         self.has_records = false;
     }
 
-    /// Executes a pending [`Order::Clear`], if there is one.
+    /// Executes a pending [`WriterCommand::Clear`], if there is one.
     fn clear(&mut self) -> Result<(), Error> {
         let Some((manifest, sets_aside)) = self.to_clear.clone() else {
             return Ok(());
         };
-        self.play_faults()?;
+        self.inject_faults()?;
         let aside = self.store.replace(&manifest, sets_aside)?;
         if !aside.is_empty() {
             let aside = listed(&aside);
@@ -394,7 +397,7 @@ impl Thread {
     }
 
     /// Updates the gauges, and logs when writes start or stop failing.
-    fn tell<T>(&mut self, result: Result<T, Error>) -> Option<T> {
+    fn report<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
         let trouble = result.as_ref().err().map(Error::to_string);
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
@@ -414,7 +417,7 @@ impl Thread {
 
     /// Advice for an operator whose disk accepts no writes.
     fn remedy(&self, error: &Error) -> String {
-        let old = old_stores(self.store.place().dir());
+        let old = old_stores(self.store.store_dir().dir());
         match error {
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
             // store.
@@ -428,12 +431,12 @@ impl Thread {
         }
     }
 
-    fn end(&mut self, last: Last) -> bool {
+    fn end(&mut self, last: FinalAction) -> bool {
         let ended = match last {
             _ if self.gauges.is_off.load(Relaxed) => Ok(()),
-            Last::Nothing => Ok(()),
-            Last::Close => self.close(),
-            Last::SetAside => match self.close() {
+            FinalAction::Nothing => Ok(()),
+            FinalAction::Close => self.close(),
+            FinalAction::SetAside => match self.close() {
                 Err(error @ Error::Replaced(_)) => Err(error),
                 closed => closed.and(self.set_aside()),
             },
@@ -475,16 +478,16 @@ impl Thread {
 
     /// Fault injection for tests of the binary: the file `fault` in the store directory makes the
     /// disk `full` or `slow`.
-    fn play_faults(&self) -> Result<(), Error> {
+    fn inject_faults(&self) -> Result<(), Error> {
         if !cfg!(debug_assertions) {
             return Ok(());
         }
-        let fault = || std::fs::read_to_string(self.store.place().dir().join("fault"));
+        let fault = || std::fs::read_to_string(self.store.store_dir().dir().join("fault"));
         while fault().is_ok_and(|fault| fault == "slow") {
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
         match fault().is_ok_and(|fault| fault == "full") {
-            true => Err(Error::Crowded(0)),
+            true => Err(Error::LowSpace(0)),
             false => Ok(()),
         }
     }

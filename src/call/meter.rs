@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use crate::error::{CallError, Outcome};
-use crate::protocol::types::Kind;
+use crate::protocol::types::ActorKind;
 use crate::vitals::CallCounts;
 
 /// The most actor types that are counted. Calls to further types are not.
@@ -26,7 +26,7 @@ pub(crate) struct Meters(Box<[OnceLock<Box<Meter>>]>);
 
 /// The meter of one actor type.
 pub(crate) struct Meter {
-    kind: Kind,
+    kind: ActorKind,
     name: &'static str,
     stripes: [Stripe; STRIPES],
 }
@@ -55,7 +55,7 @@ impl Meters {
     }
 
     /// The meter of that type. None if there are too many types.
-    pub(crate) fn of(&self, kind: Kind, name: &'static str) -> Option<&Meter> {
+    pub(crate) fn of(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {
         let new = || {
             let stripes = Default::default();
             Box::new(Meter {
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn each_call_counts_and_every_eighth_is_timed() {
         let meters = Meters::new();
-        let meter = meters.of(Kind::of("a"), "a").expect("there is room");
+        let meter = meters.of(ActorKind::of("a"), "a").expect("there is room");
         (0..14).for_each(|_| meter.begin().end(None));
         meter.begin().end(Some(&CallError::Lost));
         meter.begin().end(Some(&CallError::Alone));
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn types_that_want_the_same_place_have_a_meter_each_until_all_places_are_taken() {
         let meters = Meters::new();
-        let kind = |number: usize| Kind((number * TYPES_MAX) as u32);
+        let kind = |number: usize| ActorKind((number * TYPES_MAX) as u32);
         for number in 0..TYPES_MAX {
             let meter = meters.of(kind(number), "a").expect("there is room");
             assert_eq!(meter.kind, kind(number));

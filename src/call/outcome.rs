@@ -41,13 +41,13 @@ pub(crate) enum CallFailure {
     /// The call was carried out, but its answer has been evicted from the dedup window.
     Forgotten,
     /// The handler failed because it could not reach another actor.
-    Passing(Passing),
+    Transient(Transient),
 }
 
 /// A transient failure of a handler. A retry may succeed, so the actor does not remember it as the
 /// call's outcome.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Passing {
+pub(crate) enum Transient {
     Unknown { timeout_ms: u64 },
     Lost,
     Loop,
@@ -61,7 +61,7 @@ pub(crate) enum Passing {
     NotHosted,
 }
 
-impl Passing {
+impl Transient {
     /// None if a retry of the call would fail as well.
     fn of(error: &CallError) -> Option<Self> {
         Some(match error {
@@ -118,8 +118,8 @@ impl CallFailure {
         let causes = successors(Some(error), |error| Error::source(*error)).take(CAUSES_MAX);
         let mut causes = causes.filter_map(|cause| cause.downcast_ref::<CallError>());
         let shown = last.filter(|last| text.contains(&last.to_string()));
-        match causes.next().or(shown.as_ref()).and_then(Passing::of) {
-            Some(passing) => Self::Passing(passing),
+        match causes.next().or(shown.as_ref()).and_then(Transient::of) {
+            Some(transient) => Self::Transient(transient),
             None => Self::Failed(text.chars().take(REASON_MAX).collect()),
         }
     }
@@ -182,7 +182,7 @@ fn error_of(failure: CallFailure) -> CallError {
         CallFailure::Forgotten => {
             CallError::Answer("the actor keeps only its latest answers".to_owned())
         }
-        CallFailure::Passing(reason) => reason.error(),
+        CallFailure::Transient(reason) => reason.error(),
     }
 }
 
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_by_itself_reaches_the_client_as_it_was() {
+    fn a_transient_error_reaches_the_client_unchanged() {
         let names = vec![NodeName::new("a@h")];
         for error in [
             CallError::Unknown { timeout_ms: 7 },

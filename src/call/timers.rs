@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock;
 use crate::info::TimerInfo;
-use crate::protocol::snapshot::Timer;
+use crate::protocol::snapshot::StoredTimer;
 
 /// A timer in that answer. The field names are serialized, so they must not change.
 #[derive(Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(crate) struct ListedTimer {
 }
 
 impl ListedTimer {
-    pub(crate) fn of(timer: &Timer) -> Self {
+    pub(crate) fn of(timer: &StoredTimer) -> Self {
         Self {
             name: timer.name.to_string(),
             due_ms: timer.time(),

@@ -27,9 +27,9 @@ impl fmt::Display for Mib {
 /// Reads the resident size (RSS) of this process. The file stays open, so that this works even when
 /// file descriptors run out.
 #[derive(Debug)]
-pub(crate) struct Resident(File);
+pub(crate) struct RssReader(File);
 
-impl Resident {
+impl RssReader {
     pub(crate) fn open() -> Option<Self> {
         File::open("/proc/self/statm").ok().map(Self)
     }
@@ -155,7 +155,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn the_resident_size_includes_memory_that_is_written() {
         let written = std::hint::black_box(vec![1_u8; 64 << 20]);
-        let resident = Resident::open().and_then(|it| it.bytes());
+        let resident = RssReader::open().and_then(|it| it.bytes());
         assert!(resident >= Some(written.len() as u64), "{resident:?}");
     }
 

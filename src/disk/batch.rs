@@ -17,19 +17,19 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::file::seed;
 use crate::protocol::disks::Manifest;
-use crate::protocol::engine::Records;
+use crate::protocol::engine::RecordSink;
 use crate::protocol::growing;
-use crate::protocol::types::{Epoch, Kind};
+use crate::protocol::types::{ActorKind, Epoch};
 
 /// The batch size limit in bytes. A batch is held in memory as a whole, and a shard does nothing
 /// else while it fills one.
-const FULL: usize = 512 * 1024;
+const FULL_BYTES: usize = 512 * 1024;
 
 const RECORD: u8 = 1;
 const REMOVAL: u8 = 2;
 const MANIFEST: u8 = 3;
 
-/// The placeholder for a check, until [`Batch::seal`] fills it in.
+/// The placeholder for a check, until [`WriteBatch::seal`] fills it in.
 const CHECK: [u8; 6] = [REMOVAL, 0, 0, 0, 0, 0];
 
 /// Bounds the salvage of damaged bytes: failed checks hash at most this multiple of their length. A
@@ -38,16 +38,16 @@ const SEARCH_FACTOR: usize = 16;
 
 /// One entry of a batch. A record or a removal supersedes all earlier entries of its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Entry<'a> {
+pub(crate) enum StoreEntry<'a> {
     Record {
-        kind: Kind,
+        kind: ActorKind,
         name: &'a [u8],
         gen_: Epoch,
         ver: u64,
         data: &'a [u8],
     },
     Removal {
-        kind: Kind,
+        kind: ActorKind,
         name: &'a [u8],
     },
     Manifest(&'a [u8]),
@@ -55,11 +55,11 @@ pub(crate) enum Entry<'a> {
 
 /// Entries that are written together.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Batch {
+pub(crate) struct WriteBatch {
     bytes: Vec<u8>,
 }
 
-impl Batch {
+impl WriteBatch {
     /// A batch that contains only this manifest.
     pub(crate) fn of_manifest(manifest: &Manifest) -> Self {
         let mut written = Vec::new();
@@ -85,7 +85,7 @@ impl Batch {
     /// it.
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
-        self.bytes.shrink_to(2 * FULL);
+        self.bytes.shrink_to(2 * FULL_BYTES);
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -108,7 +108,7 @@ impl Batch {
     }
 
     #[inline]
-    fn add_name(&mut self, tag: u8, kind: Kind, name: &str) {
+    fn add_name(&mut self, tag: u8, kind: ActorKind, name: &str) {
         let [a, b, c, d] = kind.into();
         let len = u8::try_from(name.len()).expect("a name has at most 255 bytes");
         self.bytes.extend_from_slice(&[tag, a, b, c, d, len]);
@@ -123,9 +123,9 @@ impl Batch {
     }
 }
 
-impl Records for Batch {
+impl RecordSink for WriteBatch {
     #[inline]
-    fn put(&mut self, kind: Kind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
+    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
         self.add_name(RECORD, kind, name);
         self.bytes.extend_from_slice(&gen_.0.to_le_bytes());
         self.bytes.extend_from_slice(&ver.to_le_bytes());
@@ -133,23 +133,26 @@ impl Records for Batch {
         self.bytes.extend_from_slice(&CHECK);
     }
 
-    fn remove(&mut self, kind: Kind, name: &str) {
+    fn remove(&mut self, kind: ActorKind, name: &str) {
         self.add_name(REMOVAL, kind, name);
         self.bytes.extend_from_slice(&CHECK);
     }
 
     #[inline]
     fn is_full(&self) -> bool {
-        self.bytes.len() >= FULL
+        self.bytes.len() >= FULL_BYTES
     }
 }
 
 /// Passes the entries of an intact frame to `take`. None if the bytes cannot be parsed, or `take`
 /// rejects an entry.
-pub(super) fn read(mut bytes: &[u8], mut take: impl FnMut(&Entry<'_>) -> Option<()>) -> Option<()> {
+pub(super) fn read(
+    mut bytes: &[u8],
+    mut take: impl FnMut(&StoreEntry<'_>) -> Option<()>,
+) -> Option<()> {
     while !bytes.is_empty() {
         match next(&mut bytes)? {
-            Entry::Removal { name: [], .. } => {}
+            StoreEntry::Removal { name: [], .. } => {}
             entry => take(&entry)?,
         }
     }
@@ -158,7 +161,7 @@ pub(super) fn read(mut bytes: &[u8], mut take: impl FnMut(&Entry<'_>) -> Option<
 
 /// Finds the intact entries in damaged `bytes`, which start at offset `at` of file `number`, and
 /// passes them to `take`.
-pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&Entry<'_>)) {
+pub(super) fn salvage(bytes: &[u8], number: u64, at: u64, mut take: impl FnMut(&StoreEntry<'_>)) {
     let (mut start, mut budget) = (0, SEARCH_FACTOR * bytes.len());
     while start < bytes.len() {
         let mut remainder = &bytes[start..];
@@ -189,17 +192,17 @@ fn check(entry: &[u8], number: u64, at: u64) -> [u8; CHECK.len()] {
 
 /// Parses the first entry and advances `bytes`. None if they do not start with an entry.
 #[inline]
-fn next<'a>(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
+fn next<'a>(bytes: &mut &'a [u8]) -> Option<StoreEntry<'a>> {
     let [tag] = array(bytes)?;
     if tag == MANIFEST {
-        return with_length(bytes).map(Entry::Manifest);
+        return with_length(bytes).map(StoreEntry::Manifest);
     }
-    let kind = Kind::from(array(bytes)?);
+    let kind = ActorKind::from(array(bytes)?);
     let [len] = array(bytes)?;
     let name = bytes.split_off(..usize::from(len))?;
     match tag {
-        REMOVAL => Some(Entry::Removal { kind, name }),
-        RECORD => Some(Entry::Record {
+        REMOVAL => Some(StoreEntry::Removal { kind, name }),
+        RECORD => Some(StoreEntry::Record {
             kind,
             name,
             gen_: Epoch(u64::from_le_bytes(array(bytes)?)),

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use super::error::{Error, at};
 
 /// Writes a small file in `dir` atomically and durably. A crash leaves the old text or the new one.
-pub(super) fn write_whole(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
+pub(super) fn write_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Error> {
     let (path, new) = (dir.join(name), dir.join(format!("{name}.new")));
     let write = || {
         let mut file = private_file().truncate(true).open(&new)?;

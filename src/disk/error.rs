@@ -25,7 +25,7 @@ pub(crate) enum Error {
     Replaced(PathBuf),
     /// A later release wrote the file. Nothing was changed.
     #[error("a later release wrote {}: it has format {format}, and this release reads up to {FORMAT}", path.display())]
-    Later { path: PathBuf, format: u32 },
+    NewerFormat { path: PathBuf, format: u32 },
     /// The `NAME.disk` has files that never existed together. Nothing was changed.
     #[error("the files in {} do not belong together, as if a backup was unpacked over a later store", .0.display())]
     Mixed(PathBuf),
@@ -34,7 +34,7 @@ pub(crate) enum Error {
     AtLimit(u64),
     /// The remaining free space is reserved for other programs.
     #[error("only {0} bytes are free on the disk, and these are left for others")]
-    Crowded(u64),
+    LowSpace(u64),
 }
 
 impl Error {
@@ -43,7 +43,7 @@ impl Error {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         match self {
             Self::Io { source, .. } => matches!(source.kind(), StorageFull | QuotaExceeded),
-            _ => matches!(self, Self::Crowded(_)),
+            _ => matches!(self, Self::LowSpace(_)),
         }
     }
 }

@@ -11,7 +11,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use super::dir::{remove, rename, write_whole};
+use super::dir::{remove, rename, write_atomically};
 use super::error::{Error, at};
 use super::file::later_format;
 use crate::protocol::types::StoreId;
@@ -55,7 +55,7 @@ impl Label {
         let read = File::open(&path).and_then(|file| file.take(4_096).read_to_end(&mut bytes));
         read.map_err(at("read", &path))?;
         if let Some(format) = later_format(&bytes, TITLE) {
-            return Err(Error::Later { path, format });
+            return Err(Error::NewerFormat { path, format });
         }
         let text = String::from_utf8_lossy(&bytes);
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
@@ -72,7 +72,7 @@ impl Label {
     pub(super) fn write(&self, dir: &Path) -> Result<(), Error> {
         let (id, node) = (self.id.0, &self.node);
         let text = format!("{TITLE}1\nid {id:016x}\nnode {node}\n{HAS_NEWEST}\n");
-        write_whole(dir, LABEL, &text)
+        write_atomically(dir, LABEL, &text)
     }
 }
 

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::dir::write_whole;
+use super::dir::write_atomically;
 use super::error::Error;
 
 pub(super) const NAME: &str = "newest";
@@ -53,6 +53,6 @@ impl Newest {
             self.store, self.number, self.durable, self.node
         );
         let check = xxh3_64(text.as_bytes());
-        write_whole(dir, NAME, &format!("{text}check {check:016x}\n"))
+        write_atomically(dir, NAME, &format!("{text}check {check:016x}\n"))
     }
 }

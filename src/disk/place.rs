@@ -32,7 +32,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 
 /// A store directory that this node has locked.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct StoreDir {
     dir: PathBuf,
     label: Label,
     is_label_written: bool,
@@ -40,7 +40,7 @@ pub(crate) struct Place {
     lock: File,
 }
 
-impl Place {
+impl StoreDir {
     /// Locks the store directory of `node` in the data directory, and creates it if there is none.
     ///
     /// # Errors
@@ -94,7 +94,7 @@ impl Place {
     ///
     /// # Errors
     /// Another store directory has taken its place, or an I/O error occurs.
-    pub(super) fn keep(&mut self) -> Result<(), Error> {
+    pub(super) fn ensure_present(&mut self) -> Result<(), Error> {
         let path = self.dir.join(LOCK);
         match fs::metadata(&path) {
             Ok(found) if is_file_of(&found, &self.lock) => {}

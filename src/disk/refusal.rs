@@ -18,17 +18,17 @@ const NAME: &str = "refused";
 
 /// The marker of one store.
 #[derive(Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct RefusedMarker {
     dir: PathBuf,
     /// Whether a checkpoint was requested since the last complete one.
     is_due: AtomicBool,
     has_thread: AtomicBool,
-    marker: Mutex<Marker>,
+    marker: Mutex<MarkerState>,
 }
 
 /// The durable state of the marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Marker {
+enum MarkerState {
     Absent,
     Present,
     /// The last change failed, or was not fsynced.
@@ -37,11 +37,11 @@ enum Marker {
     Released,
 }
 
-impl Refusal {
+impl RefusedMarker {
     pub(super) fn new(dir: PathBuf) -> Self {
         let marker = match Self::is_in(&dir) {
-            true => Marker::Unknown,
-            false => Marker::Absent,
+            true => MarkerState::Unknown,
+            false => MarkerState::Absent,
         };
         Self {
             dir,
@@ -70,9 +70,11 @@ impl Refusal {
         let named = thread::Builder::new().name("statekeeper-stall".to_owned());
         let spawned = named.spawn(move || {
             let mut marker = lock(&this.marker);
-            if this.is_due.load(SeqCst) && matches!(*marker, Marker::Absent | Marker::Unknown) {
+            if this.is_due.load(SeqCst)
+                && matches!(*marker, MarkerState::Absent | MarkerState::Unknown)
+            {
                 this.create();
-                *marker = Marker::Unknown;
+                *marker = MarkerState::Unknown;
             }
             this.has_thread.store(false, SeqCst);
         });
@@ -86,28 +88,28 @@ impl Refusal {
         let mut marker = lock(&self.marker);
         self.is_due.fetch_and(has_refused, SeqCst);
         let (is_done, wanted) = match (has_refused, *marker) {
-            (true, Marker::Present) | (false, Marker::Absent) => return,
-            (true, _) => (self.create(), Marker::Present),
-            (false, _) => (delete(&self.dir.join(NAME)).is_ok(), Marker::Absent),
+            (true, MarkerState::Present) | (false, MarkerState::Absent) => return,
+            (true, _) => (self.create(), MarkerState::Present),
+            (false, _) => (delete(&self.dir.join(NAME)).is_ok(), MarkerState::Absent),
         };
         *marker = match is_done && sync_dir(&self.dir).is_ok() {
             true => wanted,
-            false => Marker::Unknown,
+            false => MarkerState::Unknown,
         };
     }
 
     /// Carries the marker over to a new directory of the same name.
     pub(super) fn renew(&self) {
         let mut marker = lock(&self.marker);
-        if *marker != Marker::Absent {
+        if *marker != MarkerState::Absent {
             self.create();
-            *marker = Marker::Unknown;
+            *marker = MarkerState::Unknown;
         }
     }
 
     /// Prevents all further changes of the marker.
     pub(super) fn release(&self) {
-        *lock(&self.marker) = Marker::Released;
+        *lock(&self.marker) = MarkerState::Released;
     }
 
     fn create(&self) -> bool {
@@ -122,13 +124,13 @@ mod tests {
     #[test]
     fn a_stall_blocks_no_caller_and_has_one_thread_at_most() {
         let dir = tempfile::tempdir().unwrap();
-        let refusal = Arc::new(Refusal::new(dir.path().to_owned()));
+        let refusal = Arc::new(RefusedMarker::new(dir.path().to_owned()));
         let hanging = lock(&refusal.marker);
         refusal.expect_checkpoint();
         let thread = refusal.mark_stalled().unwrap();
         assert!(refusal.mark_stalled().is_none());
         drop(hanging);
         thread.join().unwrap();
-        assert!(Refusal::is_in(dir.path()));
+        assert!(RefusedMarker::is_in(dir.path()));
     }
 }

@@ -57,7 +57,7 @@ pub(super) fn check_unmixed(disk: &Path, label: Option<&Label>) -> Result<(), Er
         return Ok(());
     };
     // The files of an earlier release have no log id, and may follow after a downgrade.
-    let store_of = |file: &read::Listed| file.head.map(|head| head.store).filter(|id| *id != 0);
+    let store_of = |file: &read::ListedFile| file.head.map(|head| head.store).filter(|id| *id != 0);
     let listed = read::list(&dir)?;
     let mut later = listed.iter().filter(|file| file.number > newest.number);
     let has_later =

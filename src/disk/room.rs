@@ -30,21 +30,22 @@ impl Limit {
         }
         match free(dir) {
             Some((free, reserve)) if free < reserve.saturating_add(more) => {
-                Err(Error::Crowded(free))
+                Err(Error::LowSpace(free))
             }
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `rewritten` after the last
+    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `compacted_bytes` after the last
     /// compaction.
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.
-    pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, rewritten: u64) -> bool {
+    pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, compacted_bytes: u64) -> bool {
         let spare = free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
         let room = self.0.min(bytes.saturating_add(spare));
-        bytes > 2 * rewritten + SLACK || bytes > room / 2 && bytes > rewritten + rewritten / 4
+        bytes > 2 * compacted_bytes + SLACK
+            || bytes > room / 2 && bytes > compacted_bytes + compacted_bytes / 4
     }
 }
 

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::batch::Entry;
+use super::batch::StoreEntry;
 use super::error::{Error, at};
 use super::layout::{Label, is_locked};
 use super::store::{Contents, files, read};
@@ -35,7 +35,7 @@ pub(crate) fn find_stores(path: &Path) -> Result<Vec<PathBuf>, Error> {
 /// # Errors
 /// A later release wrote a file, or an I/O error occurred. `take` may have received some entries by
 /// then.
-pub(crate) fn read_store(dir: &Path, take: impl FnMut(&Entry<'_>)) -> Result<Contents, Error> {
+pub(crate) fn read_store(dir: &Path, take: impl FnMut(&StoreEntry<'_>)) -> Result<Contents, Error> {
     Ok(read::all(dir, take)?.1)
 }
 

@@ -11,13 +11,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::batch::{Batch, Entry};
+use super::batch::{StoreEntry, WriteBatch};
 use super::dir::{delete, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
-use super::file::{self, FRAME_LEN, HEAD_LEN, Head, Stamp};
+use super::file::{self, FRAME_HEADER_LEN, FileHeader, FrameStamp, HEADER_LEN};
 use super::newest::Newest;
-use super::place::Place;
-use super::refusal::Refusal;
+use super::place::StoreDir;
+use super::refusal::RefusedMarker;
 use super::room::Limit;
 use crate::clock;
 use files::Files;
@@ -25,7 +25,7 @@ use files::Files;
 pub(crate) use read::{Contents, Damage};
 
 /// Log rotation: a file of this size gets no more batches.
-const FILE_FULL: u64 = 64 << 20;
+const ROTATE_AT_BYTES: u64 = 64 << 20;
 
 /// An empty marker file: an fsync has failed, and no compaction has finished since. The page cache
 /// may keep showing bytes that never reached the disk, and the next fsync may report success. So
@@ -35,7 +35,7 @@ const SYNC_FAILED: &str = "sync-failed";
 /// The records of one node.
 #[derive(Debug)]
 pub(crate) struct Store {
-    place: Place,
+    store_dir: StoreDir,
     dir: PathBuf,
     limit: Limit,
     files: Files,
@@ -44,12 +44,12 @@ pub(crate) struct Store {
     /// The first file of the compaction in progress.
     compaction: Option<u64>,
     /// The total size of the files after the last compaction.
-    rewritten: u64,
+    compacted_bytes: u64,
     /// Whether the files may lack batches that were written. Only a compaction repairs this.
     has_lost: bool,
     /// Whether [`SYNC_FAILED`] exists, or should exist.
     has_failed_sync: bool,
-    refusal: Arc<Refusal>,
+    refused_marker: Arc<RefusedMarker>,
     /// The damage that [`open`](Self::open) has found.
     damage: Vec<Damage>,
     /// False only if the files are known to contain no record, so that they may be deleted.
@@ -63,16 +63,16 @@ pub(crate) struct Store {
 
 impl Store {
     /// A store that has not read its files yet. [`open`](Self::open) must follow.
-    pub(crate) fn new(place: Place, limit: Limit) -> Self {
+    pub(crate) fn new(store_dir: StoreDir, limit: Limit) -> Self {
         Self {
-            dir: place.records(),
-            refusal: Arc::new(Refusal::new(place.records())),
-            place,
+            dir: store_dir.records(),
+            refused_marker: Arc::new(RefusedMarker::new(store_dir.records())),
+            store_dir,
             limit,
             files: Files::none(),
             open: None,
             compaction: None,
-            rewritten: 0,
+            compacted_bytes: 0,
             has_lost: false,
             has_failed_sync: false,
             damage: Vec::new(),
@@ -94,7 +94,7 @@ impl Store {
     /// The files stay as they are.
     pub(crate) fn open(&mut self) -> Result<Contents, Error> {
         self.recover()?;
-        self.place.create_records()?;
+        self.store_dir.create_records()?;
         let (files, mut contents) = read::all(&self.dir, |_| {})?;
         for previous in self.previous(false)? {
             contents.add_previous(&read::all(&previous, |_| {})?.1);
@@ -125,7 +125,7 @@ impl Store {
         self.damage.clone_from(&contents.damage);
         self.has_records = contents.found.has_records || contents.found.is_damaged;
         // The share of old versions is unknown. Assume half.
-        self.rewritten = self.bytes() / 2;
+        self.compacted_bytes = self.bytes() / 2;
         Ok(contents)
     }
 
@@ -133,11 +133,11 @@ impl Store {
     ///
     /// # Errors
     /// `take` may have received some entries by then. The caller must discard them.
-    pub(crate) fn read(&mut self, take: impl FnMut(&Entry<'_>)) -> Result<Contents, Error> {
+    pub(crate) fn read(&mut self, take: impl FnMut(&StoreEntry<'_>)) -> Result<Contents, Error> {
         self.sync()?;
         let (_, contents) = read::all(&self.dir, take)?;
         if contents.found.is_damaged {
-            self.lose();
+            self.mark_lost();
         }
         Ok(contents)
     }
@@ -145,14 +145,14 @@ impl Store {
     /// Checks that nobody has removed or overwritten the files, because writes to such a file would
     /// still succeed. If somebody has, this sets the remaining files aside and returns true. The
     /// store then [has lost](Self::has_lost) everything.
-    pub(crate) fn look_at_files(&mut self) -> Result<bool, Error> {
-        self.place.keep()?;
+    pub(crate) fn detect_external_change(&mut self) -> Result<bool, Error> {
+        self.store_dir.ensure_present()?;
         if self.has_its_files()? {
             return Ok(false);
         }
         self.set_remainder_aside()?;
-        self.refusal.renew();
-        self.lose();
+        self.refused_marker.renew();
+        self.mark_lost();
         Ok(true)
     }
 
@@ -161,12 +161,12 @@ impl Store {
     /// # Errors
     /// Nothing of the batch was written. Retry it before any other batch: the disk may have space
     /// by then.
-    pub(crate) fn write(&mut self, batch: &mut Batch) -> Result<(), Error> {
+    pub(crate) fn write(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
         if batch.is_empty() {
             return Ok(());
         }
-        let more = (HEAD_LEN + FRAME_LEN) as u64 + batch.len();
-        self.limit.check(self.place.dir(), self.bytes(), more)?;
+        let more = (HEADER_LEN + FRAME_HEADER_LEN) as u64 + batch.len();
+        self.limit.check(self.store_dir.dir(), self.bytes(), more)?;
         self.has_records |= !batch.is_manifest();
         self.append(batch)
     }
@@ -194,7 +194,7 @@ impl Store {
     /// Fsyncs, and records a clean close.
     pub(crate) fn close(&mut self) -> Result<(), Error> {
         self.sync()?;
-        self.append(&mut Batch::default())?;
+        self.append(&mut WriteBatch::default())?;
         self.sync()?;
         // Without this, damage to the last frames would look like a torn tail. Nothing else depends
         // on it.
@@ -207,12 +207,12 @@ impl Store {
         if self.has_failed_sync && has_refused {
             self.mark_failed_sync();
         }
-        self.refusal.set(has_refused);
+        self.refused_marker.set(has_refused);
     }
 
     /// The marker of [`set_refused`](Self::set_refused), for other threads.
-    pub(crate) fn refusal(&self) -> Arc<Refusal> {
-        Arc::clone(&self.refusal)
+    pub(crate) fn refused_marker(&self) -> Arc<RefusedMarker> {
+        Arc::clone(&self.refused_marker)
     }
 
     /// The damage that [`open`](Self::open) has found.
@@ -223,7 +223,7 @@ impl Store {
     /// Whether enough old versions have piled up for a compaction.
     pub(crate) fn wants_compaction(&self) -> bool {
         self.limit
-            .wants_compaction(self.place.dir(), self.bytes(), self.rewritten)
+            .wants_compaction(self.store_dir.dir(), self.bytes(), self.compacted_bytes)
     }
 
     /// Whether the files may lack batches, and no compaction has begun since.
@@ -248,7 +248,7 @@ impl Store {
         // power loss.
         self.begin_file(first)?;
         let old = self.files.drop_before(first);
-        (self.compaction, self.rewritten) = (None, self.bytes());
+        (self.compaction, self.compacted_bytes) = (None, self.bytes());
         if std::mem::take(&mut self.has_failed_sync) {
             delete(&self.dir.join(SYNC_FAILED))?;
         }
@@ -266,8 +266,8 @@ impl Store {
         self.limit
     }
 
-    pub(crate) fn place(&self) -> &Place {
-        &self.place
+    pub(crate) fn store_dir(&self) -> &StoreDir {
+        &self.store_dir
     }
 
     fn has_its_files(&self) -> Result<bool, Error> {
@@ -290,18 +290,18 @@ impl Store {
         Ok(true)
     }
 
-    fn append(&mut self, batch: &mut Batch) -> Result<(), Error> {
-        if self.open.is_none() || self.files.last_len() >= FILE_FULL {
+    fn append(&mut self, batch: &mut WriteBatch) -> Result<(), Error> {
+        if self.open.is_none() || self.files.last_len() >= ROTATE_AT_BYTES {
             self.begin_file(self.files.first)?;
         }
-        if self.files.last_len() == HEAD_LEN as u64 {
+        if self.files.last_len() == HEADER_LEN as u64 {
             self.newest().write(&self.dir)?;
         }
         let (Some(file), Some(number)) = (&mut self.open, self.files.last()) else {
             unreachable!("a file was begun");
         };
         let len = self.files.last_len();
-        let entries = batch.seal(number, len + FRAME_LEN as u64);
+        let entries = batch.seal(number, len + FRAME_HEADER_LEN as u64);
         let head = file::frame(number, len, stamp(self.files.on_disk), entries);
         let to: &mut dyn Write = match &mut self.unsynced {
             Some(unsynced) => unsynced,
@@ -310,7 +310,7 @@ impl Store {
         if let Err(error) = to.write_all(&head).and_then(|()| to.write_all(entries)) {
             // Truncate the partial frame. It is useless, and would take space on a full disk.
             if file.set_len(len).is_err() {
-                self.lose();
+                self.mark_lost();
             }
             return Err(at("write", &self.last_path())(error));
         }
@@ -321,14 +321,14 @@ impl Store {
     /// Starts the next file. Files before `first` are obsolete from then on.
     fn begin_file(&mut self, first: u64) -> Result<(), Error> {
         self.sync()?;
-        self.place.create_records()?;
-        let head = Head {
+        self.store_dir.create_records()?;
+        let head = FileHeader {
             store: self.files.store,
             first,
             before: self.files.on_disk,
         };
         self.open = Some(create_file(&self.dir, self.files.next, head)?);
-        self.files.push(HEAD_LEN as u64);
+        self.files.push(HEADER_LEN as u64);
         Ok(())
     }
 
@@ -337,7 +337,7 @@ impl Store {
             store: self.files.store,
             number: self.files.last().unwrap_or_default(),
             durable: self.files.on_disk,
-            node: self.place.node().to_owned(),
+            node: self.store_dir.node().to_owned(),
         }
     }
 
@@ -346,12 +346,12 @@ impl Store {
     }
 
     /// Records that the batches since the last fsync may be missing on the disk.
-    fn lose(&mut self) {
+    fn mark_lost(&mut self) {
         (self.open, self.compaction, self.has_lost) = (None, None, true);
     }
 
     fn on_failed_sync(&mut self) {
-        self.lose();
+        self.mark_lost();
         self.has_failed_sync = true;
         self.mark_failed_sync();
     }
@@ -372,12 +372,12 @@ impl Store {
 
 impl Drop for Store {
     fn drop(&mut self) {
-        self.refusal.release();
+        self.refused_marker.release();
     }
 }
 
 /// Creates a log file with a durable header.
-fn create_file(dir: &Path, number: u64, head: Head) -> Result<File, Error> {
+fn create_file(dir: &Path, number: u64, head: FileHeader) -> Result<File, Error> {
     let path = files::path(dir, number);
     let create = || -> io::Result<File> {
         let mut file = private_file().append(true).open(&path)?;
@@ -396,7 +396,7 @@ fn create_file(dir: &Path, number: u64, head: Head) -> Result<File, Error> {
 }
 
 /// The stamp of a frame that is written now, into a file with so many durable bytes.
-fn stamp(on_disk: u64) -> Stamp {
+fn stamp(on_disk: u64) -> FrameStamp {
     let time_ms = clock::now_ms();
-    Stamp { time_ms, on_disk }
+    FrameStamp { time_ms, on_disk }
 }

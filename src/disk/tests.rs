@@ -17,13 +17,13 @@ use std::path::{Path, PathBuf};
 use tempfile::{TempDir, tempdir};
 
 use super::dir::private_file;
-use super::file::{FRAME_LEN, HEAD_LEN};
-use super::{Batch, Contents, Entry, Error, Limit, Place, Store};
+use super::file::{FRAME_HEADER_LEN, HEADER_LEN};
+use super::{Contents, Error, Limit, Store, StoreDir, StoreEntry, WriteBatch};
 use crate::protocol::disks::Manifest;
-use crate::protocol::engine::Records as _;
-use crate::protocol::types::{Epoch, Kind, NodeName};
+use crate::protocol::engine::RecordSink as _;
+use crate::protocol::types::{ActorKind, Epoch, NodeName};
 
-const KIND: Kind = Kind(7);
+const KIND: ActorKind = ActorKind(7);
 
 /// The latest data of each name.
 type Records = BTreeMap<String, Vec<u8>>;
@@ -38,13 +38,13 @@ impl Data {
 
     /// The store, before it has read its files.
     fn store(&self, limit: Limit) -> Store {
-        let place = Place::take(self.0.path(), &NodeName::new("a@here"));
+        let place = StoreDir::take(self.0.path(), &NodeName::new("a@here"));
         Store::new(place.expect("the store is not locked"), limit)
     }
 
     /// Does what a node does at its start.
     fn try_open(&self) -> Result<(Store, Contents, Records), Error> {
-        let place = Place::take(self.0.path(), &NodeName::new("a@here"))?;
+        let place = StoreDir::take(self.0.path(), &NodeName::new("a@here"))?;
         let mut store = Store::new(place, Limit::DEFAULT);
         let opened = store.open()?;
         let (_, records) = read(&mut store)?;
@@ -122,23 +122,23 @@ fn read(store: &mut Store) -> Result<(Contents, Records), Error> {
     let mut records = Records::new();
     let text = |name: &[u8]| String::from_utf8_lossy(name).into_owned();
     let contents = store.read(|entry| match *entry {
-        Entry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
-        Entry::Removal { name, .. } => drop(records.remove(&text(name))),
-        Entry::Manifest(_) => {}
+        StoreEntry::Record { name, data, .. } => drop(records.insert(text(name), data.to_vec())),
+        StoreEntry::Removal { name, .. } => drop(records.remove(&text(name))),
+        StoreEntry::Manifest(_) => {}
     })?;
     Ok((contents, records))
 }
 
-fn batch(records: &[(&str, &str)]) -> Batch {
-    let mut batch = Batch::default();
+fn batch(records: &[(&str, &str)]) -> WriteBatch {
+    let mut batch = WriteBatch::default();
     for (name, data) in records {
         batch.put(KIND, name, Epoch(1), 1, data.as_bytes());
     }
     batch
 }
 
-fn removal(name: &str) -> Batch {
-    let mut batch = Batch::default();
+fn removal(name: &str) -> WriteBatch {
+    let mut batch = WriteBatch::default();
     batch.remove(KIND, name);
     batch
 }
@@ -190,19 +190,19 @@ fn a_closed_store_has_lost_nothing() -> Result<(), Error> {
 fn entries_come_back_as_they_were_written() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    let (name, kind) = ("n".repeat(255), Kind(u32::MAX));
-    let mut batch = Batch::default();
+    let (name, kind) = ("n".repeat(255), ActorKind(u32::MAX));
+    let mut batch = WriteBatch::default();
     batch.put(kind, &name, Epoch(u64::MAX), u64::MAX - 1, b"");
     batch.remove(KIND, "ü");
     store.write(&mut batch)?;
-    let record = Entry::Record {
+    let record = StoreEntry::Record {
         kind,
         name: name.as_bytes(),
         gen_: Epoch(u64::MAX),
         ver: u64::MAX - 1,
         data: b"",
     };
-    let removal = Entry::Removal {
+    let removal = StoreEntry::Removal {
         kind: KIND,
         name: "ü".as_bytes(),
     };
@@ -216,10 +216,10 @@ fn entries_come_back_as_they_were_written() -> Result<(), Error> {
 fn a_reader_finds_the_last_manifest_and_the_latest_generation() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    store.write(&mut Batch::of_manifest(&manifest(1)))?;
+    store.write(&mut WriteBatch::of_manifest(&manifest(1)))?;
     assert!(!read(&mut store)?.0.found.has_records);
-    store.write(&mut Batch::of_manifest(&manifest(2)))?;
-    let mut batch = Batch::default();
+    store.write(&mut WriteBatch::of_manifest(&manifest(2)))?;
+    let mut batch = WriteBatch::default();
     batch.put(KIND, "a", Epoch(9), 1, b"x");
     batch.put(KIND, "b", Epoch(4), 1, b"x");
     store.write(&mut batch)?;
@@ -268,14 +268,17 @@ fn the_files_of_a_later_release_are_left_alone() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
     replace(&data.file(2), "statekeeper records, format 2\n...");
-    assert!(matches!(data.refused(), Error::Later { format: 2, .. }));
+    assert!(matches!(
+        data.refused(),
+        Error::NewerFormat { format: 2, .. }
+    ));
 }
 
 #[test]
-fn a_file_without_a_head_was_never_used() {
+fn a_file_without_a_header_was_never_used() {
     let data = Data::new();
     run(&data, &[("a", "1")]);
-    for head in [&b""[..], b"statekeeper rec", &[0; HEAD_LEN]] {
+    for head in [&b""[..], b"statekeeper rec", &[0; HEADER_LEN]] {
         replace(&data.file(2), head);
         let (_, contents, all) = data.open();
         assert_eq!(all, records(&[("a", "1")]));
@@ -291,7 +294,7 @@ fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
     store.open()?;
     write(&mut store, &[("rare", "1"), ("gone", "1")]);
     store.write(&mut removal("gone"))?;
-    let (long, mut rewrites) = ("x".repeat(50_000), 0);
+    let (long, mut compactions) = ("x".repeat(50_000), 0);
     // Together these are five times the limit.
     for number in 0..100 {
         let busy = [("busy", &*long), ("last", &number.to_string())];
@@ -302,11 +305,11 @@ fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
             write(&mut store, &[("rare", "1")]);
             store.end_compaction()?;
             assert!(!store.wants_compaction());
-            rewrites += 1;
+            compactions += 1;
         }
         assert_eq!(store.bytes(), data.bytes());
     }
-    assert!((5..=12).contains(&rewrites), "{rewrites}");
+    assert!((5..=12).contains(&compactions), "{compactions}");
     drop(store);
     let all = records(&[("busy", &long), ("last", "99"), ("rare", "1")]);
     assert_eq!(data.open().2, all);
@@ -317,8 +320,8 @@ fn a_compaction_frees_the_disk_and_loses_no_change() -> Result<(), Error> {
 fn far_below_the_limit_compaction_waits_until_most_bytes_are_old_versions() {
     // This path does not exist, so the free space on this machine plays no role.
     let data = Data::new();
-    let wants = |mib: u64, rewritten_mib: u64| {
-        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, rewritten_mib << 20)
+    let wants = |mib: u64, compacted_mib: u64| {
+        Limit::DEFAULT.wants_compaction(&data.dir(), mib << 20, compacted_mib << 20)
     };
     assert!(!wants(64, 0) && wants(65, 0));
     assert!(!wants(2_064, 1_000) && wants(2_065, 1_000));
@@ -402,5 +405,5 @@ fn a_store_above_a_lowered_limit_can_be_read() -> Result<(), Error> {
 fn without_a_limit_the_records_still_leave_room_for_others() {
     let data = Data::new();
     let refused = Limit(u64::MAX).check(data.0.path(), 0, u64::MAX / 2);
-    assert!(matches!(refused, Err(Error::Crowded(_))), "{refused:?}");
+    assert!(matches!(refused, Err(Error::LowSpace(_))), "{refused:?}");
 }

@@ -8,10 +8,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
-use super::protocol::{Answer, Errand, Question, through, written};
+use super::protocol::{Answer, ProxyRequest, Question, encode, with_socket_path};
 use crate::error::AttachError;
 use crate::net::names::PeerSpec;
-use crate::net::registry::{Entry, Registry};
+use crate::net::registry::{Registry, RegistryEntry};
 use crate::protocol::types::NodeName;
 
 /// The maximum size of a response, in bytes: enough for a list of millions of actors. The shell
@@ -19,9 +19,9 @@ use crate::protocol::types::NodeName;
 const ANSWER_MAX: u64 = 1 << 30;
 /// The timeout for a node to acknowledge a request. A node that takes longer is stopped or hung,
 /// and the shell must not wait for ever.
-const HEARD_MAX: Duration = Duration::from_secs(5);
+const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The retry interval for connecting to a node that has no admin socket yet.
-const KNOCK_PAUSE: Duration = Duration::from_millis(100);
+const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A shell's handle to a running node: a local node of this user, or a remote node that a local one
 /// is linked to.
@@ -51,13 +51,13 @@ impl Attached {
     /// # Errors
     /// [`AttachError::NotRunning`] if no node runs here at all, [`AttachError::Ambiguous`], and [`AttachError::Registry`].
     pub async fn find(name: &str, data: Option<&Path>) -> Result<Self, AttachError> {
-        let nobody = match Self::to(name, data) {
-            Err(nobody @ AttachError::NotRunning { .. }) => nobody,
+        let not_running = match Self::to(name, data) {
+            Err(not_running @ AttachError::NotRunning { .. }) => not_running,
             found => return found,
         };
         let here = Self::all(data)?;
         if here.is_empty() {
-            return Err(nobody);
+            return Err(not_running);
         }
         let mut asked: FuturesUnordered<_> = here.iter().map(|via| via.find_linked(name)).collect();
         let mut why = "none of these is linked to one elsewhere".to_owned();
@@ -81,14 +81,14 @@ impl Attached {
                 Err(reason) => reason.trim_start_matches("error: ").clone_into(&mut why),
             }
         }
-        Err(AttachError::Registry(format!("{nobody}; {why}")))
+        Err(AttachError::Registry(format!("{not_running}; {why}")))
     }
 
     /// Returns the full names of this node's linked peers that match `name`, or the reason why it
     /// has no such link.
     async fn find_linked(&self, name: &str) -> (&Self, Answer) {
-        let errand = Errand::Find(name.to_owned()).written();
-        let found = match timeout(HEARD_MAX, self.exchange(&errand)).await {
+        let proxy_request = ProxyRequest::Find(name.to_owned()).encode();
+        let found = match timeout(ACK_TIMEOUT, self.exchange(&proxy_request)).await {
             Ok(Ok(found)) => found,
             Ok(Err(failure)) => Err(failure.to_string()),
             Err(_) => Err(AttachError::Silent(self.name.clone()).to_string()),
@@ -102,7 +102,7 @@ impl Attached {
     /// [`AttachError::Registry`].
     pub fn all(data: Option<&Path>) -> Result<Vec<Self>, AttachError> {
         let registry = Registry::open(data).map_err(|e| AttachError::Registry(e.to_string()))?;
-        let running = registry.entries().into_iter().filter(Entry::runs);
+        let running = registry.entries().into_iter().filter(RegistryEntry::runs);
         let mut names: Vec<NodeName> = running.map(|entry| entry.name).collect();
         names.sort();
         let attached = |name| Self {
@@ -114,7 +114,7 @@ impl Attached {
     }
 
     pub(super) fn in_registry(name: &str, registry: Registry) -> Result<Self, AttachError> {
-        let running = registry.entries().into_iter().filter(Entry::runs);
+        let running = registry.entries().into_iter().filter(RegistryEntry::runs);
         let running: Vec<NodeName> = running.map(|entry| entry.name).collect();
         let whole =
             PeerSpec::parse(name).map_or_else(|_| NodeName::new(name), |spec| spec.node_name());
@@ -148,10 +148,10 @@ impl Attached {
     /// name the local node that got the request. If that node cannot reach the target node, the
     /// [`Answer`] reports it.
     pub async fn ask(&self, question: &Question) -> Result<Answer, AttachError> {
-        let question = written(question);
+        let question = encode(question);
         let question = match self.via {
             None => question,
-            Some(_) => Errand::PassOn(self.name.clone(), question).written(),
+            Some(_) => ProxyRequest::PassOn(self.name.clone(), question).encode(),
         };
         self.exchange(&question).await
     }
@@ -170,16 +170,16 @@ impl Attached {
 
     async fn exchange(&self, question: &[u8]) -> Result<Answer, AttachError> {
         let asked = async {
-            let mut stream = self.knock().await?;
-            let told = async {
+            let mut stream = self.connect().await?;
+            let reported = async {
                 stream.write_all(question).await?;
                 stream.shutdown().await?;
                 stream.read_u8().await
             };
-            told.await.map_err(|e| self.broken(e))?;
+            reported.await.map_err(|e| self.broken(e))?;
             Ok(stream)
         };
-        let stream = match timeout(HEARD_MAX, asked).await {
+        let stream = match timeout(ACK_TIMEOUT, asked).await {
             Ok(heard) => heard?,
             Err(_) => return Err(AttachError::Silent(self.host().clone())),
         };
@@ -199,9 +199,9 @@ impl Attached {
 
     /// Connects to the node. Retries while the node runs without an admin socket, which happens
     /// during startup and shutdown.
-    async fn knock(&self) -> Result<UnixStream, AttachError> {
+    async fn connect(&self) -> Result<UnixStream, AttachError> {
         loop {
-            let connected = through(self.registry.dir(), self.host(), |path| {
+            let connected = with_socket_path(self.registry.dir(), self.host(), |path| {
                 let stream = std::os::unix::net::UnixStream::connect(path)?;
                 stream.set_nonblocking(true)?;
                 UnixStream::from_std(stream)
@@ -213,7 +213,7 @@ impl Attached {
             if !entries.any(|entry| entry.runs() && entry.name == *self.host()) {
                 return Err(AttachError::Gone(self.host().clone()));
             }
-            sleep(KNOCK_PAUSE).await;
+            sleep(CONNECT_RETRY_INTERVAL).await;
         }
     }
 }

@@ -13,7 +13,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::protocol::{Answer, ERRAND, Errand, HEARD, Question, file_name, through, written};
+use super::protocol::{
+    ACK, Answer, PROXY_PREFIX, ProxyRequest, Question, encode, file_name, with_socket_path,
+};
 use crate::log::warn;
 use crate::net::registry::Registry;
 use crate::net::{Answerer, Net, QUESTION_MAX};
@@ -24,29 +26,29 @@ use crate::protocol::types::NodeName;
 const QUESTIONS_MAX: u32 = 16;
 /// The timeout for a shell to send its request, and to read the response. Then the node closes the
 /// connection.
-const SHELL_MAX: Duration = Duration::from_secs(10);
+const SHELL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long graceful shutdown waits for the last responses to be read.
-const DRAIN_MAX: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The backoff after a failed `accept`, for example when file descriptors have run out.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The application's handler, which executes requests.
-pub(crate) type Commands = Arc<dyn Fn(Question) -> BoxFuture<'static, Answer> + Send + Sync>;
+pub(crate) type CommandHandler = Arc<dyn Fn(Question) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 /// An open admin socket.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct AdminSocket {
     pub(super) socket: PathBuf,
     /// The uid of the only user who may send requests.
     user: u32,
     /// One permit for each local request in progress.
-    places: Arc<Semaphore>,
+    local_permits: Arc<Semaphore>,
     /// One permit for each request proxied by another node. The separate pool keeps two nodes that
     /// proxy to each other from deadlocking on each other's permits.
-    guests: Arc<Semaphore>,
+    remote_permits: Arc<Semaphore>,
 }
 
-impl Door {
+impl AdminSocket {
     /// Opens the admin socket of the node called `name`. This process has claimed the name, so an
     /// existing socket file is stale.
     ///
@@ -58,41 +60,41 @@ impl Door {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = through(registry.dir(), name, UnixListener::bind)?;
+        let listener = with_socket_path(registry.dir(), name, UnixListener::bind)?;
         fs::set_permissions(&socket, Permissions::from_mode(0o600))?;
-        let door = Self {
+        let admin_socket = Self {
             user: fs::metadata(&socket)?.uid(),
             socket,
-            places: Arc::new(Semaphore::new(QUESTIONS_MAX as usize)),
-            guests: Arc::new(Semaphore::new(QUESTIONS_MAX as usize)),
+            local_permits: Arc::new(Semaphore::new(QUESTIONS_MAX as usize)),
+            remote_permits: Arc::new(Semaphore::new(QUESTIONS_MAX as usize)),
         };
-        Ok((door, listener))
+        Ok((admin_socket, listener))
     }
 
     /// Serves local and proxied requests until the future is dropped.
-    pub(crate) async fn serve(&self, listener: UnixListener, commands: Commands, net: Net) {
-        let of_guests = Arc::clone(&commands);
+    pub(crate) async fn serve(&self, listener: UnixListener, commands: CommandHandler, net: Net) {
+        let remote_commands = Arc::clone(&commands);
         let answerer = Arc::new(Answerer {
             answer: Box::new(move |question| {
-                let commands = Arc::clone(&of_guests);
-                Box::pin(async move { written(&carry_out(&question, &commands).await) })
+                let commands = Arc::clone(&remote_commands);
+                Box::pin(async move { encode(&execute(&question, &commands).await) })
             }),
-            places: Arc::clone(&self.guests),
+            permits: Arc::clone(&self.remote_permits),
         });
         net.answer_with(&answerer);
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            let Ok(place) = Arc::clone(&self.places).acquire_owned().await else {
+            let Ok(permit) = Arc::clone(&self.local_permits).acquire_owned().await else {
                 return; // fails only if the semaphore is closed, which never happens
             };
             let (user, commands, net) = (self.user, Arc::clone(&commands), net.clone());
             tokio::spawn(async move {
                 // A shell that has disconnected needs no response.
                 let _ = answer(stream, user, &commands, &net).await;
-                drop(place);
+                drop(permit);
             });
         }
     }
@@ -107,13 +109,13 @@ impl Door {
     }
 
     /// Waits until every request is answered and its response is read. Times out after
-    /// [`DRAIN_MAX`].
+    /// [`DRAIN_TIMEOUT`].
     pub(crate) async fn drained(&self) {
         let all = async {
-            let _here = self.places.acquire_many(QUESTIONS_MAX).await;
-            let _elsewhere = self.guests.acquire_many(QUESTIONS_MAX).await;
+            let _here = self.local_permits.acquire_many(QUESTIONS_MAX).await;
+            let _elsewhere = self.remote_permits.acquire_many(QUESTIONS_MAX).await;
         };
-        let _ = timeout(DRAIN_MAX, all).await;
+        let _ = timeout(DRAIN_TIMEOUT, all).await;
     }
 }
 
@@ -121,7 +123,7 @@ impl Door {
 async fn answer(
     mut stream: UnixStream,
     user: u32,
-    commands: &Commands,
+    commands: &CommandHandler,
     net: &Net,
 ) -> io::Result<()> {
     if stream.peer_cred()?.uid() != user {
@@ -129,15 +131,15 @@ async fn answer(
     }
     let mut question = Vec::new();
     let mut asked = (&mut stream).take(QUESTION_MAX as u64);
-    timeout(SHELL_MAX, asked.read_to_end(&mut question)).await??;
+    timeout(SHELL_TIMEOUT, asked.read_to_end(&mut question)).await??;
     // This fails if the shell has already timed out. Then the request is not executed.
-    stream.write_all(&[HEARD]).await?;
+    stream.write_all(&[ACK]).await?;
     let answer = match question.split_first() {
-        Some((&ERRAND, errand)) => match postcard::from_bytes(errand) {
-            Ok(Errand::Find(name)) => net
+        Some((&PROXY_PREFIX, proxy_request)) => match postcard::from_bytes(proxy_request) {
+            Ok(ProxyRequest::Find(name)) => net
                 .find(&name)
                 .map(|found| found.iter().map(NodeName::to_string).collect()),
-            Ok(Errand::PassOn(name, question)) => {
+            Ok(ProxyRequest::PassOn(name, question)) => {
                 match net.ask(&name, &question, &mut stream).await {
                     Ok(()) => return stream.shutdown().await,
                     Err(failure) => Err(format!("error: {failure}")),
@@ -145,13 +147,13 @@ async fn answer(
             }
             Err(_) => not_understood(),
         },
-        _ => carry_out(&question, commands).await,
+        _ => execute(&question, commands).await,
     };
-    timeout(SHELL_MAX, stream.write_all(&written(&answer))).await??;
+    timeout(SHELL_TIMEOUT, stream.write_all(&encode(&answer))).await??;
     stream.shutdown().await
 }
 
-async fn carry_out(question: &[u8], commands: &Commands) -> Answer {
+async fn execute(question: &[u8], commands: &CommandHandler) -> Answer {
     match postcard::from_bytes(question) {
         Ok(question) => commands(question).await,
         Err(_) => not_understood(),

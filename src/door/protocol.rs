@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::types::NodeName;
 
 /// The byte that acknowledges a request. The node sends it before it executes the request.
-pub(super) const HEARD: u8 = b'+';
-/// The prefix byte of an [`Errand`]. No [`Question`] begins with it, so a node of an older release
+pub(super) const ACK: u8 = b'+';
+/// The prefix byte of an [`ProxyRequest`]. No [`Question`] begins with it, so a node of an older release
 /// replies that it does not understand.
-pub(super) const ERRAND: u8 = 0x7f;
+pub(super) const PROXY_PREFIX: u8 = 0x7f;
 /// The `expect` message for serialization, which cannot fail.
-const OURS: &str = "our own requests and responses are serializable";
+const SERIALIZABLE: &str = "our own requests and responses are serializable";
 
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -44,23 +44,23 @@ pub type Answer = Result<Vec<String>, String>;
 
 /// A request to a local node to find or reach a remote node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Errand {
+pub(super) enum ProxyRequest {
     /// List the linked nodes that match this name.
     Find(String),
     /// Forward a serialized request to a linked node, and return its response.
     PassOn(NodeName, Vec<u8>),
 }
 
-impl Errand {
+impl ProxyRequest {
     /// Serializes this request, with its prefix byte.
-    pub(super) fn written(&self) -> Vec<u8> {
-        postcard::to_extend(self, vec![ERRAND]).expect(OURS)
+    pub(super) fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(self, vec![PROXY_PREFIX]).expect(SERIALIZABLE)
     }
 }
 
 /// Serializes a request or a response.
-pub(crate) fn written<T: Serialize>(said: &T) -> Vec<u8> {
-    postcard::to_stdvec(said).expect(OURS)
+pub(crate) fn encode<T: Serialize>(message: &T) -> Vec<u8> {
+    postcard::to_stdvec(message).expect(SERIALIZABLE)
 }
 
 /// The file name of a node's socket.
@@ -71,7 +71,7 @@ pub(super) fn file_name(name: &NodeName) -> String {
 /// Calls `open` with a path to the socket that fits into a socket address: 107 bytes on Linux, 103
 /// on macOS. If the directory's path is too long, the path goes through `/proc/self/fd`, or through
 /// a temporary symlink on systems that lack it.
-pub(super) fn through<T>(
+pub(super) fn with_socket_path<T>(
     dir: &Path,
     name: &NodeName,
     open: impl FnOnce(PathBuf) -> io::Result<T>,
@@ -86,15 +86,15 @@ pub(super) fn through<T>(
     if opened.exists() {
         return open(opened.join(file));
     }
-    let link = Link::to(dir)?;
+    let link = TempSymlink::to(dir)?;
     open(link.0.join(file))
 }
 
 /// A short symlink to a directory, removed on drop. No other user can replace it, since `/tmp` has
 /// the sticky bit.
-struct Link(PathBuf);
+struct TempSymlink(PathBuf);
 
-impl Link {
+impl TempSymlink {
     fn to(dir: &Path) -> io::Result<Self> {
         let link = PathBuf::from(format!("/tmp/sk-{:016x}", rand::random::<u64>()));
         let failed = |error: io::Error| {
@@ -109,7 +109,7 @@ impl Link {
     }
 }
 
-impl Drop for Link {
+impl Drop for TempSymlink {
     fn drop(&mut self) {
         // If this fails, an unused symlink is left behind.
         let _ = fs::remove_file(&self.0);

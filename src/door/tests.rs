@@ -15,14 +15,14 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::node::Commands;
-use super::protocol::{Errand, through, written};
+use super::node::CommandHandler;
+use super::protocol::{ProxyRequest, encode, with_socket_path};
 use super::*;
 use crate::error::AttachError;
 use crate::net::cookie::Cookie;
 use crate::net::names::loopback;
-use crate::net::registry::{Claim, Registry};
-use crate::net::{Net, NetConfig, SILENCE_MAX};
+use crate::net::registry::{NameClaim, Registry};
+use crate::net::{IDLE_TIMEOUT, Net, NetConfig};
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::wire::tests::recorded::check;
 
@@ -34,7 +34,7 @@ fn registry() -> (tempfile::TempDir, Registry) {
     (dir, registry)
 }
 
-fn echo() -> Commands {
+fn echo() -> CommandHandler {
     Arc::new(|question| {
         Box::pin(async move {
             match question {
@@ -70,11 +70,11 @@ fn run(line: &str) -> Question {
 }
 
 #[tokio::test]
-async fn a_question_is_answered_and_a_closed_door_leaves_no_socket() {
+async fn a_question_is_answered_and_closing_removes_the_socket_file() {
     let (_dir, registry) = registry();
     let name = NodeName::new("a@h");
-    let (door, listener) = Door::open(&registry, &name).unwrap();
-    let mode = fs::metadata(&door.socket).unwrap().mode();
+    let (admin_socket, listener) = AdminSocket::open(&registry, &name).unwrap();
+    let mode = fs::metadata(&admin_socket.socket).unwrap().mode();
     assert_eq!(mode & 0o777, 0o600, "nobody else can open it");
     let asking = attached(&registry, &name);
     let shell = async {
@@ -84,12 +84,12 @@ async fn a_question_is_answered_and_a_closed_door_leaves_no_socket() {
         assert_eq!(asking.ask(&complete).await.unwrap(), Err("c".into()));
     };
     tokio::select! {
-        () = door.serve(listener, echo(), net(&name).await) => {}
+        () = admin_socket.serve(listener, echo(), net(&name).await) => {}
         () = shell => {}
     }
-    door.drained().await;
-    door.close();
-    assert!(!door.socket.exists());
+    admin_socket.drained().await;
+    admin_socket.close();
+    assert!(!admin_socket.socket.exists());
     let error = asking.ask(&run("x")).await.unwrap_err();
     assert!(matches!(error, AttachError::Gone(_)), "{error}");
 }
@@ -99,19 +99,19 @@ async fn the_socket_of_a_dead_process_is_replaced() {
     let (_dir, registry) = registry();
     let name = NodeName::new("a@h");
     // The socket is dropped without being closed, as after kill -9.
-    drop(Door::open(&registry, &name).unwrap());
+    drop(AdminSocket::open(&registry, &name).unwrap());
     let error = attached(&registry, &name).ask(&run("x")).await.unwrap_err();
     assert!(matches!(error, AttachError::Gone(_)), "{error}");
-    let (door, listener) = Door::open(&registry, &name).unwrap();
+    let (admin_socket, listener) = AdminSocket::open(&registry, &name).unwrap();
     let asking = attached(&registry, &name);
     tokio::select! {
-        () = door.serve(listener, echo(), net(&name).await) => {}
+        () = admin_socket.serve(listener, echo(), net(&name).await) => {}
         answer = async { asking.ask(&run("x")).await } => assert_eq!(answer.unwrap(), Ok(vec!["x".into()])),
     }
 }
 
 #[tokio::test]
-async fn a_shell_waits_for_the_door_of_a_node_that_starts() {
+async fn a_shell_waits_for_the_admin_socket_of_a_starting_node() {
     let (_dir, registry) = registry();
     let name = NodeName::new("a@h");
     let claim = registry.claim(&name).unwrap();
@@ -122,9 +122,9 @@ async fn a_shell_waits_for_the_door_of_a_node_that_starts() {
         !answer.is_finished(),
         "the shell has found no admin socket, and waits"
     );
-    let (door, listener) = Door::open(&registry, &name).unwrap();
+    let (admin_socket, listener) = AdminSocket::open(&registry, &name).unwrap();
     tokio::select! {
-        () = door.serve(listener, echo(), net(&name).await) => {}
+        () = admin_socket.serve(listener, echo(), net(&name).await) => {}
         answer = answer => assert_eq!(answer.unwrap().unwrap(), Ok(vec!["x".into()])),
     }
     drop(claim);
@@ -147,9 +147,9 @@ fn a_short_name_of_two_nodes_names_neither() {
 async fn what_is_no_question_is_refused() {
     let (_dir, registry) = registry();
     let name = NodeName::new("a@h");
-    let (door, listener) = Door::open(&registry, &name).unwrap();
-    let stranger = async {
-        let mut stream = through(registry.dir(), &name, |path| {
+    let (admin_socket, listener) = AdminSocket::open(&registry, &name).unwrap();
+    let bad_client = async {
+        let mut stream = with_socket_path(registry.dir(), &name, |path| {
             let stream = std::os::unix::net::UnixStream::connect(path)?;
             stream.set_nonblocking(true)?;
             UnixStream::from_std(stream)
@@ -162,8 +162,8 @@ async fn what_is_no_question_is_refused() {
         postcard::from_bytes::<Answer>(&answer[1..]).unwrap()
     };
     tokio::select! {
-        () = door.serve(listener, echo(), net(&name).await) => {}
-        answer = stranger => assert!(answer.unwrap_err().contains("same release")),
+        () = admin_socket.serve(listener, echo(), net(&name).await) => {}
+        answer = bad_client => assert!(answer.unwrap_err().contains("same release")),
     }
 }
 
@@ -172,26 +172,28 @@ struct Machine {
     dir: tempfile::TempDir,
     name: NodeName,
     net: Net,
-    _claim: Claim,
+    _claim: NameClaim,
     /// The task that serves the admin socket.
-    door: JoinHandle<()>,
+    admin_socket: JoinHandle<()>,
 }
 
 impl Machine {
-    async fn start(name: &str, commands: Commands) -> Self {
+    async fn start(name: &str, commands: CommandHandler) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let registry = Registry::open_at(dir.path().to_owned()).unwrap();
         let name = NodeName::new(name);
         let claim = registry.claim(&name).unwrap();
         let net = net(&name).await;
-        let (door, listener) = Door::open(&registry, &name).unwrap();
-        let of_door = net.clone();
+        let (admin_socket, listener) = AdminSocket::open(&registry, &name).unwrap();
+        let socket_net = net.clone();
         Self {
             dir,
             name,
             net,
             _claim: claim,
-            door: tokio::spawn(async move { door.serve(listener, commands, of_door).await }),
+            admin_socket: tokio::spawn(async move {
+                admin_socket.serve(listener, commands, socket_net).await
+            }),
         }
     }
 
@@ -208,12 +210,12 @@ impl Machine {
 
 /// Returns a handler that answers with its name and the line. If the line is a number, the answer
 /// is repeated that many more times.
-fn talker(name: &'static str) -> Commands {
+fn named_echo(name: &'static str) -> CommandHandler {
     Arc::new(move |question| {
         Box::pin(async move {
             let (Question::Run { line, .. } | Question::Complete { line }) = question;
             if line == "slowly" {
-                sleep(2 * SILENCE_MAX).await;
+                sleep(2 * IDLE_TIMEOUT).await;
             }
             let more = line.parse().unwrap_or(0);
             let line = format!("{name}: {line}");
@@ -224,8 +226,8 @@ fn talker(name: &'static str) -> Commands {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shell_reaches_the_nodes_of_other_machines_through_one_of_its_own() {
-    let here = Machine::start("a@one", talker("a")).await;
-    let there = Machine::start("b@two", talker("b")).await;
+    let here = Machine::start("a@one", named_echo("a")).await;
+    let there = Machine::start("b@two", named_echo("b")).await;
     here.link(&there).await;
     for name in ["b", "b@two"] {
         let shell = here.attach(name).await.unwrap();
@@ -250,17 +252,17 @@ async fn a_shell_reaches_the_nodes_of_other_machines_through_one_of_its_own() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_this_machine_wins_and_an_unknown_name_is_an_error() {
-    let here = Machine::start("a@one", talker("a")).await;
+    let here = Machine::start("a@one", named_echo("a")).await;
     let (b, other) = tokio::join!(
-        Machine::start("a@two", talker("b")),
-        Machine::start("a@three", talker("c"))
+        Machine::start("a@two", named_echo("b")),
+        Machine::start("a@three", named_echo("c"))
     );
     here.link(&b).await;
     here.link(&other).await;
     assert_eq!(here.attach("a").await.unwrap().name(), &here.name);
     assert_eq!(here.attach("a@two").await.unwrap().name(), &b.name);
     // A node on a fourth machine is linked to two remote nodes with the same short name.
-    let beside = Machine::start("d@four", talker("d")).await;
+    let beside = Machine::start("d@four", named_echo("d")).await;
     beside.link(&b).await;
     beside.link(&other).await;
     let several = beside.attach("a").await.unwrap_err();
@@ -277,16 +279,16 @@ async fn a_node_of_this_machine_wins_and_an_unknown_name_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_shell_hears_that_the_link_or_the_door_is_gone() {
-    let here = Machine::start("a@one", talker("a")).await;
-    let mut there = Machine::start("b@two", talker("b")).await;
+async fn a_shell_is_notified_that_the_link_or_the_admin_socket_is_gone() {
+    let here = Machine::start("a@one", named_echo("a")).await;
+    let mut there = Machine::start("b@two", named_echo("b")).await;
     here.link(&there).await;
     let shell = here.attach("b").await.unwrap();
-    there.door.abort();
-    let _ = (&mut there.door).await;
+    there.admin_socket.abort();
+    let _ = (&mut there.admin_socket).await;
     let refused = async || shell.ask(&run("x")).await.unwrap().unwrap_err();
-    let told = refused().await;
-    assert!(told.contains("lets no shell in"), "{told}");
+    let reported = refused().await;
+    assert!(reported.contains("lets no shell in"), "{reported}");
     there.net.stop().await;
     let unlinked = async {
         while !refused().await.contains("a@one has no link to b@two") {
@@ -304,12 +306,12 @@ async fn a_shell_hears_that_the_link_or_the_door_is_gone() {
 
 /// Golden test: shells and nodes of adjacent releases use the same bytes.
 #[test]
-fn questions_and_answers_are_written_as_recorded() {
+fn questions_and_answers_serialize_as_recorded() {
     fn check_said<T: Serialize + DeserializeOwned + PartialEq + Debug>(
         file: &str,
         samples: &[(&str, T)],
     ) {
-        check(file, samples, written, |bytes| {
+        check(file, samples, encode, |bytes| {
             postcard::from_bytes(bytes).ok()
         });
     }
@@ -322,13 +324,16 @@ fn questions_and_answers_are_written_as_recorded() {
     let lines = vec!["5".to_owned(), "\u{e9}".to_owned()];
     let failed = Err("error: suspended".to_owned());
     check_said("door_answers", &[("lines", Ok(lines)), ("error", failed)]);
-    let errands = [
-        ("Find", Errand::Find("b".to_owned())),
-        ("PassOn", Errand::PassOn(NodeName::new("b@h"), vec![0, 200])),
+    let proxy_requests = [
+        ("Find", ProxyRequest::Find("b".to_owned())),
+        (
+            "PassOn",
+            ProxyRequest::PassOn(NodeName::new("b@h"), vec![0, 200]),
+        ),
     ];
-    check_said("door_errands", &errands);
+    check_said("door_errands", &proxy_requests);
     // An older release parses a proxy request as a `Question`, and that must fail.
-    for (_, errand) in errands {
-        assert!(postcard::from_bytes::<Question>(&errand.written()).is_err());
+    for (_, proxy_request) in proxy_requests {
+        assert!(postcard::from_bytes::<Question>(&proxy_request.encode()).is_err());
     }
 }

@@ -4,7 +4,7 @@
 //! each element consumes at least one byte. So a decoded term needs at most some tens of times the
 //! memory of its encoding. A depth limit protects the stack of code that walks or drops the term.
 
-use super::term::{Kind, Opaque, Term};
+use super::term::{Opaque, OpaqueKind, Term};
 
 /// The maximum nesting depth of a term.
 pub(super) const DEPTH_MAX: usize = 64;
@@ -38,9 +38,9 @@ const WIDE_PORT: u8 = 120;
 
 /// A cursor over the remaining bytes. Each method returns `None` if the input is truncated or
 /// malformed.
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+pub(super) struct TermReader<'a>(pub(super) &'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> TermReader<'a> {
     /// Reads a top-level term, including its version byte.
     pub(super) fn whole(&mut self) -> Option<Term> {
         self.byte().filter(|byte| *byte == VERSION)?;
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a term, or skips an opaque one and returns its kind.
-    fn known(&mut self, depth: usize) -> Option<Result<Term, Kind>> {
+    fn known(&mut self, depth: usize) -> Option<Result<Term, OpaqueKind>> {
         let latin = |bytes: &[u8]| Term::Atom(bytes.iter().copied().map(char::from).collect());
         let code = |byte: &u8| Term::Integer((*byte).into());
         Some(Ok(match self.byte()? {
@@ -118,14 +118,14 @@ impl<'a> Reader<'a> {
             STRING => Term::List(self.sized(2)?.iter().map(code).collect()),
             LIST => match (self.terms(4, depth)?, self.term(depth)?) {
                 (items, Term::List(tail)) if tail.is_empty() => Term::List(items),
-                _ => return Some(Err(Kind::ImproperList)),
+                _ => return Some(Err(OpaqueKind::ImproperList)),
             },
             MAP => {
                 let pairs =
                     (0..self.length(4)?).map(|_| Some((self.term(depth)?, self.term(depth)?)));
                 Term::Map(pairs.collect::<Option<_>>()?)
             }
-            tag => return self.pass(tag, depth).map(Err),
+            tag => return self.skip_opaque(tag, depth).map(Err),
         }))
     }
 
@@ -134,7 +134,7 @@ impl<'a> Reader<'a> {
         (0..self.length(width)?).map(|_| self.term(depth)).collect()
     }
 
-    fn big(&mut self, width: usize) -> Option<Result<Term, Kind>> {
+    fn big(&mut self, width: usize) -> Option<Result<Term, OpaqueKind>> {
         let (length, is_negative) = (self.length(width)?, self.byte()? != 0);
         let mut digits = self.take(length)?.iter().rev();
         let size = digits.try_fold(0_u128, |sum, byte| {
@@ -144,19 +144,19 @@ impl<'a> Reader<'a> {
             true => 0_i128.checked_sub_unsigned(size),
             false => size.try_into().ok(),
         });
-        Some(number.map(Term::Integer).ok_or(Kind::Integer))
+        Some(number.map(Term::Integer).ok_or(OpaqueKind::Integer))
     }
 
     /// Skips the remainder of an opaque term: some atoms or numbers, and then some bytes.
-    fn pass(&mut self, tag: u8, depth: usize) -> Option<Kind> {
+    fn skip_opaque(&mut self, tag: u8, depth: usize) -> Option<OpaqueKind> {
         let (kind, terms, bytes) = match tag {
-            PID => (Kind::Pid, 1, 12),
-            PORT => (Kind::Port, 1, 8),
-            WIDE_PORT => (Kind::Port, 1, 12),
-            REFERENCE => (Kind::Reference, 1, 4 + 4 * self.length(2)?),
-            BITS => (Kind::Bits, 0, self.length(4)?.checked_add(1)?),
-            FUN => (Kind::Fun, 0, self.length(4)?.checked_sub(4)?),
-            EXPORT => (Kind::Fun, 3, 0),
+            PID => (OpaqueKind::Pid, 1, 12),
+            PORT => (OpaqueKind::Port, 1, 8),
+            WIDE_PORT => (OpaqueKind::Port, 1, 12),
+            REFERENCE => (OpaqueKind::Reference, 1, 4 + 4 * self.length(2)?),
+            BITS => (OpaqueKind::Bits, 0, self.length(4)?.checked_add(1)?),
+            FUN => (OpaqueKind::Fun, 0, self.length(4)?.checked_sub(4)?),
+            EXPORT => (OpaqueKind::Fun, 3, 0),
             _ => return None,
         };
         (0..terms).try_for_each(|_| self.term(depth).map(drop))?;
@@ -240,12 +240,12 @@ fn write_integer(number: i128, to: &mut Vec<u8>) {
 /// Builds the term for an integer that may be too large for [`Term::Integer`].
 pub(super) fn unsigned(number: u128) -> Term {
     let bytes = [&[SMALL_BIG, 16, 0][..], &number.to_le_bytes()].concat();
-    Reader(&bytes).element().expect("it is an integer")
+    TermReader(&bytes).element().expect("it is an integer")
 }
 
 /// Returns the value of an opaque integer, if it fits into a `u128`.
 pub(super) fn as_unsigned(term: &Term) -> Option<u128> {
-    let mut reader = inside(term, Kind::Integer)?;
+    let mut reader = inside(term, OpaqueKind::Integer)?;
     reader.array().filter(|head| *head == [16, 0])?;
     reader.array().map(u128::from_le_bytes)
 }
@@ -258,29 +258,29 @@ pub(super) fn pid(node: &str, numbers: PidNumbers) -> Term {
     let mut bytes = vec![PID];
     write(&Term::atom(node), &mut bytes);
     bytes.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
-    let (kind, bytes) = (Kind::Pid, bytes.into());
+    let (kind, bytes) = (OpaqueKind::Pid, bytes.into());
     Term::Opaque(Opaque { kind, bytes })
 }
 
 /// Returns the numbers of a pid. None if the term is not a pid.
 pub(super) fn numbers_of(pid: &Term) -> Option<PidNumbers> {
-    let mut reader = inside(pid, Kind::Pid)?;
+    let mut reader = inside(pid, OpaqueKind::Pid)?;
     reader.element()?;
     let mut number = || reader.array().map(u32::from_be_bytes);
     Some([number()?, number()?, number()?])
 }
 
-/// Splits `[Head | Tail]`. None if the term is not an improper list with one element.
+/// Splits `[Head | LateReplies]`. None if the term is not an improper list with one element.
 pub(super) fn head_and_tail(list: &Term) -> Option<(Term, Term)> {
-    let mut reader = inside(list, Kind::ImproperList)?;
+    let mut reader = inside(list, OpaqueKind::ImproperList)?;
     reader.length(4).filter(|count| *count == 1)?;
     Some((reader.element()?, reader.element()?))
 }
 
 /// A reader for the bytes after the tag. None unless the term is opaque, and of that kind.
-fn inside(term: &Term, kind: Kind) -> Option<Reader<'_>> {
+fn inside(term: &Term, kind: OpaqueKind) -> Option<TermReader<'_>> {
     match term {
-        Term::Opaque(it) if it.kind == kind => Some(Reader(&it.bytes[1..])),
+        Term::Opaque(it) if it.kind == kind => Some(TermReader(&it.bytes[1..])),
         _ => None,
     }
 }
@@ -314,8 +314,8 @@ mod tests {
         #[test]
         fn any_term_round_trips_and_no_truncated_one_does(term in any_term(), truncate_at in any::<prop::sample::Index>()) {
             let bytes = bytes_of(&term);
-            prop_assert_eq!(Reader(&bytes).whole(), Some(term));
-            prop_assert_eq!(Reader(&bytes[..truncate_at.index(bytes.len())]).whole(), None);
+            prop_assert_eq!(TermReader(&bytes).whole(), Some(term));
+            prop_assert_eq!(TermReader(&bytes[..truncate_at.index(bytes.len())]).whole(), None);
         }
 
         #[test]
@@ -324,8 +324,8 @@ mod tests {
             for (at, byte) in damage {
                 *at.get_mut(&mut bytes) = byte;
             }
-            if let Some(read) = Reader(&bytes).whole() {
-                prop_assert_eq!(Reader(&bytes_of(&read)).whole(), Some(read));
+            if let Some(read) = TermReader(&bytes).whole() {
+                prop_assert_eq!(TermReader(&bytes_of(&read)).whole(), Some(read));
             }
         }
     }
@@ -334,7 +334,7 @@ mod tests {
     fn a_header_that_announces_billions_costs_nothing() {
         for tag in [LIST, TUPLE, MAP, BINARY, BIG, BITS, FUN, REFERENCE] {
             let bytes = [VERSION, tag, 255, 255, 255, 255, NIL];
-            assert_eq!(Reader(&bytes).whole(), None, "{tag}");
+            assert_eq!(TermReader(&bytes).whole(), None, "{tag}");
         }
     }
 
@@ -342,16 +342,16 @@ mod tests {
     fn nesting_depth_is_limited() {
         let nested = |head: &[u8], depth| [&[VERSION], &*head.repeat(depth), &[NIL]].concat();
         let tuple = [SMALL_TUPLE, 1];
-        assert!(Reader(&nested(&tuple, DEPTH_MAX - 1)).whole().is_some());
-        assert_eq!(Reader(&nested(&tuple, DEPTH_MAX)).whole(), None);
+        assert!(TermReader(&nested(&tuple, DEPTH_MAX - 1)).whole().is_some());
+        assert_eq!(TermReader(&nested(&tuple, DEPTH_MAX)).whole(), None);
         for head in [&tuple[..], &[LIST, 0, 0, 0, 0], &[PID], &[EXPORT]] {
-            assert_eq!(Reader(&nested(head, 500_000)).whole(), None);
+            assert_eq!(TermReader(&nested(head, 500_000)).whole(), None);
         }
     }
 
     #[test]
     fn an_atom_in_latin_1_is_the_same_atom() {
         let bytes = [VERSION, SMALL_LATIN_ATOM, 1, 0xfc];
-        assert_eq!(Reader(&bytes).whole(), Some(Term::atom("ü")));
+        assert_eq!(TermReader(&bytes).whole(), Some(Term::atom("ü")));
     }
 }

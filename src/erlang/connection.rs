@@ -13,12 +13,12 @@ use super::session::{FRAME_MAX, Session};
 use super::signal;
 
 /// The write timeout for a peer that does not read. Erlang allows a silent node the same time.
-const STALL_MAX: Duration = Duration::from_secs(60);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The linger timeout: how long we wait for the peer to close its side after we have closed ours.
-const LINGER_MAX: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The keepalive interval while backpressure stops us from reading, so that we cannot see and
 /// answer the peer's ticks.
-const TICK_EVERY: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Serves a peer until it disconnects, in which case the session may still have jobs, or until
 /// `closing` has completed and all jobs have ended.
@@ -44,7 +44,7 @@ pub(super) async fn serve(
                 session.receive(signal, frame.len());
             }
             Some(()) = session.finish_one() => {}
-            () = sleep(TICK_EVERY), if !has_room => {}
+            () = sleep(TICK_INTERVAL), if !has_room => {}
             _ = &mut closing => break,
         }
         if !has_room {
@@ -58,7 +58,7 @@ pub(super) async fn serve(
     // Closing a socket with unread bytes resets the connection, and the peer may lose our last
     // replies.
     if to.shutdown().await.is_ok() {
-        let _has_hung_up = timeout(LINGER_MAX, frames.count()).await;
+        let _has_hung_up = timeout(LINGER_TIMEOUT, frames.count()).await;
     }
     Ok(())
 }
@@ -78,6 +78,6 @@ async fn frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
 /// casts that it sent earlier.
 async fn write(to: &mut (impl AsyncWrite + Unpin), session: &mut Session) -> io::Result<()> {
     let bytes = session.outgoing.take();
-    let _is_gone = timeout(STALL_MAX, to.write_all(&bytes)).await?;
+    let _is_gone = timeout(WRITE_TIMEOUT, to.write_all(&bytes)).await?;
     Ok(())
 }

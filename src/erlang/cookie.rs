@@ -23,7 +23,7 @@ pub(super) enum CookieFile {
 }
 
 /// The secret itself.
-pub(super) struct Cookie(pub(super) Vec<u8>);
+pub(super) struct ErlangCookie(pub(super) Vec<u8>);
 
 impl CookieFile {
     /// Reads the cookie, which must differ from the cluster's cookie. None if Erlang has not
@@ -31,7 +31,7 @@ impl CookieFile {
     ///
     /// # Errors
     /// The message says what is wrong with the file, and how to fix it.
-    pub(super) fn read(&self, node: &Node) -> Result<Option<Cookie>, String> {
+    pub(super) fn read(&self, node: &Node) -> Result<Option<ErlangCookie>, String> {
         let path = match self {
             Self::Named(path) => path.clone(),
             Self::Usual => match usual_paths()?.into_iter().find(|it| it.exists()) {
@@ -57,7 +57,7 @@ fn usual_paths() -> Result<[PathBuf; 2], String> {
     Ok([home.join(FILE), config.join("erlang").join(FILE)])
 }
 
-fn read(path: &Path) -> Result<Cookie, String> {
+fn read(path: &Path) -> Result<ErlangCookie, String> {
     let unreadable = |error: io::Error| {
         format!("cannot be read: {error}; name the file that your Erlang nodes have")
     };
@@ -76,7 +76,7 @@ fn read(path: &Path) -> Result<Cookie, String> {
     start.read_to_end(&mut bytes).map_err(unreadable)?;
     let wrong = || format!("must have one line of 1 to {CHARS_MAX} characters of ASCII");
     secret_in(&bytes)
-        .map(|it| Cookie(it.to_vec()))
+        .map(|it| ErlangCookie(it.to_vec()))
         .ok_or_else(wrong)
 }
 

@@ -20,12 +20,12 @@ use crate::protocol::types::NodeName;
 const PORT: u16 = 4369;
 /// The polling interval for epmd. An `erl` that has started epmd takes longer than this to connect
 /// to us.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The backoff after something answered on the port but did not register the name. epmd logs a line
 /// for each attempt.
-const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+const REFUSED_BACKOFF: Duration = Duration::from_secs(1);
 /// The timeout for epmd to accept and to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the port of epmd from the environment, or the default.
 pub(super) fn usual_port() -> Result<u16, String> {
@@ -42,11 +42,11 @@ pub(super) fn usual_port() -> Result<u16, String> {
 pub(super) struct Registration {
     node: NodeName,
     epmd_port: u16,
-    door_port: u16,
-    state: State,
+    listener_port: u16,
+    state: RegistrationState,
 }
 
-enum State {
+enum RegistrationState {
     NoEpmd,
     Refused,
     Registered(TcpStream),
@@ -54,12 +54,12 @@ enum State {
 
 impl Registration {
     /// Makes the first attempt to register.
-    pub(super) async fn begin(node: NodeName, epmd_port: u16, door_port: u16) -> Self {
+    pub(super) async fn begin(node: NodeName, epmd_port: u16, listener_port: u16) -> Self {
         let mut this = Self {
             node,
             epmd_port,
-            door_port,
-            state: State::NoEpmd,
+            listener_port,
+            state: RegistrationState::NoEpmd,
         };
         this.try_once().await;
         this
@@ -68,17 +68,17 @@ impl Registration {
     /// Keeps the name registered, and reconnects when epmd restarts. Never returns.
     pub(super) async fn keep(mut self) {
         loop {
-            if let State::Registered(stream) = &mut self.state {
+            if let RegistrationState::Registered(stream) = &mut self.state {
                 // epmd sends nothing more, so this waits for the connection to close.
                 let _ = stream.read_u8().await;
                 debug!(node = %self.node, "epmd has ended");
-                self.state = State::NoEpmd;
+                self.state = RegistrationState::NoEpmd;
             }
-            let was_refused = matches!(self.state, State::Refused);
+            let was_refused = matches!(self.state, RegistrationState::Refused);
             sleep(if was_refused {
-                REFUSED_PAUSE
+                REFUSED_BACKOFF
             } else {
-                LOOK_EVERY
+                POLL_INTERVAL
             })
             .await;
             self.try_once().await;
@@ -87,15 +87,15 @@ impl Registration {
 
     async fn try_once(&mut self) {
         let addr = (Ipv4Addr::LOCALHOST, self.epmd_port);
-        let Ok(Ok(mut stream)) = timeout(ANSWER_MAX, TcpStream::connect(addr)).await else {
-            self.state = State::NoEpmd;
+        let Ok(Ok(mut stream)) = timeout(RESPONSE_TIMEOUT, TcpStream::connect(addr)).await else {
+            self.state = RegistrationState::NoEpmd;
             return;
         };
         let (node, port) = (&self.node, self.epmd_port);
-        let reason = match timeout(ANSWER_MAX, self.register(&mut stream)).await {
+        let reason = match timeout(RESPONSE_TIMEOUT, self.register(&mut stream)).await {
             Ok(Ok(true)) => {
                 info!(%node, "epmd knows this node: Erlang nodes of this machine can connect");
-                self.state = State::Registered(stream);
+                self.state = RegistrationState::Registered(stream);
                 return;
             }
             Ok(Ok(false)) => {
@@ -105,10 +105,10 @@ impl Registration {
                 "what listens on the port of epmd does not answer as epmd does; free the port, or set ERL_EPMD_PORT"
             }
         };
-        if !matches!(self.state, State::Refused) {
+        if !matches!(self.state, RegistrationState::Refused) {
             warn!(%node, port, "Erlang nodes cannot find this node, which keeps retrying: {reason}");
         }
-        self.state = State::Refused;
+        self.state = RegistrationState::Refused;
     }
 
     /// Returns whether epmd has registered the name.
@@ -116,7 +116,7 @@ impl Registration {
         // A hidden node on TCP that speaks exactly version 6.
         const KIND: [u8; 6] = [b'H', 0, 0, 6, 0, 6];
         let (port, name) = (
-            self.door_port.to_be_bytes(),
+            self.listener_port.to_be_bytes(),
             sized(self.node.short().as_bytes()),
         );
         send(stream, &[b"x", &port, &KIND, &name, &sized(&[])]).await?;

@@ -45,7 +45,7 @@ impl Exception {
 
     /// The request was invalid, and nothing was done: `{not_done, bad_call, Text}`.
     pub fn bad_call(text: impl Display) -> Self {
-        Self::told(Outcome::NotDone, "bad_call", text)
+        Self::with_outcome(Outcome::NotDone, "bad_call", text)
     }
 
     pub(super) fn of(unanswered: Unanswered) -> Self {
@@ -66,7 +66,7 @@ impl Exception {
     }
 
     /// Builds the exit reason `{Outcome, Code, Text}`.
-    pub(super) fn told(outcome: Outcome, code: &str, text: impl Display) -> Self {
+    pub(super) fn with_outcome(outcome: Outcome, code: &str, text: impl Display) -> Self {
         let text: String = text.to_string().chars().take(TEXT_MAX).collect();
         let outcome = Term::atom(foreign::word(outcome));
         let reason = [outcome, Term::atom(code), Term::Binary(text.into())];
@@ -93,7 +93,7 @@ impl From<CallError> for Exception {
     fn from(error: CallError) -> Self {
         match error.outcome() {
             Outcome::Unknown => Self::unknown(),
-            known => Self::told(known, foreign::code(&error), error),
+            known => Self::with_outcome(known, foreign::code(&error), error),
         }
     }
 }

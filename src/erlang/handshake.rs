@@ -15,8 +15,8 @@ use subtle::ConstantTimeEq;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::codec::Reader;
-use super::cookie::Cookie;
+use super::codec::TermReader;
+use super::cookie::ErlangCookie;
 
 /// The capability flags of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,7 +67,7 @@ pub(super) struct Identity {
 
 /// A peer that has answered our challenge. Its proof is not checked yet.
 #[derive(Debug)]
-pub(super) struct Candidate {
+pub(super) struct ChallengedPeer {
     pub(super) name: String,
     pub(super) flags: Flags,
     our_challenge: u32,
@@ -79,7 +79,7 @@ pub(super) struct Candidate {
 ///
 /// # Errors
 /// `InvalidData` if the peer is not an Erlang node of OTP 23 or later.
-pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Result<Candidate> {
+pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Result<ChallengedPeer> {
     let hello = receive(stream).await?;
     let (flags, mut name) = read_hello(&hello).ok_or(io::ErrorKind::InvalidData)?;
     if flags.has(Flags::NAME_ME) {
@@ -97,7 +97,7 @@ pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Resu
     send(stream, &[b"N", &ours, &numbers, &our_name]).await?;
     let reply = receive(stream).await?;
     let (its_challenge, its_proof) = read_reply(&reply).ok_or(io::ErrorKind::InvalidData)?;
-    Ok(Candidate {
+    Ok(ChallengedPeer {
         name,
         flags,
         our_challenge,
@@ -106,16 +106,20 @@ pub(super) async fn challenge(stream: &mut TcpStream, us: &Identity) -> io::Resu
     })
 }
 
-impl Candidate {
+impl ChallengedPeer {
     /// Whether the peer has proven this cookie.
-    pub(super) fn knows(&self, cookie: &Cookie) -> bool {
+    pub(super) fn knows(&self, cookie: &ErlangCookie) -> bool {
         let right = proof(cookie, self.our_challenge);
         self.its_proof.ct_eq(&right).into()
     }
 
     /// Completes the handshake with our proof. Call this only for a peer that [knows](Self::knows)
     /// the cookie.
-    pub(super) async fn welcome(&self, stream: &mut TcpStream, cookie: &Cookie) -> io::Result<()> {
+    pub(super) async fn welcome(
+        &self,
+        stream: &mut TcpStream,
+        cookie: &ErlangCookie,
+    ) -> io::Result<()> {
         send(stream, &[b"a", &proof(cookie, self.its_challenge)]).await
     }
 }
@@ -146,7 +150,7 @@ async fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 
 /// Parses the peer's flags and name. A peer that asks for a name sends only its host.
 fn read_hello(packet: &[u8]) -> Option<(Flags, String)> {
-    let mut reader = Reader(packet.strip_prefix(b"N")?);
+    let mut reader = TermReader(packet.strip_prefix(b"N")?);
     let flags = Flags(u64::from_be_bytes(reader.array()?));
     let _creation = reader.take(4)?;
     let name = str::from_utf8(reader.sized(2)?).ok()?;
@@ -155,10 +159,10 @@ fn read_hello(packet: &[u8]) -> Option<(Flags, String)> {
 }
 
 fn read_reply(packet: &[u8]) -> Option<(u32, [u8; 16])> {
-    let mut reader = Reader(packet.strip_prefix(b"r")?);
+    let mut reader = TermReader(packet.strip_prefix(b"r")?);
     Some((u32::from_be_bytes(reader.array()?), reader.array()?))
 }
 
-fn proof(cookie: &Cookie, challenge: u32) -> [u8; 16] {
+fn proof(cookie: &ErlangCookie, challenge: u32) -> [u8; 16] {
     md5::compute([&cookie.0, challenge.to_string().as_bytes()].concat()).0
 }

@@ -13,13 +13,13 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use super::connection;
-use super::cookie::{Cookie, CookieFile};
-use super::handshake::{self, Candidate};
-use super::names::Names;
+use super::cookie::{CookieFile, ErlangCookie};
+use super::handshake::{self, ChallengedPeer};
+use super::names::RegisteredNames;
 use super::session::Session;
 use crate::log::throttle::Throttle;
 use crate::log::{debug, one_line, warn};
-use crate::net::unproven::{Place, Unproven};
+use crate::net::unproven::{HandshakeSlot, Unproven};
 use crate::node::Node;
 
 /// The connection limit for Erlang nodes. Further nodes are refused.
@@ -27,38 +27,38 @@ const PEERS_MAX: usize = 64;
 /// The limit on unauthenticated connections.
 const UNPROVEN_MAX: usize = 128;
 /// The timeout for the whole handshake, as in Erlang.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(7);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(7);
 /// The backoff after a failed `accept`, for example because too many files are open.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Completes when the listener closes.
 pub(super) type Closed = Shared<BoxFuture<'static, ()>>;
 
 /// The state that all connections of a listener share.
 pub(super) struct Listener {
-    names: Arc<Names>,
+    names: Arc<RegisteredNames>,
     cookie: CookieFile,
     /// Each admitted peer holds a permit until its jobs have ended.
     peer_permits: Semaphore,
     is_closing: watch::Sender<bool>,
     /// Log rate limits, since any local process can trigger log lines. They are separate so that
     /// lines about foreign clients cannot crowd out lines about Erlang nodes.
-    strangers: Throttle,
-    peers: Throttle,
+    foreign_log: Throttle,
+    peer_log: Throttle,
 }
 
 /// Why a connection was not admitted.
-enum Refusal {
+enum AdmitError {
     /// The connection broke, or the listener is closing.
     Silent,
-    Stranger,
+    NotErlang,
     Peer(String),
 }
 
-impl From<io::Error> for Refusal {
+impl From<io::Error> for AdmitError {
     fn from(error: io::Error) -> Self {
         match error.kind() {
-            io::ErrorKind::InvalidData => Self::Stranger,
+            io::ErrorKind::InvalidData => Self::NotErlang,
             _ => Self::Silent,
         }
     }
@@ -79,7 +79,10 @@ pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
 }
 
 /// Reads the cookie on a blocking thread, since the disk may be slow.
-pub(super) async fn read_cookie(file: &CookieFile, node: &Node) -> Result<Option<Cookie>, String> {
+pub(super) async fn read_cookie(
+    file: &CookieFile,
+    node: &Node,
+) -> Result<Option<ErlangCookie>, String> {
     let (file, node) = (file.clone(), node.clone());
     let read = spawn_blocking(move || file.read(&node)).await;
     read.map_err(|error| error.to_string())?
@@ -92,14 +95,14 @@ fn is_local(peer: SocketAddr, own: SocketAddr) -> bool {
 }
 
 impl Listener {
-    pub(super) fn new(names: Names, cookie: CookieFile) -> Self {
+    pub(super) fn new(names: RegisteredNames, cookie: CookieFile) -> Self {
         Self {
             names: Arc::new(names),
             cookie,
             peer_permits: Semaphore::new(PEERS_MAX),
             is_closing: watch::Sender::new(false),
-            strangers: Throttle::default(),
-            peers: Throttle::default(),
+            foreign_log: Throttle::default(),
+            peer_log: Throttle::default(),
         }
     }
 
@@ -111,10 +114,10 @@ impl Listener {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     self.log(
-                        &self.peers,
+                        &self.peer_log,
                         &format!("cannot accept a connection from Erlang: {error}"),
                     );
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                     continue;
                 }
             };
@@ -122,13 +125,13 @@ impl Listener {
                 let text = format!(
                     "refused {peer}: the Erlang listener is for this machine only, since its traffic is not encrypted; run a node there, too"
                 );
-                self.log(&self.strangers, &text);
+                self.log(&self.foreign_log, &text);
                 continue;
             }
             let (listener, closed) = (Arc::clone(&self), closed.clone());
-            unproven.spawn(peer.ip(), async move |place| {
+            unproven.spawn(peer.ip(), async move |slot| {
                 tokio::select! {
-                    () = listener.serve(stream, place) => {}
+                    () = listener.serve(stream, slot) => {}
                     () = closed => {}
                 }
             });
@@ -141,15 +144,15 @@ impl Listener {
         let _all = self.peer_permits.acquire_many(PEERS_MAX as u32).await;
     }
 
-    async fn serve(&self, mut stream: TcpStream, unproven: Place) {
-        let (peer, _permit) = match timeout(HANDSHAKE_MAX, self.admit(&mut stream)).await {
+    async fn serve(&self, mut stream: TcpStream, unproven: HandshakeSlot) {
+        let (peer, _permit) = match timeout(HANDSHAKE_TIMEOUT, self.admit(&mut stream)).await {
             Ok(Ok(admitted)) => admitted,
-            Ok(Err(Refusal::Peer(text))) => return self.log(&self.peers, &text),
-            Ok(Err(Refusal::Stranger)) => {
+            Ok(Err(AdmitError::Peer(text))) => return self.log(&self.peer_log, &text),
+            Ok(Err(AdmitError::NotErlang)) => {
                 let text = "refused a connection to the Erlang listener: it is not from an Erlang node of OTP 23 or later";
-                return self.log(&self.strangers, text);
+                return self.log(&self.foreign_log, text);
             }
-            Ok(Err(Refusal::Silent)) | Err(_) => return,
+            Ok(Err(AdmitError::Silent)) | Err(_) => return,
         };
         drop(unproven);
         let (node, name) = (self.names.node.name(), one_line(&peer.name));
@@ -159,7 +162,7 @@ impl Listener {
         let closing = async { is_closing.wait_for(|it| *it).await.is_ok() };
         let hung_up = |why| {
             self.log(
-                &self.peers,
+                &self.peer_log,
                 &format!("hung up on the Erlang node {name}: {why}"),
             )
         };
@@ -177,11 +180,12 @@ impl Listener {
     async fn admit(
         &self,
         stream: &mut TcpStream,
-    ) -> Result<(Candidate, SemaphorePermit<'_>), Refusal> {
+    ) -> Result<(ChallengedPeer, SemaphorePermit<'_>), AdmitError> {
         stream.set_nodelay(true)?;
         let peer = handshake::challenge(stream, &self.names.us).await?;
         let name = one_line(&peer.name);
-        let refused = |why: &str| Refusal::Peer(format!("refused the Erlang node {name}: {why}"));
+        let refused =
+            |why: &str| AdmitError::Peer(format!("refused the Erlang node {name}: {why}"));
         let cookie = read_cookie(&self.cookie, &self.names.node).await;
         let cookie = cookie.map_err(|why| refused(&why))?;
         let cookie = cookie.filter(|cookie| peer.knows(cookie)).ok_or_else(|| {
@@ -191,7 +195,7 @@ impl Listener {
             })
         })?;
         if *self.is_closing.borrow() {
-            return Err(Refusal::Silent);
+            return Err(AdmitError::Silent);
         }
         let full = |_| {
             refused(&format!(

@@ -54,7 +54,7 @@ use self::cookie::CookieFile;
 use self::epmd::Registration;
 use self::handshake::Identity;
 use self::listener::Listener;
-use self::names::{BUILT_IN, Named, Names};
+use self::names::{BUILT_IN, Named, RegisteredNames};
 use crate::call::CallId;
 use crate::foreign;
 use crate::gen_server::GenServer;
@@ -247,7 +247,7 @@ impl Erlang {
         };
         let (closed, names) = (
             closed.boxed().shared(),
-            Names::new(self.node, us, self.names),
+            RegisteredNames::new(self.node, us, self.names),
         );
         let listener = Arc::new(Listener::new(names, self.cookie));
         let accepting = Arc::clone(&listener).accept(socket, closed.clone());

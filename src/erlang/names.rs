@@ -21,25 +21,25 @@ use crate::error::Outcome;
 use crate::node::Node;
 
 /// The result of a request.
-pub(super) type Answer = Result<Term, Exception>;
+pub(super) type TermResult = Result<Term, Exception>;
 /// A request that starts when it is first polled.
-pub(super) type Work = BoxFuture<'static, Answer>;
+pub(super) type Work = BoxFuture<'static, TermResult>;
 
 /// The names that every Erlang node has. The first is a process that answers `net_adm:ping`.
 pub(super) const BUILT_IN: [&str; 3] = ["net_kernel", "erlang", "erpc"];
 
 /// The serial in the pids of registered names. Spawned processes have greater serials.
-const OF_NAMES: u32 = 0;
+const REGISTERED_SERIAL: u32 = 0;
 
 /// The handler of an actor type. It receives the key, the id and the call.
-type OfType = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
+type TypeHandler = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sync;
 /// The handler of a module. It receives the function's name and arguments.
-type OfModule = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
+type ModuleHandler = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
 /// The actor type or the module behind a registered name.
 pub(super) enum Named {
-    Type(Arc<OfType>),
-    Module(Arc<OfModule>),
+    Type(Arc<TypeHandler>),
+    Module(Arc<ModuleHandler>),
 }
 
 /// The index of a registered name, which is also the id in its pid.
@@ -47,13 +47,13 @@ pub(super) enum Named {
 pub(super) struct NameId(usize);
 
 /// The registered names of one listener.
-pub(super) struct Names {
+pub(super) struct RegisteredNames {
     pub(super) node: Node,
     pub(super) us: Identity,
     list: Vec<(String, Named)>,
 }
 
-impl Names {
+impl RegisteredNames {
     pub(super) fn new(node: Node, us: Identity, mut list: Vec<(String, Named)>) -> Self {
         let ping = |_, function: String, _| {
             let yes = (function == "is_auth").then(|| Term::atom("yes"));
@@ -66,14 +66,17 @@ impl Names {
     /// Resolves an atom or a pid to a registered name.
     pub(super) fn find(&self, process: &Term) -> Option<NameId> {
         let at = match codec::numbers_of(process) {
-            Some([id, OF_NAMES, creation]) if creation == self.us.creation => id as usize,
+            Some([id, REGISTERED_SERIAL, creation]) if creation == self.us.creation => id as usize,
             _ => self.list.iter().position(|it| process.is_atom(&it.0))?,
         };
         (at < self.list.len()).then_some(NameId(at))
     }
 
     pub(super) fn pid(&self, NameId(at): NameId) -> Term {
-        codec::pid(&self.us.name, [at as u32, OF_NAMES, self.us.creation])
+        codec::pid(
+            &self.us.name,
+            [at as u32, REGISTERED_SERIAL, self.us.creation],
+        )
     }
 
     /// Prepares a request that a process has sent to a name. Also returns the key, if the request
@@ -136,7 +139,7 @@ impl Names {
     }
 
     /// Implements the functions of the module `erlang` that a peer uses to find our processes.
-    fn built_in(&self, function: &str, arguments: &[Term]) -> Answer {
+    fn built_in(&self, function: &str, arguments: &[Term]) -> TermResult {
         match (function, arguments) {
             ("node", []) => Ok(Term::atom(&self.us.name)),
             ("registered", []) => Ok(Term::List(
@@ -184,11 +187,11 @@ fn address(name: &str, request: Term) -> Result<(String, Option<CallId>, Term), 
 
 /// Runs application code in isolation. If the code panics or returns an invalid Erlang term, only
 /// its own caller gets an error.
-fn guarded(code: impl Future<Output = Answer> + Send + 'static) -> Work {
+fn guarded(code: impl Future<Output = TermResult> + Send + 'static) -> Work {
     Box::pin(async move {
         let Ok(answer) = AssertUnwindSafe(code).catch_unwind().await else {
             let text = "the function that answers Erlang has panicked; see the log of the node";
-            return Err(Exception::told(Outcome::Unknown, "crashed", text));
+            return Err(Exception::with_outcome(Outcome::Unknown, "crashed", text));
         };
         let (term, outcome) = match &answer {
             Ok(term) => (term, Outcome::Done),
@@ -197,7 +200,7 @@ fn guarded(code: impl Future<Output = Answer> + Send + 'static) -> Work {
         };
         let lost = |flaw| {
             let text = format!("the answer is not a valid Erlang term: {flaw}");
-            Exception::told(outcome, "answer_lost", text)
+            Exception::with_outcome(outcome, "answer_lost", text)
         };
         term.check().map_err(lost).and(answer)
     })

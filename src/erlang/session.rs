@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use super::codec::{self, DEPTH_MAX};
 use super::exception::{Cause, Exception};
 use super::handshake::Flags;
-use super::names::{Answer, Failed, NameId, Names};
-use super::signal::{Caller, Incoming, Outgoing, Spawn, Watcher};
+use super::names::{Failed, NameId, RegisteredNames, TermResult};
+use super::signal::{ErlangCaller, Incoming, OutgoingSignals, Spawn, Watcher};
 use super::term::Term;
 use crate::error::Outcome;
 use crate::log::throttle::Throttle;
@@ -34,27 +34,27 @@ const BYTES_MAX: usize = 2 * FRAME_MAX;
 const WATCHERS_MAX: usize = 16;
 
 /// Identifies a lane: the sender, the name, and the key if the name is an actor type.
-type Lane = (Option<codec::PidNumbers>, NameId, Option<String>);
-type Job = BoxFuture<'static, Ended>;
+type LaneKey = (Option<codec::PidNumbers>, NameId, Option<String>);
+type JobFuture = BoxFuture<'static, JobResult>;
 
 /// The result of a job, and whom the session must notify.
-enum Ended {
+enum JobResult {
     Request {
-        lane: Lane,
+        lane: LaneKey,
         /// The name or the pid, as the sender addressed it.
         to: Term,
-        caller: Option<Caller>,
-        answer: Answer,
+        caller: Option<ErlangCaller>,
+        answer: TermResult,
         bytes: usize,
     },
-    Process {
+    SpawnedProcess {
         number: u32,
         reason: Term,
     },
 }
 
 /// A spawned process that still runs.
-struct Process {
+struct SpawnedProcess {
     watchers: Vec<Watcher>,
     /// The total size of the frames that spawned the process and added its watchers.
     bytes: usize,
@@ -62,14 +62,14 @@ struct Process {
 
 /// The requests and processes that one peer has started.
 pub(super) struct Session {
-    names: Arc<Names>,
+    names: Arc<RegisteredNames>,
     /// The serial of the pids that this session creates.
     serial: u32,
-    pub(super) outgoing: Outgoing,
-    running: JoinSet<Ended>,
+    pub(super) outgoing: OutgoingSignals,
+    running: JoinSet<JobResult>,
     /// The lanes that have a running job, each with its queued jobs.
-    lanes: HashMap<Lane, VecDeque<Job>>,
-    processes: HashMap<u32, Process>,
+    lanes: HashMap<LaneKey, VecDeque<JobFuture>>,
+    processes: HashMap<u32, SpawnedProcess>,
     last_process: u32,
     /// The number of running or queued jobs, and the total size of their frames.
     jobs: usize,
@@ -78,11 +78,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(names: Arc<Names>, peer: Flags) -> Self {
+    pub(super) fn new(names: Arc<RegisteredNames>, peer: Flags) -> Self {
         Self {
             names,
             serial: rand::random_range(1..=u32::MAX),
-            outgoing: Outgoing::new(peer),
+            outgoing: OutgoingSignals::new(peer),
             running: JoinSet::new(),
             lanes: HashMap::new(),
             processes: HashMap::new(),
@@ -129,7 +129,7 @@ impl Session {
     pub(super) async fn finish_one(&mut self) -> Option<()> {
         // Joining fails only when the runtime shuts down.
         match self.running.join_next().await?.ok()? {
-            Ended::Request {
+            JobResult::Request {
                 lane,
                 to,
                 caller,
@@ -143,7 +143,7 @@ impl Session {
                     None => drop(self.lanes.remove(&lane)),
                 }
             }
-            Ended::Process { number, reason } => {
+            JobResult::SpawnedProcess { number, reason } => {
                 let process = self.processes.remove(&number).expect("it has run");
                 self.bytes -= process.bytes;
                 for watcher in process.watchers {
@@ -160,7 +160,7 @@ impl Session {
         &mut self,
         from: &Term,
         to: Term,
-        caller: Option<Caller>,
+        caller: Option<ErlangCaller>,
         request: Option<Term>,
         bytes: usize,
     ) {
@@ -174,7 +174,7 @@ impl Session {
         };
         let lane = (codec::numbers_of(from), name, key);
         let entry = self.lanes.entry(lane.clone());
-        let job = work.map(move |answer| Ended::Request {
+        let job = work.map(move |answer| JobResult::Request {
             lane,
             to,
             caller,
@@ -192,7 +192,7 @@ impl Session {
         self.bytes += bytes;
     }
 
-    fn answer(&mut self, name: NameId, to: Term, caller: Option<Caller>, answer: Answer) {
+    fn answer(&mut self, name: NameId, to: Term, caller: Option<ErlangCaller>, answer: TermResult) {
         match (caller, answer) {
             (Some(caller), Ok(answer)) => self.outgoing.reply(self.names.pid(name), caller, answer),
             (Some(caller), Err(exception)) => {
@@ -214,7 +214,8 @@ impl Session {
         self.outgoing.spawned(&spawn, self.pid(number));
         let watchers = spawn.watchers();
         let is_watched = !watchers.is_empty();
-        self.processes.insert(number, Process { watchers, bytes });
+        self.processes
+            .insert(number, SpawnedProcess { watchers, bytes });
         let (reference, module, function, arguments) =
             unwrapped(spawn.module, spawn.function, arguments);
         let work = self.names.apply(module.clone(), function, arguments);
@@ -231,7 +232,7 @@ impl Session {
                     exception.into_reason()
                 }
             };
-            Ended::Process { number, reason }
+            JobResult::SpawnedProcess { number, reason }
         });
         self.jobs += 1;
         self.bytes += bytes;
@@ -314,12 +315,12 @@ fn too_large() -> Exception {
     let text = format!(
         "the request has more than {FRAME_MAX} bytes, or more than {DEPTH_MAX} levels of nested terms; send less"
     );
-    Exception::told(Outcome::NotDone, "too_large", text)
+    Exception::with_outcome(Outcome::NotDone, "too_large", text)
 }
 
 /// Logs a failed cast, since no caller waits for the error. A cast that was executed and only lost
 /// its reply has not failed.
-fn log_cast(names: &Names, throttle: &Throttle, to: &Term, exception: &Exception) {
+fn log_cast(names: &RegisteredNames, throttle: &Throttle, to: &Term, exception: &Exception) {
     if !exception.is_done()
         && let Some(suppressed) = throttle.pass()
     {

@@ -2,9 +2,9 @@
 //! tuple, which begins with an opcode, and optionally one more term. An empty frame is a tick
 //! (keepalive).
 
-use super::codec::{self, Reader};
+use super::codec::{self, TermReader};
 use super::handshake::Flags;
-use super::term::{Kind, Term};
+use super::term::{OpaqueKind, Term};
 
 /// The first byte of a frame without an atom cache.
 const PASS_THROUGH: u8 = 112;
@@ -39,13 +39,13 @@ pub(super) enum Incoming {
     Request {
         from: Term,
         to: Term,
-        caller: Option<Caller>,
+        caller: Option<ErlangCaller>,
         request: Option<Term>,
     },
     /// A system message of the module `sys`. `gen_server:stop` sends one, too.
     System {
         to: Term,
-        caller: Caller,
+        caller: ErlangCaller,
     },
     Spawn(Spawn),
     /// A monitor or a link, for a name or a pid.
@@ -64,7 +64,7 @@ pub(super) enum Incoming {
 
 /// A process that waits in `gen_server:call`.
 #[derive(PartialEq, Debug)]
-pub(super) struct Caller {
+pub(super) struct ErlangCaller {
     pid: Term,
     tag: Term,
 }
@@ -94,7 +94,7 @@ pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
     if frame.is_empty() {
         return Some(Incoming::Tick);
     }
-    let mut reader = Reader(frame.strip_prefix(&[PASS_THROUGH])?);
+    let mut reader = TermReader(frame.strip_prefix(&[PASS_THROUGH])?);
     let Term::Tuple(control) = reader.whole()? else {
         return None;
     };
@@ -119,7 +119,7 @@ pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
 
 /// Parses `{'$gen_call', {Pid, Tag}, Request}` or `{'$gen_cast', Request}` element by element, so
 /// that we know the caller even if the request is too large.
-fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incoming> {
+fn read_request(from: &Term, to: &Term, mut reader: TermReader<'_>) -> Option<Incoming> {
     let caller = match (reader.whole_tuple()?, reader.element()?) {
         (2, label) if label.is_atom("$gen_cast") => None,
         (3, label) if label.is_atom("$gen_call") || label.is_atom("system") => {
@@ -127,7 +127,7 @@ fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incomi
                 return None;
             };
             let [pid, tag] = caller.try_into().ok()?;
-            let caller = Caller { pid, tag };
+            let caller = ErlangCaller { pid, tag };
             if label.is_atom("system") {
                 let to = to.clone();
                 return Some(Incoming::System { to, caller });
@@ -144,7 +144,7 @@ fn read_request(from: &Term, to: &Term, mut reader: Reader<'_>) -> Option<Incomi
     })
 }
 
-fn read_spawn(fields: &[Term], mut reader: Reader<'_>) -> Option<Spawn> {
+fn read_spawn(fields: &[Term], mut reader: TermReader<'_>) -> Option<Spawn> {
     let [id, parent, _leader, Term::Tuple(code), options, ..] = fields else {
         return None;
     };
@@ -177,19 +177,19 @@ fn watch(pid: &Term, of: &Term, monitor: Option<&Term>) -> Incoming {
     Incoming::Watch { of, watcher }
 }
 
-impl Caller {
+impl ErlangCaller {
     /// The monitor in `Monitor` or `[_ | Monitor]`. The tag of `multi_call` in OTP 25 has none.
     fn monitor(&self) -> Option<Term> {
         let end =
             codec::head_and_tail(&self.tag).map_or_else(|| self.tag.clone(), |(_, tail)| tail);
-        end.is(Kind::Reference).then_some(end)
+        end.is(OpaqueKind::Reference).then_some(end)
     }
 
     /// The alias in `[alias | Alias]` or `[[alias | Alias] | _]`.
     fn alias(&self) -> Option<Term> {
         let (head, tail) = codec::head_and_tail(&self.tag)?;
         let (label, alias) = codec::head_and_tail(&head).unwrap_or((head, tail));
-        (label.is_atom("alias") && alias.is(Kind::Reference)).then_some(alias)
+        (label.is_atom("alias") && alias.is(OpaqueKind::Reference)).then_some(alias)
     }
 }
 
@@ -208,12 +208,12 @@ impl Spawn {
 
 /// The send buffer for one peer.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingSignals {
     peer: Flags,
     bytes: Vec<u8>,
 }
 
-impl Outgoing {
+impl OutgoingSignals {
     pub(super) fn new(peer: Flags) -> Self {
         let bytes = Vec::new();
         Self { peer, bytes }
@@ -229,7 +229,7 @@ impl Outgoing {
 
     /// Replies to a call. The reply goes to the alias if there is one, so a caller that has timed
     /// out never sees it.
-    pub(super) fn reply(&mut self, server: Term, caller: Caller, answer: Term) {
+    pub(super) fn reply(&mut self, server: Term, caller: ErlangCaller, answer: Term) {
         let (number, fields) = match caller.alias() {
             Some(alias) if self.peer.has(Flags::ALTERNATE_ACTION) => (
                 ALTERNATE_ACTION,
@@ -243,7 +243,7 @@ impl Outgoing {
 
     /// Fails a call. An Erlang caller learns of a crash through its monitor, so this sends `DOWN`.
     /// If we do not know the monitor, the reply is `{error, Reason}`.
-    pub(super) fn fail(&mut self, called: Term, server: Term, caller: Caller, reason: Term) {
+    pub(super) fn fail(&mut self, called: Term, server: Term, caller: ErlangCaller, reason: Term) {
         match caller.monitor() {
             Some(monitor) => self.frame(DOWN, [called, caller.pid, monitor, reason], None),
             None => self.reply(server, caller, Term::tuple([Term::atom("error"), reason])),
@@ -253,7 +253,7 @@ impl Outgoing {
     /// Sends the parent the pid of its new process, or an atom with the reason why the spawn
     /// failed.
     pub(super) fn spawned(&mut self, spawn: &Spawn, result: Term) {
-        let is_there = result.is(Kind::Pid);
+        let is_there = result.is(OpaqueKind::Pid);
         let flags =
             i128::from(is_there && spawn.links) | i128::from(is_there && spawn.monitors) << 1;
         let (id, parent) = (spawn.id.clone(), spawn.parent.clone());

@@ -43,13 +43,13 @@ pub enum Term {
 /// kept as it was received.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opaque {
-    pub(super) kind: Kind,
+    pub(super) kind: OpaqueKind,
     /// The encoding in the external term format.
     pub(super) bytes: Box<[u8]>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Kind {
+pub(super) enum OpaqueKind {
     Pid,
     Reference,
     Port,
@@ -77,10 +77,10 @@ impl Term {
 
     /// Whether this is an integer, of whatever size.
     pub fn is_integer(&self) -> bool {
-        matches!(self, Self::Integer(_)) || self.is(Kind::Integer)
+        matches!(self, Self::Integer(_)) || self.is(OpaqueKind::Integer)
     }
 
-    pub(super) fn is(&self, kind: Kind) -> bool {
+    pub(super) fn is(&self, kind: OpaqueKind) -> bool {
         matches!(self, Self::Opaque(it) if it.kind == kind)
     }
 

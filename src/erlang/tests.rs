@@ -11,9 +11,9 @@ use proptest::sample::Index;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::runtime::Runtime;
 
-use super::codec::{self, Reader};
+use super::codec::{self, TermReader};
 use super::handshake::{Flags, Identity};
-use super::names::{Named, Names};
+use super::names::{Named, RegisteredNames};
 use super::session::{FRAME_MAX, Session};
 use super::{Exception, Term, connection, signal};
 use crate::node::Node;
@@ -44,7 +44,7 @@ fn captured(text: &str) -> (Flags, Vec<Vec<u8>>) {
 
 /// Registers the module `interface`, where `reward_player` returns its amount and `hang` never
 /// returns. Also returns a counter of started functions.
-async fn names() -> (Arc<Names>, Arc<AtomicUsize>) {
+async fn names() -> (Arc<RegisteredNames>, Arc<AtomicUsize>) {
     let node = Node::builder("a").solo().start().await.unwrap();
     let begun = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&begun);
@@ -61,7 +61,7 @@ async fn names() -> (Arc<Names>, Arc<AtomicUsize>) {
         creation: 7,
     };
     let list = vec![("interface".to_owned(), Named::Module(Arc::new(interface)))];
-    (Arc::new(Names::new(node, us, list)), begun)
+    (Arc::new(RegisteredNames::new(node, us, list)), begun)
 }
 
 /// Feeds a frame to the session, and returns the terms of each frame that it sends in response.
@@ -69,9 +69,9 @@ async fn answers(session: &mut Session, frame: &[u8]) -> Option<Vec<Vec<Term>>> 
     session.receive(signal::read(frame)?, frame.len());
     while session.finish_one().await.is_some() {}
     let bytes = session.outgoing.take();
-    let mut frames = Reader(&bytes);
+    let mut frames = TermReader(&bytes);
     let terms = |frame: &[u8]| {
-        let mut terms = Reader(frame.get(1..).unwrap_or_default());
+        let mut terms = TermReader(frame.get(1..).unwrap_or_default());
         std::iter::from_fn(|| terms.whole()).collect()
     };
     Some(std::iter::from_fn(|| frames.sized(4)).map(terms).collect())

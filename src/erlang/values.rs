@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use super::codec::{self, bytes_of};
 use super::exception::Exception;
 use super::term::Term;
-use super::writer::{self, Writer};
+use super::writer::{self, TermSerializer};
 use crate::call::CallId;
 use crate::foreign;
 
@@ -33,7 +33,9 @@ impl Term {
     /// The value cannot be serialized. The exception reports that the call was executed, and that
     /// its reply is lost.
     pub fn of(value: &impl Serialize) -> Result<Self, Exception> {
-        value.serialize(Writer).map_err(Exception::answer_lost)
+        value
+            .serialize(TermSerializer)
+            .map_err(Exception::answer_lost)
     }
 
     /// Converts the term to an actor's key: the text of a binary, a string, an atom or an integer.

@@ -18,10 +18,10 @@ impl ser::Error for Error {
     }
 }
 
-type Written = Result<Term, Error>;
+type SerializeResult = Result<Term, Error>;
 
 /// Serializes one value.
-pub(super) struct Writer;
+pub(super) struct TermSerializer;
 
 /// Converts a float. Erlang has only finite floats, so the others become atoms.
 pub(super) fn float(number: f64) -> Term {
@@ -52,22 +52,22 @@ fn tag(of_type: &str, variant: &str) -> Term {
 
 macro_rules! simple {
     ($($write:ident($($value:ident: $kind:ty)?) $term:expr;)*) => { $(
-        fn $write(self, $($value: $kind)?) -> Written {
+        fn $write(self, $($value: $kind)?) -> SerializeResult {
             Ok($term)
         }
     )* };
 }
 
-impl Serializer for Writer {
+impl Serializer for TermSerializer {
     type Ok = Term;
     type Error = Error;
-    type SerializeSeq = Items;
-    type SerializeTuple = Items;
-    type SerializeTupleStruct = Items;
-    type SerializeTupleVariant = Items;
-    type SerializeMap = Pairs;
-    type SerializeStruct = Pairs;
-    type SerializeStructVariant = Pairs;
+    type SerializeSeq = SeqSerializer;
+    type SerializeTuple = SeqSerializer;
+    type SerializeTupleStruct = SeqSerializer;
+    type SerializeTupleVariant = SeqSerializer;
+    type SerializeMap = MapSerializer;
+    type SerializeStruct = MapSerializer;
+    type SerializeStructVariant = MapSerializer;
 
     simple! {
         serialize_bool(it: bool) Term::atom(it.to_string());
@@ -91,15 +91,19 @@ impl Serializer for Writer {
         serialize_unit_struct(_name: &'static str) Term::atom("nil");
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> SerializeResult {
         value.serialize(self)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(
+        self,
+        _: &str,
+        value: &T,
+    ) -> SerializeResult {
         value.serialize(self)
     }
 
-    fn serialize_unit_variant(self, of: &str, _: u32, variant: &str) -> Written {
+    fn serialize_unit_variant(self, of: &str, _: u32, variant: &str) -> SerializeResult {
         Ok(tag(of, variant))
     }
 
@@ -109,7 +113,7 @@ impl Serializer for Writer {
         _: u32,
         variant: &str,
         value: &T,
-    ) -> Written {
+    ) -> SerializeResult {
         // The type of `Ok(())` has no payload, so it becomes a bare atom. `Ok(None)` has a payload.
         let (is_empty, value) = (size_of_val(value) == 0, value.serialize(self)?);
         Ok(match is_empty && value.is_atom("nil") {
@@ -118,16 +122,16 @@ impl Serializer for Writer {
         })
     }
 
-    fn serialize_seq(self, _: Option<usize>) -> Result<Items, Error> {
-        Ok(Items(Vec::new()))
+    fn serialize_seq(self, _: Option<usize>) -> Result<SeqSerializer, Error> {
+        Ok(SeqSerializer(Vec::new()))
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Items, Error> {
-        Ok(Items(Vec::new()))
+    fn serialize_tuple(self, _: usize) -> Result<SeqSerializer, Error> {
+        Ok(SeqSerializer(Vec::new()))
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Items, Error> {
-        Ok(Items(Vec::new()))
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<SeqSerializer, Error> {
+        Ok(SeqSerializer(Vec::new()))
     }
 
     fn serialize_tuple_variant(
@@ -136,16 +140,16 @@ impl Serializer for Writer {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<Items, Error> {
-        Ok(Items(vec![tag(of, variant)]))
+    ) -> Result<SeqSerializer, Error> {
+        Ok(SeqSerializer(vec![tag(of, variant)]))
     }
 
-    fn serialize_map(self, _: Option<usize>) -> Result<Pairs, Error> {
-        Ok(Pairs::default())
+    fn serialize_map(self, _: Option<usize>) -> Result<MapSerializer, Error> {
+        Ok(MapSerializer::default())
     }
 
-    fn serialize_struct(self, _: &str, _: usize) -> Result<Pairs, Error> {
-        Ok(Pairs::default())
+    fn serialize_struct(self, _: &str, _: usize) -> Result<MapSerializer, Error> {
+        Ok(MapSerializer::default())
     }
 
     fn serialize_struct_variant(
@@ -154,26 +158,26 @@ impl Serializer for Writer {
         _: u32,
         variant: &str,
         _: usize,
-    ) -> Result<Pairs, Error> {
+    ) -> Result<MapSerializer, Error> {
         let (tag, pairs) = (Some(tag(of, variant)), Vec::new());
-        Ok(Pairs { tag, pairs })
+        Ok(MapSerializer { tag, pairs })
     }
 }
 
 /// The elements of a list or a tuple.
-pub(super) struct Items(Vec<Term>);
+pub(super) struct SeqSerializer(Vec<Term>);
 
 macro_rules! items {
     ($($of:ident $add:ident $term:ident,)*) => { $(
-        impl ser::$of for Items {
+        impl ser::$of for SeqSerializer {
             type Ok = Term;
             type Error = Error;
 
             fn $add<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
-                value.serialize(Writer).map(|item| self.0.push(item))
+                value.serialize(TermSerializer).map(|item| self.0.push(item))
             }
 
-            fn end(self) -> Written {
+            fn end(self) -> SerializeResult {
                 Ok(Term::$term(self.0))
             }
         }
@@ -189,26 +193,27 @@ items! {
 
 /// The pairs of a map. For a struct variant, also the atom that tags them.
 #[derive(Default)]
-pub(super) struct Pairs {
+pub(super) struct MapSerializer {
     tag: Option<Term>,
     pairs: Vec<(Term, Term)>,
 }
 
-impl ser::SerializeMap for Pairs {
+impl ser::SerializeMap for MapSerializer {
     type Ok = Term;
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
-        self.pairs.push((key.serialize(Writer)?, Term::Integer(0)));
+        self.pairs
+            .push((key.serialize(TermSerializer)?, Term::Integer(0)));
         Ok(())
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Error> {
         let (_, place) = self.pairs.last_mut().expect("its key comes first");
-        value.serialize(Writer).map(|value| *place = value)
+        value.serialize(TermSerializer).map(|value| *place = value)
     }
 
-    fn end(self) -> Written {
+    fn end(self) -> SerializeResult {
         Ok(match self.tag {
             Some(tag) => Term::tuple([tag, Term::Map(self.pairs)]),
             None => Term::Map(self.pairs),
@@ -218,15 +223,15 @@ impl ser::SerializeMap for Pairs {
 
 macro_rules! fields {
     ($($of:ident,)*) => { $(
-        impl ser::$of for Pairs {
+        impl ser::$of for MapSerializer {
             type Ok = Term;
             type Error = Error;
 
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
-                value.serialize(Writer).map(|value| self.pairs.push((Term::atom(name), value)))
+                value.serialize(TermSerializer).map(|value| self.pairs.push((Term::atom(name), value)))
             }
 
-            fn end(self) -> Written {
+            fn end(self) -> SerializeResult {
                 ser::SerializeMap::end(self)
             }
         }

@@ -134,8 +134,8 @@ impl<'de> Deserializer<'de> for Loose<'de> {
                 None => visitor.visit_borrowed_bytes(it.as_bytes()),
             },
             Value::Binary(bytes) | Value::Ext(_, bytes) => visitor.visit_borrowed_bytes(bytes),
-            Value::Array(items) => Items::read(items, items.len(), visitor),
-            Value::Map(pairs) => visitor.visit_map(Pairs(pairs.iter(), &Value::Nil)),
+            Value::Array(items) => SeqReader::read(items, items.len(), visitor),
+            Value::Map(pairs) => visitor.visit_map(MapReader(pairs.iter(), &Value::Nil)),
         }
     }
 
@@ -156,8 +156,8 @@ impl<'de> Deserializer<'de> for Loose<'de> {
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
-            Value::Array(items) => Items::read(items, len, visitor),
-            only => Items::read(slice::from_ref(only), len, visitor),
+            Value::Array(items) => SeqReader::read(items, len, visitor),
+            only => SeqReader::read(slice::from_ref(only), len, visitor),
         }
     }
 
@@ -177,9 +177,13 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let (name, content) = match self.0 {
-            Value::Map(pairs) if pairs.len() == 1 => (&pairs[0].0, Content::Value(&pairs[0].1)),
-            Value::Array(items) if !items.is_empty() => (&items[0], Content::Items(&items[1..])),
-            name => (name, Content::Items(&[])),
+            Value::Map(pairs) if pairs.len() == 1 => {
+                (&pairs[0].0, VariantContent::Value(&pairs[0].1))
+            }
+            Value::Array(items) if !items.is_empty() => {
+                (&items[0], VariantContent::SeqReader(&items[1..]))
+            }
+            name => (name, VariantContent::SeqReader(&[])),
         };
         let Some(name) = name.as_str() else {
             let names = names.join(", ");
@@ -187,7 +191,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
                 "expected one of these names, alone or with its values: {names}"
             )));
         };
-        visitor.visit_enum(Variant(as_in_rust(name, names), content))
+        visitor.visit_enum(LooseVariant(match_variant(name, names), content))
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -205,13 +209,13 @@ impl<'de> Deserializer<'de> for Loose<'de> {
 }
 
 /// The items of a list or a tuple.
-struct Items<'a> {
+struct SeqReader<'a> {
     left: slice::Iter<'a, Value>,
     /// How many more fields the type has than there are items left.
     gaps: usize,
 }
 
-impl<'a> Items<'a> {
+impl<'a> SeqReader<'a> {
     fn read<V: Visitor<'a>>(items: &'a [Value], len: usize, visitor: V) -> Result<V::Value, Error> {
         let mut reader = Self {
             left: items.iter(),
@@ -234,7 +238,7 @@ fn too_many() -> Error {
     Error::Other("a list has too many values".to_owned())
 }
 
-impl<'de> SeqAccess<'de> for Items<'de> {
+impl<'de> SeqAccess<'de> for SeqReader<'de> {
     type Error = Error;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
@@ -256,7 +260,7 @@ macro_rules! of_next_item {
 }
 
 /// Deserializes the next field.
-impl<'de> Deserializer<'de> for &mut Items<'de> {
+impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
     type Error = Error;
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -283,9 +287,9 @@ impl<'de> Deserializer<'de> for &mut Items<'de> {
 }
 
 /// The pairs of a map, and the value of the key that was read last.
-struct Pairs<'a>(slice::Iter<'a, (Value, Value)>, &'a Value);
+struct MapReader<'a>(slice::Iter<'a, (Value, Value)>, &'a Value);
 
-impl<'de> MapAccess<'de> for Pairs<'de> {
+impl<'de> MapAccess<'de> for MapReader<'de> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -306,7 +310,7 @@ impl<'de> MapAccess<'de> for Pairs<'de> {
 
 /// Returns the variant name that matches `name` regardless of case and underscores, if exactly one
 /// does. Otherwise returns `name`. Erlang's `error` means `Err`.
-fn as_in_rust<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
+fn match_variant<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
     if (name, names) == ("error", &["Ok", "Err"][..]) {
         return "Err";
     }
@@ -323,23 +327,23 @@ fn as_in_rust<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
 }
 
 /// The name of a variant, and its content.
-struct Variant<'a>(&'a str, Content<'a>);
+struct LooseVariant<'a>(&'a str, VariantContent<'a>);
 
-enum Content<'a> {
+enum VariantContent<'a> {
     /// The value under the name.
     Value(&'a Value),
     /// The items after the name in a list. A name that stands alone has none.
-    Items(&'a [Value]),
+    SeqReader(&'a [Value]),
 }
 
-impl<'de> EnumAccess<'de> for Variant<'de> {
+impl<'de> EnumAccess<'de> for LooseVariant<'de> {
     type Error = Error;
-    type Variant = Content<'de>;
+    type Variant = VariantContent<'de>;
 
     fn variant_seed<V: DeserializeSeed<'de>>(
         self,
         seed: V,
-    ) -> Result<(V::Value, Content<'de>), Error> {
+    ) -> Result<(V::Value, VariantContent<'de>), Error> {
         Ok((
             seed.deserialize(BorrowedStrDeserializer::new(self.0))?,
             self.1,
@@ -347,12 +351,12 @@ impl<'de> EnumAccess<'de> for Variant<'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Content<'de> {
+impl<'de> VariantAccess<'de> for VariantContent<'de> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {
         match self {
-            Self::Items([]) | Self::Value(Value::Nil) => Ok(()),
+            Self::SeqReader([]) | Self::Value(Value::Nil) => Ok(()),
             Self::Value(Value::Array(items)) if items.is_empty() => Ok(()),
             _ => Err(too_many()),
         }
@@ -360,16 +364,16 @@ impl<'de> VariantAccess<'de> for Content<'de> {
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
         match self {
-            Self::Value(only) | Self::Items([only]) => seed.deserialize(Loose(only)),
-            Self::Items([]) => seed.deserialize(Loose(&Value::Nil)),
-            Self::Items(_) => Err(too_many()),
+            Self::Value(only) | Self::SeqReader([only]) => seed.deserialize(Loose(only)),
+            Self::SeqReader([]) => seed.deserialize(Loose(&Value::Nil)),
+            Self::SeqReader(_) => Err(too_many()),
         }
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
         match self {
             Self::Value(content) => Loose(content).deserialize_tuple(len, visitor),
-            Self::Items(items) => Items::read(items, len, visitor),
+            Self::SeqReader(items) => SeqReader::read(items, len, visitor),
         }
     }
 
@@ -379,10 +383,10 @@ impl<'de> VariantAccess<'de> for Content<'de> {
         visitor: V,
     ) -> Result<V::Value, Error> {
         match self {
-            Self::Value(content) | Self::Items([content @ Value::Map(_)]) => {
+            Self::Value(content) | Self::SeqReader([content @ Value::Map(_)]) => {
                 Loose(content).deserialize_any(visitor)
             }
-            Self::Items(items) => Items::read(items, fields.len(), visitor),
+            Self::SeqReader(items) => SeqReader::read(items, fields.len(), visitor),
         }
     }
 }
@@ -433,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn the_way_back_is_left_out_wherever_it_is() {
+    fn the_reply_to_can_be_omitted_in_any_position() {
         for (text, wanted) in [
             (r#"{"Reward":[5]}"#, "Reward(5, ReplyTo)"),
             (r#"{"Reward":-5}"#, "Reward(-5, ReplyTo)"),
@@ -479,13 +483,13 @@ mod tests {
     #[test]
     fn a_name_in_another_case_counts_only_if_one_variant_has_it() {
         let names = ["AddItem", "Set", "SET"];
-        assert_eq!(as_in_rust("add_item", &names), "AddItem");
-        assert_eq!(as_in_rust("SET", &names), "SET");
-        assert_eq!(as_in_rust("set", &names), "set");
+        assert_eq!(match_variant("add_item", &names), "AddItem");
+        assert_eq!(match_variant("SET", &names), "SET");
+        assert_eq!(match_variant("set", &names), "set");
     }
 
     #[test]
-    fn what_is_no_call_is_told_why() {
+    fn an_invalid_call_gets_the_reason() {
         for (text, wanted) in [
             (r#"{"Reward":[]}"#, "too few"),
             (r#""Reward""#, "too few"),

@@ -50,7 +50,7 @@ impl<G: GenServer> Server<G> {
         &self,
         ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,
     ) -> BoxStream<'static, Result<T, CallError>> {
-        let versions = match self.key().and_then(|key| self.calls.versions(key)) {
+        let versions = match self.key().and_then(|key| self.transport.versions(key)) {
             Ok(versions) => versions,
             Err(CallError::Leaving) => return stream::empty().boxed(),
             Err(error) => return stream::iter([Err(error)]).boxed(),
@@ -98,7 +98,7 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// The key is invalid, or this node is leaving. While the node cannot answer, this waits.
     pub async fn changed(&self, since: &mut Version) -> Result<(), CallError> {
-        let mut versions = self.calls.versions(self.key()?)?;
+        let mut versions = self.transport.versions(self.key()?)?;
         *since = later(&mut versions, *since).await?;
         Ok(())
     }
@@ -116,8 +116,8 @@ impl<G: GenServer> Server<G> {
                 Err(error) if error.is_temporary() => {}
                 known => return known,
             }
-            self.calls
-                .sleep(tries::pause(pauses, self.calls.random()))
+            self.transport
+                .sleep(tries::backoff(pauses, self.transport.random()))
                 .await;
             pauses = pauses.saturating_add(1);
         }

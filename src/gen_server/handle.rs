@@ -14,7 +14,7 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
-use crate::call::{self, CallId, Calls, Handler, ListedTimer};
+use crate::call::{self, CallId, CallTransport, Handler, ListedTimer};
 use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
@@ -22,22 +22,22 @@ use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::Cast;
-use crate::protocol::types::{Key, KeyRef, Kind, RequestId};
+use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
 use crate::trace::Trace;
 
-use super::tries::{self, RETRIES_MAX, Tries, UnderWay};
+use super::tries::{self, InFlightTry, RETRIES_MAX, Tries};
 use super::{Context, GenServer, ReplyTo};
 
 /// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
 /// contacted. A handle does not keep its node running.
 pub struct Server<G> {
-    pub(super) calls: Arc<dyn Calls>,
+    pub(super) transport: Arc<dyn CallTransport>,
     name: SmolStr,
     /// The client's call id, if it gave one.
     once: Option<Arc<Tries>>,
     /// For how long a call is retried.
     retries: Option<Duration>,
-    patience: Option<Duration>,
+    call_timeout: Option<Duration>,
     /// Whether calls are durable: an answer waits for the disks.
     is_durable: bool,
     /// The handler that created this handle.
@@ -65,19 +65,19 @@ impl<G: GenServer> Context<G> {
         });
         Server {
             handler: Some(Arc::clone(handler)),
-            ..Server::new(self.calls(), key)
+            ..Server::new(self.transport(), key)
         }
     }
 }
 
 impl<G: GenServer> Server<G> {
-    pub(crate) fn new(calls: &Arc<dyn Calls>, name: &str) -> Self {
+    pub(crate) fn new(transport: &Arc<dyn CallTransport>, name: &str) -> Self {
         Self {
-            calls: Arc::clone(calls),
+            transport: Arc::clone(transport),
             name: name.into(),
             once: None,
             retries: None,
-            patience: None,
+            call_timeout: None,
             is_durable: G::SURE,
             handler: None,
             of: PhantomData,
@@ -169,7 +169,7 @@ impl<G: GenServer> Server<G> {
             None => Some(cast),
         };
         match cast {
-            Some(Cast { request, .. }) => self.calls.ask(key, request, None).map(drop),
+            Some(Cast { request, .. }) => self.transport.ask(key, request, None).map(drop),
             None => Ok(()),
         }
     }
@@ -180,7 +180,7 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn timers(&self) -> Result<Vec<TimerInfo>, CallError> {
-        let timers: Vec<ListedTimer> = self.look(call::timers()).await?;
+        let timers: Vec<ListedTimer> = self.read_without_handler(call::timers()).await?;
         Ok(timers.into_iter().map(ListedTimer::info).collect())
     }
 
@@ -190,13 +190,16 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`]. A node of 0.2.4 or earlier cannot answer this.
     pub async fn state(&self) -> Result<Option<G::State>, CallError> {
-        let written: Option<Blob> = self.look(call::state()).await?;
+        let written: Option<Blob> = self.read_without_handler(call::state()).await?;
         let state = written.map(|written| encoding::read_state(G::VERSION, &written));
         state.transpose().map_err(CallError::Codec)
     }
 
     /// Sends a read-only request that needs no handler.
-    async fn look<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
+    async fn read_without_handler<T: DeserializeOwned>(
+        &self,
+        asked: Request,
+    ) -> Result<T, CallError> {
         let server = Self {
             retries: self.retries,
             ..self.for_reads()
@@ -287,8 +290,11 @@ impl<G: GenServer> Server<G> {
     /// [`Config::call_timeout`](crate::config::Config::call_timeout).
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Self {
-        let patience = Some(timeout);
-        Self { patience, ..self }
+        let call_timeout = Some(timeout);
+        Self {
+            call_timeout,
+            ..self
+        }
     }
 
     /// Makes calls and deletions through the returned handle durable. They are answered only when
@@ -329,7 +335,7 @@ impl<G: GenServer> Server<G> {
 
     pub(super) fn key(&self) -> Result<KeyRef<'_>, CallError> {
         Key::check(&self.name).map_err(CallError::Key)?;
-        Ok(KeyRef::new(Kind::of(G::NAME), &self.name))
+        Ok(KeyRef::new(ActorKind::of(G::NAME), &self.name))
     }
 
     /// Builds a request. `request` gets the id and the call chain.
@@ -346,7 +352,7 @@ impl<G: GenServer> Server<G> {
         }
         let id = self
             .id()
-            .or_else(|| self.retries.map(|_| RequestId(self.calls.random())));
+            .or_else(|| self.retries.map(|_| RequestId(self.transport.random())));
         let request = request(id, waiting).map_err(CallError::Codec)?;
         Ok((key, request))
     }
@@ -357,7 +363,7 @@ impl<G: GenServer> Server<G> {
         request: Result<(KeyRef<'_>, Request), CallError>,
     ) -> Result<T, CallError> {
         let tries = self.once.as_deref();
-        let meter = self.calls.meter(Kind::of(G::NAME), G::NAME);
+        let meter = self.transport.meter(ActorKind::of(G::NAME), G::NAME);
         let reading = meter.map(Meter::begin);
         let answer = match (request, self.retries) {
             (Ok((key, request)), None) => {
@@ -389,9 +395,9 @@ impl<G: GenServer> Server<G> {
 
     /// Whether a retry can help. A deadlocked handler must end, so that the others in the cycle can
     /// proceed.
-    fn may_pass(&self, error: &CallError) -> bool {
-        let is_in_circle = *error == CallError::Loop && call::running().is_some();
-        error.is_temporary() && !is_in_circle && !self.calls.is_leaving()
+    fn should_retry(&self, error: &CallError) -> bool {
+        let is_deadlocked = *error == CallError::Loop && call::running().is_some();
+        error.is_temporary() && !is_deadlocked && !self.transport.is_leaving()
     }
 
     /// Retries with backoff until a retry cannot help, or the deadline has passed.
@@ -404,20 +410,22 @@ impl<G: GenServer> Server<G> {
         // The request has its id already, if it needs one.
         let own = Tries::new(RequestId(0));
         let tries = self.once.as_deref().unwrap_or(&own);
-        let (mut over, mut pauses) = (self.calls.sleep(time), 0);
+        let (mut over, mut pauses) = (self.transport.sleep(time), 0);
         loop {
             let request = self.stamped(request.clone(), Some(tries));
             let made_ms = request.made_ms;
             let tried = pin!(self.try_once(key, request, Some(tries)));
             let error = match select(tried, &mut over).await {
-                Either::Left((Err(error), _)) if self.may_pass(&error) => error,
+                Either::Left((Err(error), _)) if self.should_retry(&error) => error,
                 Either::Left((known, _)) => return known,
                 Either::Right(_) => {
                     let timeout_ms = clock::ms_of(time);
                     return Err(tries.failed(CallError::Unknown { timeout_ms }, false, made_ms));
                 }
             };
-            let pause = self.calls.sleep(tries::pause(pauses, self.calls.random()));
+            let pause = self
+                .transport
+                .sleep(tries::backoff(pauses, self.transport.random()));
             if let Either::Left(_) = select(&mut over, pause).await {
                 return Err(error);
             }
@@ -427,7 +435,7 @@ impl<G: GenServer> Server<G> {
 
     /// Stamps a request with the time and the spans that its handler will see.
     fn stamped(&self, request: Request, tries: Option<&Tries>) -> Request {
-        let now_ms = self.calls.now_ms();
+        let now_ms = self.transport.now_ms();
         let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
         Request {
             made_ms,
@@ -446,7 +454,7 @@ impl<G: GenServer> Server<G> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
         let outcome = self.send(key, request).await;
-        under_way.into_iter().for_each(UnderWay::end);
+        under_way.into_iter().for_each(InFlightTry::end);
         let by_server = outcome.is_ok();
         let answered =
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
@@ -458,13 +466,13 @@ impl<G: GenServer> Server<G> {
 
     async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {
         if let Some(handler) = &self.handler {
-            let backed_up = handler.backed_up(&*self.calls, self.patience);
+            let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;
         }
         if self.is_durable {
             return Box::pin(self.send_durable(key, request)).await;
         }
-        let asked = self.calls.ask(key, request, self.patience)?;
+        let asked = self.transport.ask(key, request, self.call_timeout)?;
         asked.outcome().await
     }
 
@@ -475,13 +483,13 @@ impl<G: GenServer> Server<G> {
                 G::NAME
             )));
         }
-        let since = self.calls.begin_durable()?;
+        let since = self.transport.begin_durable()?;
         let outcome = self
-            .calls
-            .ask(key, request, self.patience)?
+            .transport
+            .ask(key, request, self.call_timeout)?
             .outcome()
             .await?;
-        self.calls.on_disk(since, self.patience).await?;
+        self.transport.on_disk(since, self.call_timeout).await?;
         Ok(outcome)
     }
 }
@@ -489,11 +497,11 @@ impl<G: GenServer> Server<G> {
 impl<G> Clone for Server<G> {
     fn clone(&self) -> Self {
         Self {
-            calls: Arc::clone(&self.calls),
+            transport: Arc::clone(&self.transport),
             name: self.name.clone(),
             once: self.once.clone(),
             retries: self.retries,
-            patience: self.patience,
+            call_timeout: self.call_timeout,
             is_durable: self.is_durable,
             handler: self.handler.clone(),
             of: PhantomData,

@@ -27,7 +27,7 @@ pub struct Timer<'a, G> {
 }
 
 /// When a timer first fires.
-enum First {
+enum FirstFiring {
     After(Duration),
     At(SystemTime),
 }
@@ -64,9 +64,11 @@ impl<G: GenServer> Context<G> {
     /// The call cannot be serialized, or is too large.
     pub fn send_after(&self, after: Duration, call: G::Call) -> Result<(), BoxError> {
         let after = clock::ms_of(after);
-        let due = self.calls().now_ms().saturating_add(after);
+        let due = self.transport().now_ms().saturating_add(after);
         let call = encoding::collect(|to| encoding::append(&call, to))?;
-        lock(&self.timers).push(TimerChange::Set(snapshot::Timer::new(due, after, call)));
+        lock(&self.timers).push(TimerChange::Set(snapshot::StoredTimer::new(
+            due, after, call,
+        )));
         Ok(())
     }
 
@@ -80,12 +82,12 @@ impl<G: GenServer> Context<G> {
 impl<G: GenServer> Timer<'_, G> {
     /// The actor gets `call` once, `delay` after [`Context::now`].
     pub fn after(self, delay: Duration, call: G::Call) -> Result<(), BoxError> {
-        self.set(First::After(delay), None, &call)
+        self.set(FirstFiring::After(delay), None, &call)
     }
 
     /// The actor gets `call` once, at that time. If the time has passed, the timer is due at once.
     pub fn at(self, time: SystemTime, call: G::Call) -> Result<(), BoxError> {
-        self.set(First::At(time), None, &call)
+        self.set(FirstFiring::At(time), None, &call)
     }
 
     /// The actor gets `call` periodically, starting one `period` after [`Context::now`]. The period
@@ -94,7 +96,7 @@ impl<G: GenServer> Timer<'_, G> {
     /// The timer keeps firing if a handler fails or panics. It does not drift: after a late firing,
     /// the next one is on schedule, and those missed in between are skipped.
     pub fn every(self, period: Duration, call: G::Call) -> Result<(), BoxError> {
-        self.set(First::After(period), Some(period), &call)
+        self.set(FirstFiring::After(period), Some(period), &call)
     }
 
     /// Like [`every`](Self::every), with the first firing at that time. Firings in the past are
@@ -106,7 +108,7 @@ impl<G: GenServer> Timer<'_, G> {
         period: Duration,
         call: G::Call,
     ) -> Result<(), BoxError> {
-        self.set(First::At(first), Some(period), &call)
+        self.set(FirstFiring::At(first), Some(period), &call)
     }
 
     /// Whether the timer is due by [`Context::now`], but has not fired yet. A call can overtake a
@@ -115,7 +117,7 @@ impl<G: GenServer> Timer<'_, G> {
     ///
     /// This reports the timer as it was before this handler ran.
     pub fn is_due(&self) -> bool {
-        self.cx.moment.due.contains(&self.name)
+        self.cx.time.due.contains(&self.name)
     }
 
     /// Cancels the timer, if it is set. It will not fire, even if it is already due.
@@ -126,7 +128,12 @@ impl<G: GenServer> Timer<'_, G> {
         }
     }
 
-    fn set(self, first: First, period: Option<Duration>, call: &G::Call) -> Result<(), BoxError> {
+    fn set(
+        self,
+        first: FirstFiring,
+        period: Option<Duration>,
+        call: &G::Call,
+    ) -> Result<(), BoxError> {
         let Self { cx, name } = self;
         Key::check(&name).map_err(|reason| format!("bad name of a timer: {reason}"))?;
         if period == Some(Duration::ZERO) {
@@ -136,16 +143,16 @@ impl<G: GenServer> Timer<'_, G> {
         }
         let call = encoding::collect(|to| encoding::append(call, to))?;
         let (due, after) = match first {
-            First::After(delay) => {
+            FirstFiring::After(delay) => {
                 let after = clock::ms_of(delay);
-                (cx.moment.now_ms.saturating_add(after), after)
+                (cx.time.now_ms.saturating_add(after), after)
             }
-            First::At(time) => (clock::to_ms(time), u64::MAX),
+            FirstFiring::At(time) => (clock::to_ms(time), u64::MAX),
         };
-        let timer = snapshot::Timer {
+        let timer = snapshot::StoredTimer {
             name,
             every: period.map_or(0, clock::ms_of),
-            ..snapshot::Timer::new(due, after, call)
+            ..snapshot::StoredTimer::new(due, after, call)
         };
         lock(&cx.timers).push(TimerChange::Set(timer));
         Ok(())

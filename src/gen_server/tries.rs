@@ -11,14 +11,14 @@ use crate::protocol::types::RequestId;
 /// the id.
 pub(super) const RETRIES_MAX: Duration = Duration::from_millis(REMEMBERED_MS - 60_000);
 
-const PAUSE_FIRST_MS: u64 = 10;
-const PAUSE_MAX_MS: u64 = 1_000;
+const BACKOFF_FIRST_MS: u64 = 10;
+const BACKOFF_MAX_MS: u64 = 1_000;
 
 /// The tries that share one client id.
 pub(super) struct Tries {
     pub(super) id: RequestId,
     /// Whether some try may have been carried out.
-    is_open: AtomicBool,
+    is_outcome_unknown: AtomicBool,
     /// The time that a handler may have seen. 0 if no try has reached one.
     made_ms: AtomicU64,
 }
@@ -27,7 +27,7 @@ impl Tries {
     pub(super) fn new(id: RequestId) -> Self {
         Self {
             id,
-            is_open: AtomicBool::new(false),
+            is_outcome_unknown: AtomicBool::new(false),
             made_ms: AtomicU64::new(0),
         }
     }
@@ -43,12 +43,12 @@ impl Tries {
     }
 
     /// Records that a try begins, with this timestamp.
-    pub(super) fn begin(&self, made_ms: u64) -> UnderWay<'_> {
-        UnderWay(Some((self, made_ms)))
+    pub(super) fn begin(&self, made_ms: u64) -> InFlightTry<'_> {
+        InFlightTry(Some((self, made_ms)))
     }
 
     pub(super) fn answered(&self) {
-        self.is_open.store(false, Relaxed);
+        self.is_outcome_unknown.store(false, Relaxed);
     }
 
     /// Records the error of a try, and returns the error for the client. If an earlier try may have
@@ -60,8 +60,8 @@ impl Tries {
             self.made_ms.store(made_ms, Relaxed);
         }
         if is_unknown || by_server && !error.is_temporary() {
-            self.is_open.store(is_unknown, Relaxed);
-        } else if self.is_open.load(Relaxed) {
+            self.is_outcome_unknown.store(is_unknown, Relaxed);
+        } else if self.is_outcome_unknown.load(Relaxed) {
             return CallError::Lost;
         }
         error
@@ -69,15 +69,15 @@ impl Tries {
 }
 
 /// A try in flight. If its client drops it, the call continues, and its outcome is unknown.
-pub(super) struct UnderWay<'a>(Option<(&'a Tries, u64)>);
+pub(super) struct InFlightTry<'a>(Option<(&'a Tries, u64)>);
 
-impl UnderWay<'_> {
+impl InFlightTry<'_> {
     pub(super) fn end(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for InFlightTry<'_> {
     fn drop(&mut self) {
         if let Some((tries, made_ms)) = self.0 {
             tries.failed(CallError::Lost, false, made_ms);
@@ -87,10 +87,10 @@ impl Drop for UnderWay<'_> {
 
 /// Exponential backoff: the pause after `before` earlier pauses. It doubles up to a limit. Half of
 /// it is random jitter, so that clients do not retry in lockstep.
-pub(super) fn pause(before: u32, random: u128) -> Duration {
-    let half = PAUSE_FIRST_MS
+pub(super) fn backoff(before: u32, random: u128) -> Duration {
+    let half = BACKOFF_FIRST_MS
         .saturating_mul(2_u64.saturating_pow(before))
-        .min(PAUSE_MAX_MS)
+        .min(BACKOFF_MAX_MS)
         / 2;
     Duration::from_millis(half + random as u64 % half)
 }
@@ -112,8 +112,8 @@ mod tests {
 
     #[test]
     fn pauses_grow_up_to_a_second() {
-        let shortest = [0, 1, 2, 7, u32::MAX].map(|before| pause(before, 0).as_millis());
+        let shortest = [0, 1, 2, 7, u32::MAX].map(|before| backoff(before, 0).as_millis());
         assert_eq!(shortest, [5, 10, 20, 500, 500]);
-        assert_eq!(pause(u32::MAX, 999).as_millis(), 999);
+        assert_eq!(backoff(u32::MAX, 999).as_millis(), 999);
     }
 }

@@ -24,7 +24,7 @@ use super::problem::{Problem, answer};
 const ASK_MAX: Duration = Duration::from_millis(400);
 
 /// How long the overview is cached, since each one costs a connection to every member.
-const FRESH: Duration = Duration::from_millis(200);
+const CACHE_TTL: Duration = Duration::from_millis(200);
 
 /// The fields of the vitals that members of 0.2.8 and earlier do not send, and that default to
 /// zero.
@@ -57,7 +57,7 @@ pub trait Switches: Send + Sync {
     ) -> BoxFuture<'a, Result<(), String>>;
 }
 
-struct Cluster {
+struct ClusterApi {
     node: Node,
     types: Vec<&'static str>,
     switches: Option<Arc<dyn Switches>>,
@@ -67,7 +67,7 @@ struct Cluster {
 }
 
 #[derive(Deserialize)]
-struct OfNode {
+struct NodePath {
     node_name: String,
     #[serde(default)]
     player_name: String,
@@ -78,7 +78,7 @@ pub(super) fn routes(
     types: Vec<&'static str>,
     switches: Option<Arc<dyn Switches>>,
 ) -> Router {
-    let cluster = Cluster {
+    let cluster = ClusterApi {
         node: node.clone(),
         types,
         switches,
@@ -99,20 +99,20 @@ pub(super) fn routes(
         .with_state(Arc::new(cluster))
 }
 
-async fn show(State(cluster): State<Arc<Cluster>>) -> Response {
+async fn show(State(cluster): State<Arc<ClusterApi>>) -> Response {
     let mut last = cluster.last.lock().await;
-    last.take_if(|(at, _)| at.elapsed() > FRESH);
-    let (_, glance) = match &mut *last {
+    last.take_if(|(at, _)| at.elapsed() > CACHE_TTL);
+    let (_, overview) = match &mut *last {
         Some(last) => last,
         none => {
-            let glance = cluster.glance().await;
-            none.insert((Instant::now(), glance))
+            let overview = cluster.overview().await;
+            none.insert((Instant::now(), overview))
         }
     };
-    answer(glance)
+    answer(overview)
 }
 
-impl Cluster {
+impl ClusterApi {
     fn switched(&self) -> Vec<(NodeName, bool)> {
         self.switches.iter().flat_map(|it| it.nodes()).collect()
     }
@@ -128,7 +128,7 @@ impl Cluster {
         })
     }
 
-    async fn glance(&self) -> Value {
+    async fn overview(&self) -> Value {
         let (view, switched) = (self.node.view(), self.switched());
         let time_ms = self.start.elapsed().as_millis() as u64;
         let others = view
@@ -154,14 +154,14 @@ impl Cluster {
                 "is_member": is_member,
                 "is_leaving": view.leaving.contains(name),
                 "switch": runs.map(|runs| if *runs { "kill" } else { "start" }),
-                "vitals": vitals.as_ref().map(known),
+                "vitals": vitals.as_ref().map(vitals_json),
             })
         };
         let bounds = CallCounts::TIMES.iter().map(|time| time.as_micros() as u64);
         json!({
             "node": self.node.name().as_str(),
             "release": env!("CARGO_PKG_VERSION"),
-            "status": word(view.status),
+            "status": status_name(view.status),
             "epoch": view.epoch.0,
             "time_ms": time_ms,
             "types": self.types,
@@ -172,7 +172,7 @@ impl Cluster {
 }
 
 /// The vitals as JSON, with null for each number that the member's release does not report.
-fn known(vitals: &Vitals) -> Value {
+fn vitals_json(vitals: &Vitals) -> Value {
     let mut json = json!(vitals);
     if vitals.state_max == 0 {
         for field in CAPACITY {
@@ -183,8 +183,8 @@ fn known(vitals: &Vitals) -> Value {
 }
 
 async fn switch(
-    State(cluster): State<Arc<Cluster>>,
-    path: Result<Path<OfNode>, PathRejection>,
+    State(cluster): State<Arc<ClusterApi>>,
+    path: Result<Path<NodePath>, PathRejection>,
     on: bool,
 ) -> Result<StatusCode, Problem> {
     let Path(of) = path.map_err(Problem::bad)?;
@@ -195,8 +195,8 @@ async fn switch(
 }
 
 async fn create(
-    State(cluster): State<Arc<Cluster>>,
-    path: Result<Path<OfNode>, PathRejection>,
+    State(cluster): State<Arc<ClusterApi>>,
+    path: Result<Path<NodePath>, PathRejection>,
 ) -> Result<StatusCode, Problem> {
     let Path(of) = path.map_err(Problem::bad)?;
     let (switches, name) = cluster.switches_of(&of.node_name)?;
@@ -208,7 +208,7 @@ fn done(result: Result<(), String>) -> Result<StatusCode, Problem> {
     result.map(|()| StatusCode::NO_CONTENT).map_err(failed)
 }
 
-fn word(status: Status) -> &'static str {
+fn status_name(status: Status) -> &'static str {
     match status {
         Status::Alone => "alone",
         Status::Joining => "joining",
@@ -226,12 +226,12 @@ mod tests {
 
     #[test]
     fn a_member_of_an_older_release_shows_no_zeros_for_what_it_does_not_report() {
-        let told = |fields| known(&serde_json::from_value(fields).unwrap());
-        let old = told(json!({"awake": 3}));
+        let reported = |fields| vitals_json(&serde_json::from_value(fields).unwrap());
+        let old = reported(json!({"awake": 3}));
         assert_eq!(old["awake"], 3);
         for field in ["memory_used", "memory_max", "actors_max", "moves"] {
             assert_eq!(old.get(field), Some(&Value::Null), "{field}");
         }
-        assert_eq!(told(json!({"state_max": 1}))["moves"], 0);
+        assert_eq!(reported(json!({"state_max": 1}))["moves"], 0);
     }
 }

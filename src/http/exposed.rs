@@ -14,7 +14,7 @@ use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Wh
 use super::json;
 use super::problem::Problem;
 
-type Reply<'a, T> = BoxFuture<'a, Result<T, Problem>>;
+type ApiFuture<'a, T> = BoxFuture<'a, Result<T, Problem>>;
 
 /// The actor that a request addresses, and the request id.
 #[derive(Clone, Copy)]
@@ -27,10 +27,10 @@ pub(super) struct Address<'a> {
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
     fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
-    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> Reply<'a, Value>;
+    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
-    fn delete<'a>(&'a self, at: Address<'a>) -> Reply<'a, bool>;
-    fn whereis<'a>(&'a self, at: Address<'a>) -> Reply<'a, Option<Whereis>>;
+    fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
+    fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
     /// Waits for a later version than `since`, and returns it.
     fn changed<'a>(
         &'a self,
@@ -39,17 +39,18 @@ pub(super) trait Exposed: Send + Sync {
     ) -> BoxFuture<'a, Result<Version, CallError>>;
     fn names(&self, node: &Node, prefix: &str) -> Names;
     /// The keys of the actors that are active on that node, sorted.
-    fn local<'a>(&'a self, node: &'a Node) -> Reply<'a, Vec<String>>;
+    fn local<'a>(&'a self, node: &'a Node) -> ApiFuture<'a, Vec<String>>;
 }
 
 /// The exposed types, by name.
 #[derive(Default)]
-pub(super) struct Types(BTreeMap<&'static str, Box<dyn Exposed>>);
+pub(super) struct ExposedTypes(BTreeMap<&'static str, Box<dyn Exposed>>);
 
-impl Types {
+impl ExposedTypes {
     pub(super) fn add<G: GenServer>(&mut self, is_durable: bool) {
         let of = PhantomData::<fn(G)>;
-        self.0.insert(G::NAME, Box::new(Typed { is_durable, of }));
+        self.0
+            .insert(G::NAME, Box::new(ExposedType { is_durable, of }));
     }
 
     pub(super) fn names(&self) -> Vec<&'static str> {
@@ -65,12 +66,12 @@ impl Types {
     }
 }
 
-struct Typed<G> {
+struct ExposedType<G> {
     is_durable: bool,
     of: PhantomData<fn(G)>,
 }
 
-impl<G: GenServer> Typed<G> {
+impl<G: GenServer> ExposedType<G> {
     fn server(&self, at: Address<'_>) -> Server<G> {
         let mut server = at.node.server::<G>(at.key);
         if let Some(id) = at.id {
@@ -84,7 +85,7 @@ impl<G: GenServer> Typed<G> {
     }
 }
 
-impl<G: GenServer> Exposed for Typed<G> {
+impl<G: GenServer> Exposed for ExposedType<G> {
     fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
         Box::pin(async move {
             let state = self.server(at).state().await?;
@@ -96,7 +97,7 @@ impl<G: GenServer> Exposed for Typed<G> {
         })
     }
 
-    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> Reply<'a, Value> {
+    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value> {
         Box::pin(async move {
             let answer = foreign::call(&self.server(at), call).await?;
             Ok(shown(&answer).map_err(CallError::Answer)?)
@@ -107,11 +108,11 @@ impl<G: GenServer> Exposed for Typed<G> {
         Ok(self.server(at).cast(foreign::call_of::<G>(&mut call)?)?)
     }
 
-    fn delete<'a>(&'a self, at: Address<'a>) -> Reply<'a, bool> {
+    fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
         Box::pin(async move { Ok(self.server(at).delete().await?) })
     }
 
-    fn whereis<'a>(&'a self, at: Address<'a>) -> Reply<'a, Option<Whereis>> {
+    fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>> {
         Box::pin(async move { Ok(at.node.whereis::<G>(at.key).await?) })
     }
 
@@ -127,7 +128,7 @@ impl<G: GenServer> Exposed for Typed<G> {
         node.names::<G>(prefix)
     }
 
-    fn local<'a>(&'a self, node: &'a Node) -> Reply<'a, Vec<String>> {
+    fn local<'a>(&'a self, node: &'a Node) -> ApiFuture<'a, Vec<String>> {
         Box::pin(async move {
             let local = node.local::<G>().await?;
             Ok(local.into_iter().map(|server| server.key).collect())

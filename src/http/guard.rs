@@ -39,8 +39,8 @@ pub struct Admitted;
 pub(super) struct Guard {
     token: Token,
     takes_any_host: bool,
-    rate: Rate,
-    places: Semaphore,
+    rate: RateLimiter,
+    permits: Semaphore,
 }
 
 impl Guard {
@@ -48,8 +48,8 @@ impl Guard {
         Self {
             token,
             takes_any_host,
-            rate: Rate::new(rate_max, Instant::now()),
-            places: Semaphore::new(REQUESTS_MAX),
+            rate: RateLimiter::new(rate_max, Instant::now()),
+            permits: Semaphore::new(REQUESTS_MAX),
         }
     }
 
@@ -70,7 +70,7 @@ impl Guard {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
-        if !shown_token(request).is_some_and(|shown| self.token.is(shown)) {
+        if !presented_token(request).is_some_and(|shown| self.token.is(shown)) {
             let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
         }
@@ -94,12 +94,12 @@ pub(super) async fn check(
 ) -> Response {
     let admitted = guard.admit(&request);
     let mark = admitted.is_ok().then_some(Admitted);
-    let place = admitted.and_then(|()| {
-        let place = guard.places.try_acquire();
-        place.map_err(|_| Problem::busy("requests at a time"))
+    let permit = admitted.and_then(|()| {
+        let permit = guard.permits.try_acquire();
+        permit.map_err(|_| Problem::busy("requests at a time"))
     });
-    let mut response = match place {
-        Ok(_place) => next.run(request).await,
+    let mut response = match permit {
+        Ok(_permit) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
     if let Some(mark) = mark {
@@ -133,7 +133,7 @@ fn is_local(host: &str) -> bool {
 
 /// The token that a request presents. A browser cannot set a header when it opens the dashboard or
 /// an event stream, so a `GET` may carry the token in its query.
-fn shown_token(request: &Request) -> Option<&str> {
+fn presented_token(request: &Request) -> Option<&str> {
     if let Some((scheme, token)) = header(request, &AUTHORIZATION).and_then(|it| it.split_once(' '))
         && scheme.eq_ignore_ascii_case("bearer")
     {
@@ -146,22 +146,22 @@ fn shown_token(request: &Request) -> Option<&str> {
 
 /// A rate limiter (GCRA, equivalent to a token bucket): each request reserves some time, and the
 /// reservations may run ahead of the clock by [`BURST`].
-struct Rate {
+struct RateLimiter {
     each: Duration,
-    booked_until: Mutex<Instant>,
+    reserved_until: Mutex<Instant>,
 }
 
-impl Rate {
+impl RateLimiter {
     fn new(per_second: u32, now: Instant) -> Self {
         Self {
             each: Duration::from_secs(1) / per_second,
-            booked_until: Mutex::new(now),
+            reserved_until: Mutex::new(now),
         }
     }
 
     fn admits(&self, now: Instant) -> bool {
         let mut until = self
-            .booked_until
+            .reserved_until
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let next = now.max(*until) + self.each;
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn the_requests_of_a_second_may_come_at_once_and_no_more() {
         let start = Instant::now();
-        let rate = Rate::new(10, start);
+        let rate = RateLimiter::new(10, start);
         let admitted = |now| (0..100).filter(|_| rate.admits(now)).count();
         assert_eq!(admitted(start), 10);
         assert_eq!(admitted(start + BURST / 2), 5);

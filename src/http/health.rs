@@ -20,16 +20,16 @@ const RESPOND_MAX: Duration = Duration::from_secs(5);
 
 /// How long a successful liveness check is cached. Unauthenticated clients must not be able to keep
 /// the shards busy.
-const FRESH: Duration = Duration::from_millis(500);
+const CACHE_TTL: Duration = Duration::from_millis(500);
 
-struct Health {
+struct HealthProbes {
     node: Node,
     /// When the node's internal tasks last responded.
     responded: Mutex<Option<Instant>>,
 }
 
 pub(super) fn routes(node: &Node) -> Router {
-    let health = Health {
+    let health = HealthProbes {
         node: node.clone(),
         responded: Mutex::default(),
     };
@@ -40,10 +40,10 @@ pub(super) fn routes(node: &Node) -> Router {
         .with_state(Arc::new(health))
 }
 
-async fn alive(State(health): State<Arc<Health>>) -> Result<&'static str, Problem> {
+async fn alive(State(health): State<Arc<HealthProbes>>) -> Result<&'static str, Problem> {
     let responds = async {
         let mut responded = health.responded.lock().await;
-        if responded.is_none_or(|at| at.elapsed() > FRESH) {
+        if responded.is_none_or(|at| at.elapsed() > CACHE_TTL) {
             health.node.respond().await;
             *responded = Some(Instant::now());
         }
@@ -51,19 +51,21 @@ async fn alive(State(health): State<Arc<Health>>) -> Result<&'static str, Proble
     let has_ended = health.node.departed().now_or_never().is_some();
     match !has_ended && timeout(RESPOND_MAX, responds).await.is_ok() {
         true => Ok("alive\n"),
-        false => Err(no("this node hangs, or has stopped; start it again")),
+        false => Err(not_serving(
+            "this node hangs, or has stopped; start it again",
+        )),
     }
 }
 
-async fn ready(State(health): State<Arc<Health>>) -> Result<&'static str, Problem> {
+async fn ready(State(health): State<Arc<HealthProbes>>) -> Result<&'static str, Problem> {
     match health.node.is_ready() {
         true => Ok("ready\n"),
-        false => Err(no(
+        false => Err(not_serving(
             "this node is leaving, or does not serve; ask another node; its command 'view' says why",
         )),
     }
 }
 
-fn no(detail: &str) -> Problem {
+fn not_serving(detail: &str) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", detail)
 }

@@ -29,20 +29,20 @@ async fn show(State((node, own)): State<(Node, Arc<OwnMetrics>)>) -> impl IntoRe
     let own = own.text().await;
     let own_failure = own.as_ref().err().cloned();
     let mut ours = Registry::with_prefix("statekeeper");
-    ours.register_collector(Box::new(OfNode { node, own_failure }));
+    ours.register_collector(Box::new(NodeCollector { node, own_failure }));
     let mut body = own.unwrap_or_default();
     text::encode(&mut body, &ours).expect("a string takes all");
     ([(CONTENT_TYPE, OPEN_METRICS)], body)
 }
 
 #[derive(Debug)]
-struct OfNode {
+struct NodeCollector {
     node: Node,
     /// Why the application's metrics are missing.
     own_failure: Option<String>,
 }
 
-impl Collector for OfNode {
+impl Collector for NodeCollector {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         let vitals = self.node.vitals();
         // A gauge, since tools for the older format stop at the type `info`.

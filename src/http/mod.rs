@@ -47,7 +47,7 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use statekeeper::{BoxError, GenServer, Node};
 
-use self::exposed::Types;
+use self::exposed::ExposedTypes;
 use self::guard::Guard;
 use self::own_metrics::{OwnMetrics, Source};
 
@@ -65,7 +65,7 @@ pub const RATE_MAX: u32 = 50_000;
 pub struct Http {
     node: Node,
     token: Token,
-    types: Types,
+    types: ExposedTypes,
     metrics: Vec<Source>,
     takes_any_host: bool,
     rate_max: u32,
@@ -80,7 +80,7 @@ impl Http {
         Self {
             node: node.clone(),
             token,
-            types: Types::default(),
+            types: ExposedTypes::default(),
             metrics: Vec::new(),
             takes_any_host: false,
             rate_max: RATE_MAX,

@@ -24,7 +24,7 @@ use statekeeper::{CallId, Node, NodeName, Version};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::exposed::{Address, Types};
+use super::exposed::{Address, ExposedTypes};
 use super::json;
 use super::problem::{Problem, answer};
 
@@ -49,23 +49,23 @@ const STREAMS_MAX: usize = 512;
 /// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
-struct Servers {
+struct ServersApi {
     node: Node,
-    types: Types,
+    types: ExposedTypes,
     lists: Semaphore,
     streams: Arc<Semaphore>,
 }
 
-type Shared = State<Arc<Servers>>;
+type ApiState = State<Arc<ServersApi>>;
 
 /// An application's routes may add path parameters around ours, so ours are extracted by name.
 #[derive(Deserialize)]
-struct OfType {
+struct TypePath {
     server_type: String,
 }
 
 #[derive(Deserialize)]
-struct OfServer {
+struct ServerPath {
     server_type: String,
     server_key: String,
 }
@@ -73,7 +73,7 @@ struct OfServer {
 /// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Listing {
+struct ListQuery {
     prefix: String,
     after: String,
     limit: Option<usize>,
@@ -84,14 +84,14 @@ struct Listing {
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Counting {
+struct CountQuery {
     prefix: String,
     #[serde(rename = "token")]
     _token: String,
 }
 
-pub(super) fn routes(node: &Node, types: Types) -> Router {
-    let servers = Servers {
+pub(super) fn routes(node: &Node, types: ExposedTypes) -> Router {
+    let servers = ServersApi {
         node: node.clone(),
         types,
         lists: Semaphore::new(LISTS_MAX),
@@ -110,14 +110,14 @@ pub(super) fn routes(node: &Node, types: Types) -> Router {
         .with_state(Arc::new(servers))
 }
 
-impl Servers {
+impl ServersApi {
     fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
         let node = &self.node;
         Address { node, key, id }
     }
 
     /// Runs a listing within the concurrency limit.
-    async fn in_turn<T>(
+    async fn with_list_permit<T>(
         &self,
         list: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
@@ -128,8 +128,8 @@ impl Servers {
 }
 
 async fn read(
-    State(s): Shared,
-    path: Result<Path<OfServer>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<ServerPath>, PathRejection>,
 ) -> Result<Response, Problem> {
     let of = parameters(path)?;
     let exposed = s.types.get(&of.server_type)?;
@@ -138,8 +138,8 @@ async fn read(
 }
 
 async fn call(
-    State(s): Shared,
-    path: Result<Path<OfServer>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<ServerPath>, PathRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -150,8 +150,8 @@ async fn call(
 }
 
 async fn cast(
-    State(s): Shared,
-    path: Result<Path<OfServer>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<ServerPath>, PathRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
@@ -163,8 +163,8 @@ async fn cast(
 }
 
 async fn delete(
-    State(s): Shared,
-    path: Result<Path<OfServer>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<ServerPath>, PathRejection>,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     let of = parameters(path)?;
@@ -178,9 +178,9 @@ async fn delete(
 }
 
 async fn list(
-    State(s): Shared,
-    path: Result<Path<OfType>, PathRejection>,
-    query: Result<Query<Listing>, QueryRejection>,
+    State(s): ApiState,
+    path: Result<Path<TypePath>, PathRejection>,
+    query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
     let Query(wanted) = query.map_err(Problem::bad)?;
@@ -191,7 +191,7 @@ async fn list(
         )));
     }
     // Fetch one extra name to detect whether there is a next page.
-    let listed = s.in_turn(async {
+    let listed = s.with_list_permit(async {
         if !wanted.here {
             let names = exposed.names(&s.node, &wanted.prefix);
             return Ok(names.page(&wanted.after, limit + 1).await?);
@@ -208,19 +208,21 @@ async fn list(
 }
 
 async fn count(
-    State(s): Shared,
-    path: Result<Path<OfType>, PathRejection>,
-    query: Result<Query<Counting>, QueryRejection>,
+    State(s): ApiState,
+    path: Result<Path<TypePath>, PathRejection>,
+    query: Result<Query<CountQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
     let names = exposed.names(&s.node, &query.map_err(Problem::bad)?.prefix);
-    let count = s.in_turn(async { Ok(names.count().await?) }).await?;
+    let count = s
+        .with_list_permit(async { Ok(names.count().await?) })
+        .await?;
     Ok(answer(&json!({ "count": count })))
 }
 
 async fn places(
-    State(s): Shared,
-    path: Result<Path<OfType>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<TypePath>, PathRejection>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -243,12 +245,12 @@ async fn places(
 }
 
 async fn changes(
-    State(s): Shared,
-    path: Result<Path<OfServer>, PathRejection>,
+    State(s): ApiState,
+    path: Result<Path<ServerPath>, PathRejection>,
 ) -> Result<Response, Problem> {
     let of = parameters(path)?;
-    let place = Arc::clone(&s.streams).try_acquire_owned();
-    let place = place.map_err(|_| Problem::busy("streams of changes"))?;
+    let permit = Arc::clone(&s.streams).try_acquire_owned();
+    let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
     // stream cannot change its status later.
     let exposed = s.types.get(&of.server_type)?;
@@ -257,8 +259,8 @@ async fn changes(
         servers: Arc::clone(&s),
         of,
         seen: Version::default(),
-        told: None,
-        _place: place,
+        last_sent: None,
+        _permit: permit,
     };
     let events = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
     let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
@@ -269,12 +271,12 @@ async fn changes(
 /// One stream of changes, with backpressure: it reads only after the client has consumed the
 /// previous event, so nothing queues up for a slow client.
 struct Follower {
-    servers: Arc<Servers>,
-    of: OfServer,
+    servers: Arc<ServersApi>,
+    of: ServerPath,
     seen: Version,
     /// The state in the last event.
-    told: Option<Option<Value>>,
-    _place: OwnedSemaphorePermit,
+    last_sent: Option<Option<Value>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Follower {
@@ -292,21 +294,21 @@ impl Follower {
         let exposed = self.servers.types.get(&self.of.server_type).ok()?;
         let at = self.servers.at(&self.of.server_key, None);
         loop {
-            if self.told.is_some() {
+            if self.last_sent.is_some() {
                 sleep(EVENT_PAUSE).await;
             }
             let version = exposed.changed(at, self.seen).await.ok()?;
             let state = match exposed.state(at).await {
                 Ok(state) => state,
                 // The actor may be failing over.
-                Err(error) if error.is_temporary() && self.told.is_some() => continue,
+                Err(error) if error.is_temporary() && self.last_sent.is_some() => continue,
                 Err(_) => return None,
             };
             self.seen = version;
-            if self.told.as_ref() != Some(&state) {
+            if self.last_sent.as_ref() != Some(&state) {
                 let name = if state.is_some() { "state" } else { "absent" };
                 let text = serde_json::to_string(&state).ok()?;
-                self.told = Some(state);
+                self.last_sent = Some(state);
                 return Some(Event::default().event(name).data(text));
             }
         }
@@ -318,7 +320,7 @@ fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
     path.map(|Path(parameters)| parameters).map_err(bad)
 }
 
-fn no_server(of: &OfServer) -> Problem {
+fn no_server(of: &ServerPath) -> Problem {
     let detail = format!(
         "there is no {} '{}'; a call creates one",
         of.server_type, of.server_key

@@ -62,8 +62,8 @@ impl Token {
 
     /// Whether a client has presented this token. The comparison takes constant time, and leaks
     /// only the length.
-    pub(super) fn is(&self, shown: &str) -> bool {
-        self.0.as_bytes().ct_eq(shown.as_bytes()).into()
+    pub(super) fn is(&self, presented: &str) -> bool {
+        self.0.as_bytes().ct_eq(presented.as_bytes()).into()
     }
 }
 

@@ -20,7 +20,7 @@ use crate::sync::lock;
 /// The time between two beats.
 const BEAT: Duration = Duration::from_millis(250);
 /// A stall of this many beats is logged. Peers suspect a silent node after twice this time.
-const LONG: u64 = 4;
+const STALL_BEATS: u64 = 4;
 
 /// Rate limits the warnings about blocking handlers.
 static HANDLERS: Repeats = Repeats::new();
@@ -30,17 +30,17 @@ static BEATS: AtomicU64 = AtomicU64::new(0);
 static ALIVE: AtomicU64 = AtomicU64::new(0);
 
 /// The watchdog thread, shared by all nodes of this process. It ends when this is dropped.
-pub(crate) struct Watch {
+pub(crate) struct Watchdog {
     _ends: Sender<()>,
 }
 
 /// The watchdog, as long as a node holds it.
-static WATCH: Mutex<Weak<Watch>> = Mutex::new(Weak::new());
+static WATCHDOG: Mutex<Weak<Watchdog>> = Mutex::new(Weak::new());
 
-impl Watch {
+impl Watchdog {
     /// Starts the thread, unless it runs already. Its log lines carry the name of the first node.
     pub(crate) fn start(node: String) -> Arc<Self> {
-        let mut watch = lock(&WATCH);
+        let mut watch = lock(&WATCHDOG);
         watch.upgrade().unwrap_or_else(|| {
             let started = Arc::new(Self::begin(node));
             *watch = Arc::downgrade(&started);
@@ -57,16 +57,16 @@ impl Watch {
             while ended.recv_timeout(BEAT) == Err(RecvTimeoutError::Timeout) {
                 let gap = last.elapsed();
                 last = Instant::now();
-                if gap >= BEAT * LONG as u32 {
+                if gap >= BEAT * STALL_BEATS as u32 {
                     let seconds = gap.as_secs_f32();
                     warn!(%node, "this process did not run for {seconds:.1} s: it was stopped, or its machine had no time for it");
                     feed_watchdog();
                 }
                 let silence = BEATS.fetch_add(1, Relaxed) + 1 - ALIVE.load(Relaxed);
-                blocked = match (blocked, silence >= LONG) {
+                blocked = match (blocked, silence >= STALL_BEATS) {
                     (None, true) => {
                         warn!(%node, "the threads of this node do not run: a handler that computes or sleeps may block them, or the machine is too busy");
-                        Some(last - BEAT * LONG as u32)
+                        Some(last - BEAT * STALL_BEATS as u32)
                     }
                     (Some(since), false) => {
                         let seconds = since.elapsed().as_secs_f32();
@@ -99,7 +99,7 @@ pub(crate) fn timed<T>(
         let begun = BEATS.load(Relaxed);
         let polled = handler.as_mut().poll(cx);
         let beats = BEATS.load(Relaxed) - begun;
-        if beats >= LONG
+        if beats >= STALL_BEATS
             && let Some(suppressed) = HANDLERS.pass(server)
         {
             let seconds = (BEAT * beats as u32).as_secs_f32();
@@ -124,7 +124,7 @@ mod tests {
             Some(0),
             "nothing was said of it"
         );
-        let slow = pin!(async { BEATS.fetch_add(LONG, Relaxed) });
+        let slow = pin!(async { BEATS.fetch_add(STALL_BEATS, Relaxed) });
         timed("a@h", "slow actor", slow).await;
         assert_eq!(HANDLERS.pass("slow actor"), None, "the log has it already");
     }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use crate::sync::lock;
 
 /// The initial backoff and its cap. The backoff doubles each time.
-const PAUSE: Duration = Duration::from_secs(60);
-const PAUSE_MAX: Duration = Duration::from_secs(3_600);
+const BACKOFF_MIN: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
 /// How many distinct messages are tracked. Further ones count as one message.
 const MESSAGES_MAX: usize = 256;
 
@@ -23,7 +23,7 @@ pub(crate) struct Repeats(Mutex<BTreeMap<String, Logged>>);
 struct Logged {
     /// When the message may be logged again.
     next: Instant,
-    pause: Duration,
+    backoff: Duration,
     suppressed: u64,
 }
 
@@ -42,14 +42,14 @@ impl Repeats {
         let mut messages = lock(&self.0);
         if messages.len() >= MESSAGES_MAX {
             // Forget the messages that have not recurred for a whole backoff period.
-            messages.retain(|_, logged| now < logged.next + logged.pause);
+            messages.retain(|_, logged| now < logged.next + logged.backoff);
         }
         let is_one_more = messages.len() >= MESSAGES_MAX && !messages.contains_key(message);
         let message = if is_one_more { "" } else { message };
         let Some(logged) = messages.get_mut(message) else {
             let first = Logged {
-                next: now + PAUSE,
-                pause: PAUSE,
+                next: now + BACKOFF_MIN,
+                backoff: BACKOFF_MIN,
                 suppressed: 0,
             };
             messages.insert(message.to_owned(), first);
@@ -59,14 +59,14 @@ impl Repeats {
             logged.suppressed += 1;
             return None;
         }
-        let pause = match now < logged.next + logged.pause {
-            true => (2 * logged.pause).min(PAUSE_MAX),
-            false => PAUSE,
+        let backoff = match now < logged.next + logged.backoff {
+            true => (2 * logged.backoff).min(BACKOFF_MAX),
+            false => BACKOFF_MIN,
         };
         let suppressed = logged.suppressed;
         *logged = Logged {
-            next: now + pause,
-            pause,
+            next: now + backoff,
+            backoff,
             suppressed: 0,
         };
         Some(suppressed)
@@ -86,10 +86,10 @@ mod tests {
             .collect();
         assert_eq!(passed, [0, 59, 119, 239], "after 0, 1, 3 and 7 minutes");
         assert_eq!(repeats.pass_at("b", start), Some(0), "another message");
-        let later = start + PAUSE_MAX;
+        let later = start + BACKOFF_MAX;
         assert_eq!(repeats.pass_at("a", later), Some(0), "it had ended");
         assert_eq!(
-            repeats.pass_at("a", later + PAUSE),
+            repeats.pass_at("a", later + BACKOFF_MIN),
             Some(0),
             "so the pause is short again"
         );

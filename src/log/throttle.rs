@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The minimum interval between two lines.
-const PAUSE: Duration = Duration::from_secs(1);
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The rate limiter for one kind of log line.
 #[derive(Debug)]
@@ -44,7 +44,12 @@ impl Throttle {
         if now < next
             || self
                 .next_ms
-                .compare_exchange(next, now + PAUSE.as_millis() as u64, Relaxed, Relaxed)
+                .compare_exchange(
+                    next,
+                    now + INTERVAL_MIN.as_millis() as u64,
+                    Relaxed,
+                    Relaxed,
+                )
                 .is_err()
         {
             self.suppressed.fetch_add(1, Relaxed);

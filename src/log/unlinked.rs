@@ -20,7 +20,7 @@ const NODES_MAX: usize = 1024;
 static REASONS: Mutex<Reasons> = Mutex::new(BTreeMap::new());
 
 /// For each node of this process, the peers for which its wait times out within a minute.
-static BRIEF: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
+static BRIEF_WAITS: Mutex<BTreeMap<String, Vec<String>>> = Mutex::new(BTreeMap::new());
 
 type Reasons = BTreeMap<String, BTreeMap<String, Reason>>;
 
@@ -261,8 +261,8 @@ pub(crate) fn record_wait(node: &str, peer: &str, why: Why) {
 /// Records the peers for which the wait of `node` times out within a minute.
 pub(crate) fn record_brief_wait(node: &str, peers: Vec<String>) {
     match peers.is_empty() {
-        true => lock(&BRIEF).remove(node),
-        false => lock(&BRIEF).insert(node.to_owned(), peers),
+        true => lock(&BRIEF_WAITS).remove(node),
+        false => lock(&BRIEF_WAITS).insert(node.to_owned(), peers),
     };
 }
 
@@ -381,7 +381,7 @@ impl Group<'_> {
 
     /// The suffix of a message about these nodes, which says whether the wait times out by itself.
     fn end(&self) -> &'static str {
-        let brief = lock(&BRIEF);
+        let brief = lock(&BRIEF_WAITS);
         let is_brief = |name: &&str| brief.values().flatten().any(|peer| peer == name);
         match self.names.iter().all(is_brief) {
             true => "; this wait ends by itself within a minute",

@@ -13,13 +13,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::arbiter;
 use super::config::NetConfig;
 use super::counters::count;
-use super::event::Event;
-use super::handshake::{self, Purpose, Verdict};
+use super::event::NetEvent;
+use super::handshake::{self, ConnectionPurpose, HandshakeVerdict};
 use super::hub::{Hub, Registered};
-use super::life::Pending;
+use super::life::PendingLink;
 use super::names::loopback;
-use super::refusal::{Ended, Refusal};
-use super::unproven::{Place, Unproven};
+use super::refusal::{HandshakeError, HandshakeRefusal};
+use super::unproven::{HandshakeSlot, Unproven};
 use super::{ask, detour, noise, obituary};
 use crate::error::StartError;
 use crate::log;
@@ -28,12 +28,12 @@ use crate::log::throttle::Throttle;
 /// The limit on unauthenticated connections.
 const UNPROVEN_MAX: usize = 512;
 /// The timeout for the whole handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long binding is retried while the address is in use, and at which interval.
-const FREED_MAX: Duration = Duration::from_millis(500);
-const FREED_LOOK: Duration = Duration::from_millis(20);
+const BIND_TIMEOUT: Duration = Duration::from_millis(500);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The backoff after a failed `accept`, for example because too many files are open.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Binds the listener to the configured address, or to the best port of our range.
 ///
@@ -45,7 +45,7 @@ pub(super) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> 
             addr: addr.to_string(),
             reason,
         };
-        return bind_soon(addr).await.map_err(failed);
+        return bind_with_retry(addr).await.map_err(failed);
     }
     let before = config
         .before
@@ -73,12 +73,12 @@ pub(super) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> 
 
 /// Binds an address, and retries briefly while it is in use. It may be held by a process that is
 /// exiting, or by a forked child, which has copies of all its parent's sockets until `exec`.
-async fn bind_soon(addr: SocketAddr) -> io::Result<TcpListener> {
-    let deadline = Instant::now() + FREED_MAX;
+async fn bind_with_retry(addr: SocketAddr) -> io::Result<TcpListener> {
+    let deadline = Instant::now() + BIND_TIMEOUT;
     loop {
         match TcpListener::bind(addr).await {
             Err(e) if e.kind() == io::ErrorKind::AddrInUse && Instant::now() < deadline => {
-                sleep(FREED_LOOK).await;
+                sleep(BIND_RETRY_INTERVAL).await;
             }
             bound => return bound,
         }
@@ -96,15 +96,15 @@ pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
                 if let Some(suppressed) = failures.pass() {
                     log::warn!(node = %hub.name, %error, suppressed, "cannot accept a connection");
                 }
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
         count(&hub.tally.accepted);
-        let handshake = |place| handshake_within_time(Arc::clone(&hub), stream, addr, place);
+        let handshake = |slot| handshake_within_time(Arc::clone(&hub), stream, addr, slot);
         if unproven.spawn(addr.ip(), handshake) {
             count(&hub.tally.crowded);
-            if let Some(suppressed) = hub.strangers.pass() {
+            if let Some(suppressed) = hub.flood_log.pass() {
                 log::warn!(
                     node = %hub.name,
                     suppressed,
@@ -115,11 +115,16 @@ pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
     }
 }
 
-async fn handshake_within_time(hub: Arc<Hub>, stream: TcpStream, addr: SocketAddr, place: Place) {
-    match timeout(HANDSHAKE_MAX, serve(&hub, stream, addr, place)).await {
+async fn handshake_within_time(
+    hub: Arc<Hub>,
+    stream: TcpStream,
+    addr: SocketAddr,
+    slot: HandshakeSlot,
+) {
+    match timeout(HANDSHAKE_TIMEOUT, serve(&hub, stream, addr, slot)).await {
         Ok(Ok(())) => {}
         Ok(Err(ended)) => hub.log_ended(&ended, addr),
-        Err(_) => hub.log_ended(&Ended::Io(io::ErrorKind::TimedOut.into()), addr),
+        Err(_) => hub.log_ended(&HandshakeError::Io(io::ErrorKind::TimedOut.into()), addr),
     }
 }
 
@@ -127,8 +132,8 @@ async fn serve(
     hub: &Arc<Hub>,
     mut stream: TcpStream,
     addr: SocketAddr,
-    place: Place,
-) -> Result<(), Ended> {
+    slot: HandshakeSlot,
+) -> Result<(), HandshakeError> {
     stream.set_nodelay(true)?;
     let own = stream.local_addr().ok();
     let mut first = [0; 2];
@@ -138,50 +143,54 @@ async fn serve(
         noise::TLS_HELLO => return Err(noise::refuse_tls(&mut stream).await),
         length => {
             let who = obituary::receive(&mut stream, length, &hub.config.cookie).await?;
-            (hub.events)(Event::Died(who));
+            (hub.events)(NetEvent::Died(who));
             return Ok(stream.write_u8(0).await?);
         }
     }
     let (mut stream, binding) = noise::accept(stream).await?;
     let cookie = &hub.config.cookie.on(binding);
     let request = handshake::receive_request(&mut stream, cookie).await?;
-    drop(place);
+    drop(slot);
     match &request.purpose {
-        Purpose::Pass(target) => return detour::pass(hub, stream, cookie, &request, target).await,
-        Purpose::Ask => return ask::answer(hub, stream, cookie, &request).await,
-        Purpose::Link | Purpose::Detour => {}
+        ConnectionPurpose::RelayTo(target) => {
+            return detour::serve_relay(hub, stream, cookie, &request, target).await;
+        }
+        ConnectionPurpose::Ask => return ask::answer(hub, stream, cookie, &request).await,
+        ConnectionPurpose::Link | ConnectionPurpose::RelayedLink => {}
     }
     let mut attempt = hub.begin();
-    attempt.is_detour = request.purpose == Purpose::Detour;
+    attempt.is_relayed = request.purpose == ConnectionPurpose::RelayedLink;
     let peer = &request.peer.member.id;
     let checked = request.check(&attempt.us);
     let verdict = match checked.and_then(|()| hub.admit(&request.peer)) {
-        Err(refusal) => Verdict::Refuse(refusal),
+        Err(refusal) => HandshakeVerdict::Refuse(refusal),
         Ok(()) => arbiter::verdict(&attempt.us.member.id.name, &peer.name, hub.existing(peer)),
     };
     match handshake::answer(&mut stream, cookie, &attempt.us, &request, &verdict).await {
         // The peer has proven the cookie, so we believe it: our own incarnation is stale.
-        Err(Ended::Refused(Refusal::Stale(known))) => {
-            (hub.events)(Event::Stale { known });
-            return Err(Ended::Refused(Refusal::Stale(known)));
+        Err(HandshakeError::Refused(HandshakeRefusal::Stale(known))) => {
+            (hub.events)(NetEvent::Stale { known });
+            return Err(HandshakeError::Refused(HandshakeRefusal::Stale(known)));
         }
         answered => answered?,
     }
-    if !attempt.is_detour {
+    if !attempt.is_relayed {
         hub.seen
             .record_from(&request.peer.member.addr, addr.ip(), own);
     }
     let have = match verdict {
-        Verdict::Accept { have, .. } => have,
-        Verdict::Refuse(refusal) => return Err(Ended::Refusing(refusal)),
+        HandshakeVerdict::Accept { have, .. } => have,
+        HandshakeVerdict::Refuse(refusal) => return Err(HandshakeError::Refusing(refusal)),
     };
     let decide = |me: &_, existing| arbiter::accept(me, &peer.name, existing, have);
     let pending = match hub.register(&attempt, &request.peer, false, decide) {
-        Registered::Taken(link) => Pending::new(hub, link),
-        Registered::Kept => return handshake::refuse(&mut stream, Refusal::AlreadyConnected).await,
-        Registered::Void => return handshake::refuse(&mut stream, Refusal::Busy).await,
+        Registered::Taken(link) => PendingLink::new(hub, link),
+        Registered::Kept => {
+            return handshake::refuse(&mut stream, HandshakeRefusal::AlreadyConnected).await;
+        }
+        Registered::Void => return handshake::refuse(&mut stream, HandshakeRefusal::Busy).await,
     };
-    hub.settle(&pending.link).await;
+    hub.await_earlier_links(&pending.link).await;
     handshake::ready(&mut stream).await?;
     log::debug!(node = %hub.name, peer = %peer, %addr, "handshake accepted");
     // If another link has replaced this one, the peer notices when the connection closes.
@@ -191,39 +200,46 @@ async fn serve(
 
 impl Hub {
     /// Counts a handshake that ended without a link.
-    pub(super) fn count_ended(&self, ended: &Ended) {
+    pub(super) fn count_ended(&self, ended: &HandshakeError) {
         let tally = &self.tally;
         count(match ended {
-            Ended::Io(_) => &tally.unfinished,
-            Ended::NotANode(_) => &tally.not_a_node,
-            Ended::Tls | Ended::OtherRelease(_) => &tally.refused_version,
-            Ended::Refused(refusal) | Ended::Refusing(refusal) => match refusal {
-                Refusal::Cookie => &tally.refused_cookie,
-                Refusal::Myself | Refusal::NameInUse | Refusal::WrongName(_) => &tally.refused_name,
-                Refusal::Stale(_) | Refusal::Clock => &tally.refused_stale,
-                Refusal::AlreadyConnected | Refusal::Busy | Refusal::NoDoor => {
-                    &tally.refused_duplicate
-                }
-                Refusal::NotKnown => &tally.refused_version,
-                Refusal::Malformed => &tally.not_a_node,
+            HandshakeError::Io(_) => &tally.unfinished,
+            HandshakeError::NotANode(_) => &tally.not_a_node,
+            HandshakeError::Tls | HandshakeError::OtherRelease(_) => &tally.refused_version,
+            HandshakeError::Refused(refusal) | HandshakeError::Refusing(refusal) => match refusal {
+                HandshakeRefusal::Cookie => &tally.refused_cookie,
+                HandshakeRefusal::Myself
+                | HandshakeRefusal::NameInUse
+                | HandshakeRefusal::WrongName(_) => &tally.refused_name,
+                HandshakeRefusal::Stale(_) | HandshakeRefusal::Clock => &tally.refused_stale,
+                HandshakeRefusal::AlreadyConnected
+                | HandshakeRefusal::Busy
+                | HandshakeRefusal::NoAdminSocket => &tally.refused_duplicate,
+                HandshakeRefusal::NotKnown => &tally.refused_version,
+                HandshakeRefusal::Malformed => &tally.not_a_node,
             },
         });
     }
 
     /// Counts and logs an inbound handshake that ended without a link.
-    fn log_ended(&self, ended: &Ended, addr: SocketAddr) {
+    fn log_ended(&self, ended: &HandshakeError, addr: SocketAddr) {
         self.count_ended(ended);
         let node = &self.name;
         // These failures are routine: nodes keep redialling lost peers, and reach themselves or
         // whichever node has the port now.
         let is_usual = match ended {
-            Ended::Io(_) => true,
-            Ended::Refused(refusal) | Ended::Refusing(refusal) => matches!(
+            HandshakeError::Io(_) => true,
+            HandshakeError::Refused(refusal) | HandshakeError::Refusing(refusal) => matches!(
                 refusal,
                 // Busy: a peer asked us to relay to a lost node, which we do not hear either.
-                Refusal::Myself | Refusal::WrongName(_) | Refusal::AlreadyConnected | Refusal::Busy
+                HandshakeRefusal::Myself
+                    | HandshakeRefusal::WrongName(_)
+                    | HandshakeRefusal::AlreadyConnected
+                    | HandshakeRefusal::Busy
             ),
-            Ended::NotANode(_) | Ended::Tls | Ended::OtherRelease(_) => false,
+            HandshakeError::NotANode(_) | HandshakeError::Tls | HandshakeError::OtherRelease(_) => {
+                false
+            }
         };
         if is_usual {
             return log::debug!(%node, peer = %addr, reason = %ended, "handshake not finished");
@@ -244,11 +260,15 @@ mod tests {
         let last = TcpListener::bind(loopback(0)).await.unwrap();
         let addr = last.local_addr().unwrap();
         let ends = async {
-            sleep(2 * FREED_LOOK).await;
+            sleep(2 * BIND_RETRY_INTERVAL).await;
             drop(last);
         };
-        let (bound, ()) = tokio::join!(bind_soon(addr), ends);
+        let (bound, ()) = tokio::join!(bind_with_retry(addr), ends);
         assert_eq!(bound.unwrap().local_addr().unwrap(), addr);
-        assert!(bind_soon("192.0.2.1:1".parse().unwrap()).await.is_err());
+        assert!(
+            bind_with_retry("192.0.2.1:1".parse().unwrap())
+                .await
+                .is_err()
+        );
     }
 }

@@ -12,13 +12,13 @@ pub(crate) struct Answerer {
     /// Executes a request, and returns the response.
     pub(crate) answer: Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Vec<u8>> + Send + Sync>,
     /// One permit for each request in progress.
-    pub(crate) places: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 impl fmt::Debug for Answerer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Answerer")
-            .field("permits", &self.places)
+            .field("permits", &self.permits)
             .finish_non_exhaustive()
     }
 }

@@ -8,8 +8,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::handshake::{Face, Verdict};
-use super::refusal::Refusal;
+use super::handshake::{HandshakeVerdict, NodeIdentity};
+use super::refusal::HandshakeRefusal;
 use crate::protocol::types::NodeName;
 
 /// How many names have their incarnation remembered. Beyond that, the oldest entry is dropped.
@@ -40,12 +40,16 @@ pub(super) enum Choice {
 
 /// The acceptor's first decision. `existing` must be a link to the same incarnation of the peer: a
 /// link to an older incarnation never stays.
-pub(super) fn verdict(me: &NodeName, peer: &NodeName, existing: Option<Existing>) -> Verdict {
+pub(super) fn verdict(
+    me: &NodeName,
+    peer: &NodeName,
+    existing: Option<Existing>,
+) -> HandshakeVerdict {
     match existing {
         Some(existing) if existing.outbound && !existing.up && me < peer => {
-            Verdict::Refuse(Refusal::AlreadyConnected)
+            HandshakeVerdict::Refuse(HandshakeRefusal::AlreadyConnected)
         }
-        existing => Verdict::Accept {
+        existing => HandshakeVerdict::Accept {
             at: None,
             have: existing.map(|existing| existing.id),
         },
@@ -103,25 +107,25 @@ fn by_name(initiator_is_lower: bool) -> Choice {
 
 /// The latest known incarnation of each name.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct KnownIncarnations {
     incarnations: HashMap<NodeName, (u64, u64)>,
     order: VecDeque<NodeName>,
 }
 
-impl Known {
+impl KnownIncarnations {
     /// Remembers the peer's incarnation, unless it is stale.
     ///
     /// # Errors
     /// The known incarnation, if the peer's is lower, or equal but from another process.
-    pub(super) fn admit(&mut self, face: &Face) -> Result<(), u64> {
-        let id = &face.member.id;
+    pub(super) fn admit(&mut self, identity: &NodeIdentity) -> Result<(), u64> {
+        let id = &identity.member.id;
         if let Some((incarnation, boot)) = self.incarnations.get_mut(&id.name) {
             if id.incarnation < *incarnation
-                || (id.incarnation == *incarnation && face.boot != *boot)
+                || (id.incarnation == *incarnation && identity.boot != *boot)
             {
                 return Err(*incarnation);
             }
-            (*incarnation, *boot) = (id.incarnation, face.boot);
+            (*incarnation, *boot) = (id.incarnation, identity.boot);
             return Ok(());
         }
         if self.order.len() == KNOWN_MAX
@@ -131,7 +135,7 @@ impl Known {
         }
         self.order.push_back(id.name.clone());
         self.incarnations
-            .insert(id.name.clone(), (id.incarnation, face.boot));
+            .insert(id.name.clone(), (id.incarnation, identity.boot));
         Ok(())
     }
 }

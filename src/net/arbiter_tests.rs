@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use super::*;
 use crate::protocol::types::{Member, NodeId};
 
-fn face(name: &str, incarnation: u64, boot: u64) -> Face {
-    Face {
+fn identity(name: &str, incarnation: u64, boot: u64) -> NodeIdentity {
+    NodeIdentity {
         member: Member::new(NodeId::new(name, incarnation), "h:1"),
         boot,
         tag: 0,
@@ -16,38 +16,38 @@ fn face(name: &str, incarnation: u64, boot: u64) -> Face {
 
 #[test]
 fn a_later_incarnation_makes_an_earlier_one_stale() {
-    let mut known = Known::default();
-    assert_eq!(known.admit(&face("a@h", 5, 1)), Ok(()));
+    let mut known = KnownIncarnations::default();
+    assert_eq!(known.admit(&identity("a@h", 5, 1)), Ok(()));
     assert_eq!(
-        known.admit(&face("a@h", 5, 1)),
+        known.admit(&identity("a@h", 5, 1)),
         Ok(()),
         "the same process again"
     );
     assert_eq!(
-        known.admit(&face("a@h", 5, 2)),
+        known.admit(&identity("a@h", 5, 2)),
         Err(5),
         "another process with the same number"
     );
     assert_eq!(
-        known.admit(&face("a@h", 4, 1)),
+        known.admit(&identity("a@h", 4, 1)),
         Err(5),
         "an older incarnation"
     );
-    assert_eq!(known.admit(&face("a@h", 6, 2)), Ok(()));
-    assert_eq!(known.admit(&face("b@h", 1, 3)), Ok(()), "another name");
+    assert_eq!(known.admit(&identity("a@h", 6, 2)), Ok(()));
+    assert_eq!(known.admit(&identity("b@h", 1, 3)), Ok(()), "another name");
 }
 
 #[test]
 fn only_so_many_names_are_known() {
-    let mut known = Known::default();
+    let mut known = KnownIncarnations::default();
     for n in 0..2 * KNOWN_MAX {
-        known.admit(&face(&format!("n{n}@h"), 9, 1)).unwrap();
+        known.admit(&identity(&format!("n{n}@h"), 9, 1)).unwrap();
     }
     assert_eq!(
         (known.incarnations.len(), known.order.len()),
         (KNOWN_MAX, KNOWN_MAX)
     );
-    assert_eq!(known.admit(&face("n0@h", 1, 1)), Ok(()), "forgotten");
+    assert_eq!(known.admit(&identity("n0@h", 1, 1)), Ok(()), "forgotten");
 }
 
 /// A message on one connection. The connection's index is the id of its link. `Hi` stands for
@@ -75,10 +75,10 @@ struct Entry {
 struct End {
     entry: Option<Entry>,
     serial: u64,
-    /// By connection: `begun` is the serial at which this end began its attempt, and `told` is the
+    /// By connection: `begun` is the serial at which this end began its attempt, and `reported` is the
     /// existing link that it reported as the acceptor.
     begun: HashMap<u64, u64>,
-    told: HashMap<u64, Option<u64>>,
+    reported: HashMap<u64, Option<u64>>,
 }
 
 struct Sim {
@@ -151,11 +151,11 @@ impl Sim {
         let (me, peer) = (Self::name(end), Self::name(1 - end));
         match msg {
             Msg::Proof => match verdict(&me, &peer, self.existing(end, u64::MAX)) {
-                Verdict::Accept { have, .. } => {
-                    self.ends[end].told.insert(link, have);
+                HandshakeVerdict::Accept { have, .. } => {
+                    self.ends[end].reported.insert(link, have);
                     self.send(link, 1 - end, Msg::Verdict(have));
                 }
-                Verdict::Refuse(_) => self.send(link, 1 - end, Msg::Refused),
+                HandshakeVerdict::Refuse(_) => self.send(link, 1 - end, Msg::Refused),
             },
             Msg::Verdict(have) => {
                 let since = self.ends[end].begun[&link];
@@ -168,7 +168,7 @@ impl Sim {
                 }
             }
             Msg::Go => {
-                let have = self.ends[end].told[&link];
+                let have = self.ends[end].reported[&link];
                 match accept(&me, &peer, self.existing(end, u64::MAX), have) {
                     Choice::Take => {
                         self.take(end, link, false);
@@ -268,7 +268,7 @@ fn crossing_dials_come_to_one_link_at_both_ends() {
 }
 
 #[test]
-fn after_losses_both_ends_agree_and_one_more_dial_heals() {
+fn after_losses_both_ends_agree_and_one_more_dial_reconnects() {
     for seed in 0..50_000 {
         let mut sim = sim(seed);
         sim.run(4, 3);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The overhead charged to each frame on top of its bytes, so that very short frames are limited,
 /// too.
-pub(super) const ARRIVED_COST: usize = 128;
+pub(super) const FRAME_OVERHEAD: usize = 128;
 
 /// A received frame. Its bytes count against its link until it is dropped. If a peer sends faster
 /// than this node handles frames, we stop reading from the peer.
@@ -16,7 +16,7 @@ pub(crate) struct Arrival {
 
 impl Arrival {
     pub(super) fn new(bytes: Vec<u8>, of_link: &Arc<AtomicUsize>) -> Self {
-        of_link.fetch_add(bytes.len() + ARRIVED_COST, Relaxed);
+        of_link.fetch_add(bytes.len() + FRAME_OVERHEAD, Relaxed);
         Self {
             bytes,
             of_link: Arc::clone(of_link),
@@ -33,7 +33,7 @@ impl Arrival {
 impl Drop for Arrival {
     fn drop(&mut self) {
         self.of_link
-            .fetch_sub(self.bytes.len() + ARRIVED_COST, Relaxed);
+            .fetch_sub(self.bytes.len() + FRAME_OVERHEAD, Relaxed);
     }
 }
 

@@ -23,28 +23,28 @@ use tokio::time::{sleep, timeout};
 
 use super::answerer::Answerer;
 use super::cookie::BoundCookie;
-use super::dial::{DialError, encrypt, explain, find_way, timed_out};
-use super::handshake::{self, Purpose, Request, Verdict};
+use super::dial::{DialError, encrypt, explain, find_path, timed_out};
+use super::handshake::{self, ConnectionPurpose, HandshakeRequest, HandshakeVerdict};
 use super::hub::Hub;
 use super::link::Stage;
 use super::noise::{Channel, PLAIN_MAX};
-use super::refusal::{Ended, Refusal};
+use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::log::unlinked;
 use crate::protocol::types::NodeName;
 
 /// The maximum size of a request, in bytes: enough for an import of the largest actor, as text.
 pub(crate) const QUESTION_MAX: usize = 24 << 20;
 /// The keepalive interval while a node executes a request.
-const SIGN_EVERY: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The idle timeout after which a silent node counts as lost.
-pub(crate) const SILENCE_MAX: Duration = match cfg!(test) {
+pub(crate) const IDLE_TIMEOUT: Duration = match cfg!(test) {
     true => Duration::from_secs(3),
     false => Duration::from_secs(10),
 };
 /// The timeout for the other side to send a request, or to read a record.
-const PEER_MAX: Duration = SILENCE_MAX;
+const PEER_TIMEOUT: Duration = IDLE_TIMEOUT;
 /// How long a request waits for a permit. This is shorter than the handshake timeout.
-const PLACE_MAX: Duration = Duration::from_secs(2);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why a proxied request got no response.
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +69,7 @@ pub(crate) enum AskError {
     #[error(
         "nothing was carried out: {0} lets no shell in, since it starts or stops; if that lasts, its log says why"
     )]
-    NoDoor(NodeName),
+    NoAdminSocket(NodeName),
     /// The node is at its concurrency limit.
     #[error("nothing was carried out: {0} answers too many shells at the moment; try again")]
     Busy(NodeName),
@@ -108,14 +108,14 @@ pub(super) async fn ask<W: AsyncWrite + Unpin>(
     let mut channel = open(hub, name).await?;
     let sent = async {
         send(&mut channel, question).await?;
-        timeout(PEER_MAX, channel.send(&[])).await?
+        timeout(PEER_TIMEOUT, channel.send(&[])).await?
     };
     let lost = || AskError::Lost(name.clone());
     sent.await.map_err(|_| lost())?;
     let mut has_begun = false;
-    while let Ok(Ok(Some(chunk))) = timeout(SILENCE_MAX, channel.receive(PLAIN_MAX)).await {
+    while let Ok(Ok(Some(chunk))) = timeout(IDLE_TIMEOUT, channel.receive(PLAIN_MAX)).await {
         has_begun |= !chunk.is_empty();
-        let Ok(Ok(())) = timeout(PEER_MAX, to.write_all(&chunk)).await else {
+        let Ok(Ok(())) = timeout(PEER_TIMEOUT, to.write_all(&chunk)).await else {
             return Ok(()); // nobody reads the response any more
         };
     }
@@ -147,23 +147,25 @@ async fn agree(hub: &Hub, name: &NodeName, addr: &str) -> Result<Channel<TcpStre
         name: name.clone(),
         reason,
     };
-    let way = find_way(hub, Some(name.as_str()), addr).await;
+    let way = find_path(hub, Some(name.as_str()), addr).await;
     let (socket, _) = way.map_err(unreachable)?;
     let (mut channel, binding) = encrypt(hub, addr, socket).await.map_err(unreachable)?;
     let (cookie, us) = (hub.config.cookie.on(binding), hub.begin().us);
     let agreed = async {
         let expect = Some(name.as_str());
-        handshake::propose(&mut channel, &cookie, &us, expect, Purpose::Ask).await?;
+        handshake::propose(&mut channel, &cookie, &us, expect, ConnectionPurpose::Ask).await?;
         handshake::go(&mut channel).await
     };
     match agreed.await {
         Ok(()) => Ok(channel),
         // A node that does not know this purpose rejects our first message as malformed.
-        Err(Ended::Refused(Refusal::Malformed | Refusal::NotKnown)) => {
+        Err(HandshakeError::Refused(HandshakeRefusal::Malformed | HandshakeRefusal::NotKnown)) => {
             Err(AskError::OtherRelease(name.clone()))
         }
-        Err(Ended::Refused(Refusal::NoDoor)) => Err(AskError::NoDoor(name.clone())),
-        Err(Ended::Refused(Refusal::Busy)) => Err(AskError::Busy(name.clone())),
+        Err(HandshakeError::Refused(HandshakeRefusal::NoAdminSocket)) => {
+            Err(AskError::NoAdminSocket(name.clone()))
+        }
+        Err(HandshakeError::Refused(HandshakeRefusal::Busy)) => Err(AskError::Busy(name.clone())),
         Err(ended) => Err(unreachable(explain(hub, ended, addr))),
     }
 }
@@ -174,49 +176,49 @@ pub(super) async fn answer(
     hub: &Hub,
     mut channel: Channel<TcpStream>,
     cookie: &BoundCookie<'_>,
-    request: &Request,
-) -> Result<(), Ended> {
+    request: &HandshakeRequest,
+) -> Result<(), HandshakeError> {
     let us = hub.begin().us;
-    let place = match request.check(&us) {
-        Ok(()) => place(hub).await,
+    let permit = match request.check(&us) {
+        Ok(()) => permit(hub).await,
         Err(refusal) => Err(refusal),
     };
-    let verdict = match &place {
-        Ok(_) => Verdict::ACCEPT,
-        Err(refusal) => Verdict::Refuse(refusal.clone()),
+    let verdict = match &permit {
+        Ok(_) => HandshakeVerdict::ACCEPT,
+        Err(refusal) => HandshakeVerdict::Refuse(refusal.clone()),
     };
     handshake::answer(&mut channel, cookie, &us, request, &verdict).await?;
-    let Ok((answerer, place)) = place else {
+    let Ok((answerer, permit)) = permit else {
         return Ok(());
     };
     handshake::ready(&mut channel).await?;
     tokio::spawn(async move {
         // A client that has disconnected needs no response.
-        let _ = carry_out(&mut channel, &answerer).await;
-        drop(place);
+        let _ = execute(&mut channel, &answerer).await;
+        drop(permit);
     });
     Ok(())
 }
 
 /// Waits briefly for a permit of the answerer.
-async fn place(hub: &Hub) -> Result<(Arc<Answerer>, OwnedSemaphorePermit), Refusal> {
-    let answerer = hub.answerer().ok_or(Refusal::NoDoor)?;
-    let place = Arc::clone(&answerer.places).acquire_owned();
-    match timeout(PLACE_MAX, place).await {
-        Ok(Ok(place)) => Ok((answerer, place)),
-        Ok(Err(_)) | Err(_) => Err(Refusal::Busy),
+async fn permit(hub: &Hub) -> Result<(Arc<Answerer>, OwnedSemaphorePermit), HandshakeRefusal> {
+    let answerer = hub.answerer().ok_or(HandshakeRefusal::NoAdminSocket)?;
+    let permit = Arc::clone(&answerer.permits).acquire_owned();
+    match timeout(PERMIT_TIMEOUT, permit).await {
+        Ok(Ok(permit)) => Ok((answerer, permit)),
+        Ok(Err(_)) | Err(_) => Err(HandshakeRefusal::Busy),
     }
 }
 
-async fn carry_out(channel: &mut Channel<TcpStream>, answerer: &Answerer) -> io::Result<()> {
-    let question = timeout(PEER_MAX, receive_question(channel)).await??;
+async fn execute(channel: &mut Channel<TcpStream>, answerer: &Answerer) -> io::Result<()> {
+    let question = timeout(PEER_TIMEOUT, receive_question(channel)).await??;
     let mut answer = (answerer.answer)(question);
     let answer = loop {
         tokio::select! {
             answer = &mut answer => break answer,
-            () = sleep(SIGN_EVERY) => {
+            () = sleep(KEEPALIVE_INTERVAL) => {
                 // If this fails, the client has disconnected. Its request is executed anyway.
-                let _ = timeout(SIGN_EVERY, channel.send(&[])).await;
+                let _ = timeout(KEEPALIVE_INTERVAL, channel.send(&[])).await;
             }
         }
     };
@@ -238,7 +240,7 @@ async fn receive_question(channel: &mut Channel<TcpStream>) -> io::Result<Vec<u8
 /// Sends bytes in as many records as they need.
 async fn send(channel: &mut Channel<TcpStream>, bytes: &[u8]) -> io::Result<()> {
     for chunk in bytes.chunks(PLAIN_MAX) {
-        timeout(PEER_MAX, channel.send(chunk)).await??;
+        timeout(PEER_TIMEOUT, channel.send(chunk)).await??;
     }
     Ok(())
 }

@@ -7,13 +7,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{Verdict, answer, go, propose, ready, receive_request, refuse};
+use super::handshake::{HandshakeVerdict, answer, go, propose, ready, receive_request, refuse};
 use super::hostile_tests::{LIMIT, Peer, cookie, encrypted, is_closed, mallory, start};
 use super::noise::{self, Channel, MARK, PLAIN_MAX};
-use super::refusal::{Ended, Refusal};
-use super::{handshake::Purpose, *};
+use super::refusal::{HandshakeError, HandshakeRefusal};
+use super::{handshake::ConnectionPurpose, *};
 
-const PLACES: usize = 2;
+const PERMITS: usize = 2;
 
 /// Echoes each request, and counts the requests.
 fn echo(net: &Net, asked: &Arc<AtomicUsize>) -> Arc<Answerer> {
@@ -23,29 +23,39 @@ fn echo(net: &Net, asked: &Arc<AtomicUsize>) -> Arc<Answerer> {
             asked.fetch_add(1, SeqCst);
             Box::pin(async move { question })
         }),
-        places: Arc::new(Semaphore::new(PLACES)),
+        permits: Arc::new(Semaphore::new(PERMITS)),
     });
     net.answer_with(&answerer);
     answerer
 }
 
 /// Runs the initiator's handshake for a proxied request.
-async fn asking(net: &Net) -> Result<Channel<TcpStream>, Ended> {
+async fn asking(net: &Net) -> Result<Channel<TcpStream>, HandshakeError> {
     let (mut channel, binding) = encrypted(net).await;
     let (cookie, us) = (cookie(), mallory(5, 1));
-    propose(&mut channel, &cookie.on(binding), &us, None, Purpose::Ask).await?;
+    propose(
+        &mut channel,
+        &cookie.on(binding),
+        &us,
+        None,
+        ConnectionPurpose::Ask,
+    )
+    .await?;
     go(&mut channel).await?;
     Ok(channel)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
+async fn an_invalid_request_is_not_executed_and_holds_no_permit_for_long() {
     let (net, _events) = start().await;
     let asked = Arc::default();
     let refused = asking(&net).await;
-    assert!(matches!(refused, Err(Ended::Refused(Refusal::NoDoor))));
+    assert!(matches!(
+        refused,
+        Err(HandshakeError::Refused(HandshakeRefusal::NoAdminSocket))
+    ));
     let answerer = echo(&net, &asked);
-    let places = || answerer.places.available_permits();
+    let permits = || answerer.permits.available_permits();
 
     // Unencrypted bytes, with a length prefix that is never satisfied.
     let mut channel = asking(&net).await.unwrap();
@@ -81,17 +91,20 @@ async fn what_is_no_question_reaches_nobody_and_takes_no_place_for_long() {
     drop(channel);
 
     // Silent clients take all permits.
-    until("all permits are free", || places() == PLACES).await;
+    until("all permits are free", || permits() == PERMITS).await;
     let mut silent = Vec::new();
-    for _ in 0..PLACES {
+    for _ in 0..PERMITS {
         silent.push(asking(&net).await.unwrap());
     }
-    until("the silent ones are given up", || places() == PLACES).await;
+    until("the silent ones are given up", || permits() == PERMITS).await;
 
     // While no permit is free, other clients are refused as busy.
-    let all = answerer.places.acquire_many(PLACES as u32).await.unwrap();
+    let all = answerer.permits.acquire_many(PERMITS as u32).await.unwrap();
     let refused = asking(&net).await;
-    assert!(matches!(refused, Err(Ended::Refused(Refusal::Busy))));
+    assert!(matches!(
+        refused,
+        Err(HandshakeError::Refused(HandshakeRefusal::Busy))
+    ));
     drop(all);
 
     assert_eq!(asked.load(SeqCst), 0, "nothing was carried out");
@@ -123,7 +136,11 @@ enum Treats {
 }
 
 /// Accepts one connection, and treats its request as `how` says.
-async fn treat(listener: &TcpListener, us: &handshake::Face, how: Treats) -> Result<(), Ended> {
+async fn treat(
+    listener: &TcpListener,
+    us: &handshake::NodeIdentity,
+    how: Treats,
+) -> Result<(), HandshakeError> {
     let (mut stream, _) = listener.accept().await?;
     let mut mark = [0; MARK.len()];
     stream.read_exact(&mut mark).await?;
@@ -131,14 +148,14 @@ async fn treat(listener: &TcpListener, us: &handshake::Face, how: Treats) -> Res
     let cookie = cookie();
     let cookie = cookie.on(binding);
     let request = receive_request(&mut channel, &cookie).await?;
-    assert_eq!(request.purpose, Purpose::Ask);
+    assert_eq!(request.purpose, ConnectionPurpose::Ask);
     if let Treats::Unknown = how {
-        return refuse(&mut channel, Refusal::Malformed).await;
+        return refuse(&mut channel, HandshakeRefusal::Malformed).await;
     }
-    let accept = Verdict::ACCEPT;
+    let accept = HandshakeVerdict::ACCEPT;
     answer(&mut channel, &cookie, us, &request, &accept).await?;
     if let Treats::Refuses = how {
-        return refuse(&mut channel, Refusal::Busy).await;
+        return refuse(&mut channel, HandshakeRefusal::Busy).await;
     }
     ready(&mut channel).await?;
     while channel
@@ -166,10 +183,10 @@ async fn treat(listener: &TcpListener, us: &handshake::Face, how: Treats) -> Res
 async fn a_node_that_does_not_answer_leaves_the_outcome_open_only_if_it_had_the_question() {
     let (net, _events) = start().await;
     let listener = TcpListener::bind(names::loopback(0)).await.unwrap();
-    let mut face = mallory(5, 1);
-    face.member.addr = listener.local_addr().unwrap().to_string().into();
-    let _link = Peer::link(&net, &face).await;
-    let name = &face.member.id.name;
+    let mut identity = mallory(5, 1);
+    identity.member.addr = listener.local_addr().unwrap().to_string().into();
+    let _link = Peer::link(&net, &identity).await;
+    let name = &identity.member.id.name;
     for (how, said, error) in [
         (
             Treats::Unknown,
@@ -191,12 +208,12 @@ async fn a_node_that_does_not_answer_leaves_the_outcome_open_only_if_it_had_the_
         let question = vec![7; 200_000];
         let asked = net.ask(name, &question, &mut heard);
         // The result on the fake node's side does not matter.
-        let (asked, _) = tokio::join!(asked, treat(&listener, &face, how));
-        let told = asked.err().map(|error| error.to_string());
-        let told = told.unwrap_or_default();
+        let (asked, _) = tokio::join!(asked, treat(&listener, &identity, how));
+        let reported = asked.err().map(|error| error.to_string());
+        let reported = reported.unwrap_or_default();
         assert!(
-            told.contains(error) && told.is_empty() == error.is_empty(),
-            "{how:?}: {told}"
+            reported.contains(error) && reported.is_empty() == error.is_empty(),
+            "{how:?}: {reported}"
         );
         assert_eq!(heard, said.as_bytes(), "{how:?}");
     }

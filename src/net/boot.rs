@@ -21,7 +21,7 @@ const MACHINE: &str = "/etc/machine-id";
 /// Identifies this machine until it reboots. All containers of a machine share one kernel, and so
 /// one boot id. A system without a boot id usually runs one node, so its host name serves instead.
 pub(crate) fn machine() -> String {
-    let boot = told().unwrap_or_default();
+    let boot = boot_id().unwrap_or_default();
     match boot.trim() {
         "" => names::short_host(),
         boot => boot.to_owned(),
@@ -40,7 +40,7 @@ impl Boot {
         static CURRENT: OnceLock<Option<Boot>> = OnceLock::new();
         let current = CURRENT.get_or_init(|| {
             let machine = fs::read_to_string(MACHINE).unwrap_or_default();
-            Self::of(&told()?, &machine)
+            Self::of(&boot_id()?, &machine)
         });
         current.as_ref()
     }
@@ -67,14 +67,14 @@ impl Boot {
 
 /// Reads the boot id from the kernel.
 #[cfg(not(target_os = "macos"))]
-fn told() -> Option<String> {
+fn boot_id() -> Option<String> {
     fs::read_to_string(BOOT).ok()
 }
 
 /// Reads the boot id from the kernel. Running `sysctl` is the only way without unsafe code.
 #[cfg(target_os = "macos")]
-fn told() -> Option<String> {
+fn boot_id() -> Option<String> {
     let mut command = std::process::Command::new("/usr/sbin/sysctl");
-    let told = command.args(["-n", BOOT]).output().ok()?;
-    String::from_utf8(told.stdout).ok()
+    let boot_id = command.args(["-n", BOOT]).output().ok()?;
+    String::from_utf8(boot_id.stdout).ok()
 }

@@ -19,10 +19,10 @@ use crate::protocol::types::NodeName;
 use crate::sync::lock;
 
 /// The smallest skew that is logged, in milliseconds.
-const LEAST_MS: u64 = 1_000;
+const SKEW_MIN_MS: u64 = 1_000;
 /// Hysteresis: the skew counts as reduced only after this many messages in a row, since any of them
 /// may have been delayed.
-const SMALLER: u32 = 3;
+const HYSTERESIS_MESSAGES: u32 = 3;
 /// How many peers have their skew remembered. Beyond that, all skews may be logged again.
 const PEERS_MAX: usize = 4_096;
 
@@ -64,12 +64,12 @@ impl Times {
 /// The skews that have been logged, by peer.
 #[derive(Debug, Default)]
 pub(super) struct Clocks {
-    told: Mutex<HashMap<NodeName, Told>>,
+    logged: Mutex<HashMap<NodeName, LoggedSkew>>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
-    /// By how many milliseconds the peer is ahead of us; 0 if that is less than [`LEAST_MS`].
+struct LoggedSkew {
+    /// By how many milliseconds the peer is ahead of us; 0 if that is less than [`SKEW_MIN_MS`].
     ahead: i64,
     /// How many messages in a row have shown a smaller skew.
     smaller: u32,
@@ -115,24 +115,24 @@ impl Clocks {
         let ours = times.receiver.unwrap_or(now);
         let difference = i64::try_from(i128::from(times.sender) - i128::from(ours)).ok()?;
         let ahead = match difference.unsigned_abs() {
-            0..LEAST_MS => 0,
+            0..SKEW_MIN_MS => 0,
             _ => difference,
         };
-        let mut told = lock(&self.told);
-        if told.len() >= PEERS_MAX && !told.contains_key(peer) {
-            told.clear();
+        let mut logged = lock(&self.logged);
+        if logged.len() >= PEERS_MAX && !logged.contains_key(peer) {
+            logged.clear();
         }
-        let told = told.entry(peer.clone()).or_default();
+        let logged = logged.entry(peer.clone()).or_default();
         if times.receiver.is_none() {
-            if told.ahead <= 0 && ahead <= 0 {
+            if logged.ahead <= 0 && ahead <= 0 {
                 return None;
             }
-            told.smaller = if ahead < told.ahead {
-                told.smaller + 1
+            logged.smaller = if ahead < logged.ahead {
+                logged.smaller + 1
             } else {
                 0
             };
-            if (1..SMALLER).contains(&told.smaller) {
+            if (1..HYSTERESIS_MESSAGES).contains(&logged.smaller) {
                 return None;
             }
         }
@@ -142,9 +142,9 @@ impl Clocks {
             Some(_) => ahead,
             None => ahead.max(0),
         };
-        let is_new = ahead.abs_diff(told.ahead) >= LEAST_MS;
+        let is_new = ahead.abs_diff(logged.ahead) >= SKEW_MIN_MS;
         if is_new {
-            *told = Told { ahead, smaller: 0 };
+            *logged = LoggedSkew { ahead, smaller: 0 };
         }
         is_new.then_some(SkewChange {
             ahead,
@@ -176,7 +176,7 @@ mod tests {
 
         /// One node sends its time to the other, with that latency. Returns the skew that each of
         /// them logs.
-        fn tells(&self, from: usize, takes: u64) -> [Option<i64>; 2] {
+        fn sends_time(&self, from: usize, takes: u64) -> [Option<i64>; 2] {
             let peer = NodeName::new("peer@host");
             let times = Times {
                 sender: self.noon[from],
@@ -204,13 +204,13 @@ mod tests {
         let hour = HOUR as i64;
         let pair = Pair::new([NOON + HOUR, NOON]);
         assert_eq!(
-            pair.tells(1, 3),
+            pair.sends_time(1, 3),
             [None, None],
             "b cannot know how long it took"
         );
-        assert_eq!(pair.tells(0, 0), [Some(-hour), Some(hour)]);
+        assert_eq!(pair.sends_time(0, 0), [Some(-hour), Some(hour)]);
         for from in [0, 1, 0, 1] {
-            assert_eq!(pair.tells(from, 20), [None, None]);
+            assert_eq!(pair.sends_time(from, 20), [None, None]);
         }
     }
 
@@ -218,25 +218,28 @@ mod tests {
     fn a_message_that_is_late_says_nothing_of_the_clocks() {
         let pair = Pair::new([NOON, NOON + 900]);
         for takes in [0, 100, 5_000, HOUR] {
-            assert_eq!(pair.tells(0, takes), [None, None]);
-            assert_eq!(pair.tells(1, takes), [None, None]);
+            assert_eq!(pair.sends_time(0, takes), [None, None]);
+            assert_eq!(pair.sends_time(1, takes), [None, None]);
         }
         let pair = Pair::new([NOON + HOUR, NOON]);
-        pair.tells(0, 0);
-        assert_eq!(pair.tells(0, 20_000), [None, None]);
-        assert_eq!(pair.tells(0, 0), [None, None]);
+        pair.sends_time(0, 0);
+        assert_eq!(pair.sends_time(0, 20_000), [None, None]);
+        assert_eq!(pair.sends_time(0, 0), [None, None]);
     }
 
     #[test]
     fn each_change_of_a_clock_is_told_and_also_that_they_agree_again() {
         let mut pair = Pair::new([NOON, NOON]);
-        assert_eq!(pair.tells(0, 0), [None, None]);
+        assert_eq!(pair.sends_time(0, 0), [None, None]);
         pair.noon[1] = 0;
-        assert_eq!(pair.tells(0, 0), [Some(-(NOON as i64)), Some(NOON as i64)]);
+        assert_eq!(
+            pair.sends_time(0, 0),
+            [Some(-(NOON as i64)), Some(NOON as i64)]
+        );
         pair.noon[1] = NOON;
-        let told: Vec<_> = (0..4).map(|_| pair.tells(0, 1)).collect();
+        let logged: Vec<_> = (0..4).map(|_| pair.sends_time(0, 1)).collect();
         let again = [Some(0), Some(0)];
-        assert_eq!(told, [[None, None], [None, None], again, [None, None]]);
+        assert_eq!(logged, [[None, None], [None, None], again, [None, None]]);
     }
 
     #[test]

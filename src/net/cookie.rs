@@ -131,7 +131,7 @@ impl Cookie {
                 }
                 io::ErrorKind::NotFound => format!(
                     "copy it from another node; for the first one, {}",
-                    making(path)
+                    generate_advice(path)
                 ),
                 _ => "name another file with --cookie-file".to_owned(),
             };
@@ -147,7 +147,7 @@ impl Cookie {
         let mut file = File::open(path).map_err(unreadable)?;
         let meta = file.metadata().map_err(unreadable)?;
         let ours = geteuid().as_raw() == meta.uid();
-        rights::keep_cookie(path, ours, meta.mode()).map_err(|why| failed(path, why))?;
+        rights::secure_cookie(path, ours, meta.mode()).map_err(|why| failed(path, why))?;
         let mut secret = Vec::new();
         Read::by_ref(&mut file)
             .take(FILE_MAX + 1)
@@ -296,11 +296,11 @@ enum Flaw {
 
 impl Flaw {
     fn remedy(self, path: &Path) -> String {
-        let making = making(path);
+        let generate_advice = generate_advice(path);
         match self {
-            Self::Empty => format!("is empty; {making}"),
+            Self::Empty => format!("is empty; {generate_advice}"),
             Self::Short => {
-                format!("has a secret of less than {SECRET_MIN} characters; {making}")
+                format!("has a secret of less than {SECRET_MIN} characters; {generate_advice}")
             }
             Self::Many => format!("has more than {SECRETS_MAX} secrets: remove the old ones"),
         }
@@ -309,7 +309,7 @@ impl Flaw {
 
 /// Returns the advice on how to generate a good cookie. A node does that by itself only for the
 /// default file, and only if it is missing.
-fn making(path: &Path) -> String {
+fn generate_advice(path: &Path) -> String {
     let file = path.display();
     let dir = path
         .parent()

@@ -11,33 +11,33 @@ use tokio::time::timeout;
 
 use super::arbiter;
 use super::counters::count;
-use super::detour::through_another;
-use super::handshake::{self, Purpose};
+use super::detour::find_relay;
+use super::handshake::{self, ConnectionPurpose};
 use super::hub::{Hub, Registered};
-use super::life::Pending;
+use super::life::PendingLink;
 use super::link::Stage;
 use super::names;
 use super::noise::{self, Binding, Channel};
 use super::reach::{broken, reach, reach_there};
-use super::refusal::{Ended, Refusal};
+use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::log;
 use crate::log::unlinked::{Reason, Why};
 use crate::protocol::types::{Member, NodeName};
 use crate::sync::lock;
-use crate::wire::TooFarApart;
+use crate::wire::IncompatibleRelease;
 
 /// The limit on concurrent dials.
 const DIALS_MAX: usize = 256;
 
 /// The result of a dial. None while the dial is in progress.
-type Outcome = Option<Result<Member, DialError>>;
+type DialOutcome = Option<Result<Member, DialError>>;
 
 /// The target of a dial: the expected name, and the address.
 type Target = (Option<String>, String);
 
 /// The dials in progress.
 #[derive(Default)]
-pub(super) struct Dials(Mutex<HashMap<Target, watch::Receiver<Outcome>>>);
+pub(super) struct Dials(Mutex<HashMap<Target, watch::Receiver<DialOutcome>>>);
 
 /// Why a dial failed. An existing link that works at both ends is not affected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,18 +124,18 @@ pub(super) async fn dial(
         return Err(DialError::Myself(me.id.name));
     }
     let mut outcome = {
-        let mut under_way = lock(&dials.0);
+        let mut in_progress = lock(&dials.0);
         let target = (expect.map(str::to_owned), addr.to_owned());
-        match under_way.get(&target) {
+        match in_progress.get(&target) {
             Some(outcome) => outcome.clone(),
-            None if under_way.len() >= DIALS_MAX => {
+            None if in_progress.len() >= DIALS_MAX => {
                 return Err(DialError::Busy {
                     addr: addr.to_owned(),
                 });
             }
             None => {
                 let (done, outcome) = watch::channel(None);
-                under_way.insert(target.clone(), outcome.clone());
+                in_progress.insert(target.clone(), outcome.clone());
                 // The dial runs in its own task: a caller that gives up must not cancel it for the
                 // others.
                 tokio::spawn(run(Arc::clone(hub), Arc::clone(dials), target, done));
@@ -159,8 +159,8 @@ pub(super) async fn identify(hub: &Arc<Hub>, addr: &str) -> Result<Member, DialE
         let socket = socket.map_err(|why| DialError::new(why, addr))?;
         let (mut stream, binding) = encrypt(hub, addr, socket).await?;
         let (cookie, us) = (hub.config.cookie.on(binding), hub.begin().us);
-        let met = handshake::meet(&mut stream, &cookie, &us, None, Purpose::Link).await;
-        tell(&mut stream, Refusal::AlreadyConnected).await;
+        let met = handshake::meet(&mut stream, &cookie, &us, None, ConnectionPurpose::Link).await;
+        send_refusal(&mut stream, HandshakeRefusal::AlreadyConnected).await;
         met.map(|(peer, _)| peer.member)
             .map_err(|ended| explain(hub, ended, addr))
     };
@@ -170,7 +170,7 @@ pub(super) async fn identify(hub: &Arc<Hub>, addr: &str) -> Result<Member, DialE
     }
 }
 
-async fn run(hub: Arc<Hub>, dials: Arc<Dials>, target: Target, done: watch::Sender<Outcome>) {
+async fn run(hub: Arc<Hub>, dials: Arc<Dials>, target: Target, done: watch::Sender<DialOutcome>) {
     let (expect, addr) = &target;
     let agree = connect_and_agree(&hub, expect.as_deref(), addr);
     let result = match timeout(hub.config.dial_timeout, agree).await {
@@ -187,35 +187,35 @@ async fn connect_and_agree(
     expect: Option<&str>,
     addr: &str,
 ) -> Result<Member, DialError> {
-    let (socket, purpose) = find_way(hub, expect, addr).await?;
+    let (socket, purpose) = find_path(hub, expect, addr).await?;
     agree(hub, expect, addr, socket, purpose, None).await
 }
 
 /// Connects to a node directly, or through a relay if there is no direct path. Relaying needs the
 /// node's full name.
-pub(super) async fn find_way(
+pub(super) async fn find_path(
     hub: &Hub,
     expect: Option<&str>,
     addr: &str,
-) -> Result<(TcpStream, Purpose), DialError> {
+) -> Result<(TcpStream, ConnectionPurpose), DialError> {
     let failed = |why| DialError::new(why, addr);
     let mut direct = pin!(reach(hub, addr));
     let reached = timeout(hub.config.silence, &mut direct).await;
     let target = expect.filter(|name| name.contains('@')).map(NodeName::new);
-    let detour = async {
+    let relay = async {
         match &target {
-            Some(target) => through_another(hub, target, addr).await,
+            Some(target) => find_relay(hub, target, addr).await,
             None => None,
         }
     };
     match reached {
-        Ok(Ok(socket)) => Ok((socket, Purpose::Link)),
+        Ok(Ok(socket)) => Ok((socket, ConnectionPurpose::Link)),
         // The path works, but the process is gone.
         Ok(Err(Why::NobodyListens)) => Err(failed(Why::NobodyListens)),
-        Ok(Err(why)) => detour.await.ok_or_else(|| failed(why)),
-        Err(_) => match detour.await {
+        Ok(Err(why)) => relay.await.ok_or_else(|| failed(why)),
+        Err(_) => match relay.await {
             Some(way) => Ok(way),
-            None => Ok((direct.await.map_err(failed)?, Purpose::Link)),
+            None => Ok((direct.await.map_err(failed)?, ConnectionPurpose::Link)),
         },
     }
 }
@@ -227,19 +227,19 @@ pub(super) async fn agree(
     expect: Option<&str>,
     addr: &str,
     socket: TcpStream,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
     replaces: Option<u64>,
 ) -> Result<Member, DialError> {
     let (mut stream, binding) = encrypt(hub, addr, socket).await?;
     let mut attempt = hub.begin();
-    attempt.is_detour = purpose == Purpose::Detour;
+    attempt.is_relayed = purpose == ConnectionPurpose::RelayedLink;
     attempt.replaces = replaces;
     let cookie = hub.config.cookie.on(binding);
     let at = stream.io.peer_addr();
     let proposal =
         match handshake::propose(&mut stream, &cookie, &attempt.us, expect, purpose).await {
             Ok(proposal) => proposal,
-            Err(Ended::Refused(Refusal::AlreadyConnected)) => {
+            Err(HandshakeError::Refused(HandshakeRefusal::AlreadyConnected)) => {
                 return other_link(hub, expect, addr).await;
             }
             Err(ended) => {
@@ -249,47 +249,47 @@ pub(super) async fn agree(
         };
     let peer = proposal.peer.member.clone();
     if let Ok(at) = at
-        && !attempt.is_detour
+        && !attempt.is_relayed
     {
         hub.seen.record(&peer.addr, at);
     }
     if let Err(refusal) = hub.admit(&proposal.peer) {
-        tell(&mut stream, refusal.clone()).await;
+        send_refusal(&mut stream, refusal.clone()).await;
         let name = peer.id.name;
         return Err(match &refusal {
-            Refusal::Stale(known) => DialError::Outdated {
+            HandshakeRefusal::Stale(known) => DialError::Outdated {
                 name,
                 known: *known,
             },
-            _ => explain(hub, Ended::Refusing(refusal), addr),
+            _ => explain(hub, HandshakeError::Refusing(refusal), addr),
         });
     }
     let decide =
         |me: &NodeName, existing| arbiter::commit(me, &peer.id.name, existing, proposal.have);
     let pending = match hub.register(&attempt, &proposal.peer, true, decide) {
-        Registered::Taken(link) => Pending::new(hub, link),
+        Registered::Taken(link) => PendingLink::new(hub, link),
         Registered::Kept => {
-            tell(&mut stream, Refusal::AlreadyConnected).await;
+            send_refusal(&mut stream, HandshakeRefusal::AlreadyConnected).await;
             count(&hub.tally.refused_duplicate);
             return other_link(hub, Some(peer.id.name.as_str()), addr).await;
         }
         Registered::Void => {
-            tell(&mut stream, Refusal::Busy).await;
+            send_refusal(&mut stream, HandshakeRefusal::Busy).await;
             return Err(DialError::Busy {
                 addr: addr.to_owned(),
             });
         }
     };
-    hub.settle(&pending.link).await;
+    hub.await_earlier_links(&pending.link).await;
     let went = tokio::select! {
         went = handshake::go(&mut stream) => went,
         // A link that the peer initiated has replaced this one.
-        () = pending.link.reaches(Stage::Closing) => Err(Ended::Refused(Refusal::AlreadyConnected)),
+        () = pending.link.reaches(Stage::Closing) => Err(HandshakeError::Refused(HandshakeRefusal::AlreadyConnected)),
     };
     match went {
         Ok(()) => {}
         // The peer prefers the link that it initiated itself.
-        Err(Ended::Refused(Refusal::AlreadyConnected)) => {
+        Err(HandshakeError::Refused(HandshakeRefusal::AlreadyConnected)) => {
             drop(pending);
             return other_link(hub, Some(peer.id.name.as_str()), addr).await;
         }
@@ -326,7 +326,7 @@ pub(super) fn timed_out(hub: &Hub, addr: &str) -> DialError {
     DialError::new(Why::NoAnswer(timeout_ms), addr)
 }
 
-async fn tell(stream: &mut Channel<TcpStream>, refusal: Refusal) {
+async fn send_refusal(stream: &mut Channel<TcpStream>, refusal: HandshakeRefusal) {
     // The link is refused, even if this message does not arrive.
     let _ = handshake::refuse::<_, ()>(stream, refusal).await;
 }
@@ -342,30 +342,36 @@ pub(super) async fn encrypt(
 }
 
 /// Counts a failed handshake, and converts it to the error for the caller of the dial.
-pub(super) fn explain(hub: &Hub, ended: Ended, addr: &str) -> DialError {
+pub(super) fn explain(hub: &Hub, ended: HandshakeError, addr: &str) -> DialError {
     hub.count_ended(&ended);
     log::debug!(node = %hub.name, peer = %addr, reason = %ended, "a dial made no link");
     let why = match ended {
-        Ended::Io(error) => broken(&error),
-        Ended::NotANode(_) => Why::NoNode,
-        Ended::Tls => Why::Tls,
-        Ended::OtherRelease(TooFarApart { theirs, older, .. }) => {
+        HandshakeError::Io(error) => broken(&error),
+        HandshakeError::NotANode(_) => Why::NoNode,
+        HandshakeError::Tls => Why::Tls,
+        HandshakeError::OtherRelease(IncompatibleRelease { theirs, older, .. }) => {
             Why::AnotherRelease { theirs, older }
         }
-        Ended::Refused(Refusal::Stale(known)) => return DialError::Stale { known },
-        Ended::Refused(refusal) | Ended::Refusing(refusal) => match refusal {
-            Refusal::Cookie => Why::AnotherCookie,
-            Refusal::Myself => return DialError::Myself(hub.me().id.name),
-            Refusal::NameInUse => Why::SameName,
-            Refusal::WrongName(found) => Why::AnotherNode(found.to_string()),
-            Refusal::Stale(_) | Refusal::AlreadyConnected | Refusal::Busy => {
+        HandshakeError::Refused(HandshakeRefusal::Stale(known)) => {
+            return DialError::Stale { known };
+        }
+        HandshakeError::Refused(refusal) | HandshakeError::Refusing(refusal) => match refusal {
+            HandshakeRefusal::Cookie => Why::AnotherCookie,
+            HandshakeRefusal::Myself => return DialError::Myself(hub.me().id.name),
+            HandshakeRefusal::NameInUse => Why::SameName,
+            HandshakeRefusal::WrongName(found) => Why::AnotherNode(found.to_string()),
+            HandshakeRefusal::Stale(_)
+            | HandshakeRefusal::AlreadyConnected
+            | HandshakeRefusal::Busy => {
                 return DialError::Busy {
                     addr: addr.to_owned(),
                 };
             }
-            Refusal::Malformed => Why::NoNode,
-            Refusal::Clock => Why::Clock,
-            Refusal::NoDoor | Refusal::NotKnown => Why::Broken(refusal.to_string()),
+            HandshakeRefusal::Malformed => Why::NoNode,
+            HandshakeRefusal::Clock => Why::Clock,
+            HandshakeRefusal::NoAdminSocket | HandshakeRefusal::NotKnown => {
+                Why::Broken(refusal.to_string())
+            }
         },
     };
     DialError::new(why, addr)

@@ -7,10 +7,10 @@ use crate::protocol::types::{Member, NodeId};
 
 /// An event of the network layer.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub(crate) enum NetEvent {
     /// An authenticated link to this incarnation of a node is ready.
     LinkUp(Member),
-    /// The link ended. This follows each [`Event::LinkUp`] exactly once.
+    /// The link ended. This follows each [`NetEvent::LinkUp`] exactly once.
     LinkDown {
         /// The peer.
         peer: NodeId,
@@ -28,7 +28,7 @@ pub(crate) enum Event {
         /// The content of the frame.
         bytes: Arrival,
     },
-    /// A shard that had to hold back an [ack-eliciting](super::frames::Ties::asks) frame may now
+    /// A shard that had to hold back an [ack-eliciting](super::frames::AckFlags::asks) frame may now
     /// send it.
     MayAsk {
         /// The shard's lane.
@@ -53,4 +53,4 @@ pub(crate) enum Event {
 }
 
 /// The callback for events. Async tasks call it, so it must not block.
-pub(crate) type Events = Arc<dyn Fn(Event) + Send + Sync>;
+pub(crate) type Events = Arc<dyn Fn(NetEvent) + Send + Sync>;

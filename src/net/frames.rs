@@ -18,7 +18,7 @@ pub(super) const LANES_MAX: usize = 64;
 /// The acknowledgement flags of a shard's frame. They drive the coalescing in
 /// [`groups`](super::groups).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Ties {
+pub(crate) struct AckFlags {
     /// Whether the frame is ack-eliciting: the peer must acknowledge it. Until the acknowledgement
     /// arrives, the sender sends no further such frame on this lane.
     pub(crate) asks: bool,
@@ -26,7 +26,7 @@ pub(crate) struct Ties {
     pub(crate) answers: bool,
 }
 
-impl Ties {
+impl AckFlags {
     /// The flags of a frame that acknowledges, and needs no acknowledgement itself.
     pub(super) const ANSWERS: Self = Self {
         asks: false,
@@ -38,11 +38,11 @@ impl Ties {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
     /// A complete payload.
-    Whole(Ties),
+    Whole(AckFlags),
     /// A piece of a large payload. More follow on this lane.
     Piece,
     /// The last piece.
-    Last(Ties),
+    Last(AckFlags),
     /// A flow control credit: the number of bytes of pieces that the receiver has read. The sender
     /// may send that many more.
     Credit,
@@ -56,23 +56,25 @@ const CREDIT: u8 = 16;
 
 impl Form {
     fn to_bits(self) -> u8 {
-        let bits = |ties: Ties| (u8::from(ties.asks) * ASKS) | (u8::from(ties.answers) * ANSWERS);
+        let bits = |ack_flags: AckFlags| {
+            (u8::from(ack_flags.asks) * ASKS) | (u8::from(ack_flags.answers) * ANSWERS)
+        };
         match self {
-            Self::Whole(ties) => bits(ties),
+            Self::Whole(ack_flags) => bits(ack_flags),
             Self::Piece => PIECE,
-            Self::Last(ties) => LAST | bits(ties),
+            Self::Last(ack_flags) => LAST | bits(ack_flags),
             Self::Credit => CREDIT,
         }
     }
 
     fn from_bits(bits: u8) -> Option<Self> {
-        let ties = Ties {
+        let ack_flags = AckFlags {
             asks: bits & ASKS != 0,
             answers: bits & ANSWERS != 0,
         };
         match bits & !(ASKS | ANSWERS) {
-            0 => Some(Self::Whole(ties)),
-            LAST => Some(Self::Last(ties)),
+            0 => Some(Self::Whole(ack_flags)),
+            LAST => Some(Self::Last(ack_flags)),
             PIECE if bits == PIECE => Some(Self::Piece),
             CREDIT if bits == CREDIT => Some(Self::Credit),
             _ => None,

@@ -8,13 +8,13 @@
 //!     1 ──┼── one group in flight ───┼──▶ 1 ──┼── their acks, together ──▶ the next group
 //!     2 ──┘                          └──▶ 2 ──┘
 //! ```
-//! While a group is in flight, other shards hold back their [ack-eliciting](Ties::asks) frames.
+//! While a group is in flight, other shards hold back their [ack-eliciting](AckFlags::asks) frames.
 //! When the last acknowledgement has arrived, we expect a frame from each shard that was
 //! acknowledged or that waited. The last of these shards to send, or to pass, flushes the frames of
 //! all. Likewise, our acknowledgements leave when all shards that got a frame of the peer's group
 //! have acknowledged it. A lone frame is never delayed.
 
-use super::frames::Ties;
+use super::frames::AckFlags;
 
 /// A set of lanes.
 pub(super) type Lanes = u64;
@@ -25,7 +25,7 @@ pub(super) struct Groups {
     /// Shards whose ack-eliciting frame is queued, but not written yet.
     asking: Lanes,
     /// Shards whose frame is written, but not acknowledged yet.
-    flying: Lanes,
+    unacked: Lanes,
     /// Shards that wait until the group in flight is acknowledged.
     waiting: Lanes,
     /// Shards that are about to send or to pass.
@@ -39,7 +39,7 @@ impl Groups {
     /// [`arrived`](Self::arrived) reports when it may.
     pub(super) fn may_ask(&mut self, lane: usize) -> bool {
         // The shard's own frame does not count: the shard has given it up.
-        let may = self.flying & !(1 << lane) == 0;
+        let may = self.unacked & !(1 << lane) == 0;
         if !may {
             self.waiting |= 1 << lane;
         }
@@ -47,10 +47,10 @@ impl Groups {
     }
 
     /// Records that a shard sends a frame, or passes.
-    pub(super) fn sends(&mut self, lane: usize, ties: Ties) {
-        self.asking |= u64::from(ties.asks) << lane;
+    pub(super) fn sends(&mut self, lane: usize, ack_flags: AckFlags) {
+        self.asking |= u64::from(ack_flags.asks) << lane;
         self.expected &= !(1 << lane);
-        self.owed &= !(u64::from(ties.answers) << lane);
+        self.owed &= !(u64::from(ack_flags.answers) << lane);
     }
 
     /// Whether the frames can be written now, because no shard is about to add another one.
@@ -60,24 +60,24 @@ impl Groups {
 
     /// Records that all queued frames are written. No shard is expected after that.
     pub(super) fn written(&mut self) {
-        self.flying |= std::mem::take(&mut self.asking);
+        self.unacked |= std::mem::take(&mut self.asking);
         (self.expected, self.owed) = (0, 0);
     }
 
     /// Records frames that arrived from the peer. Returns the shards that waited for others, and
     /// may send now.
-    pub(super) fn arrived(&mut self, frames: impl Iterator<Item = (usize, Ties)>) -> Lanes {
+    pub(super) fn arrived(&mut self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
         let mut answers = 0;
-        for (lane, ties) in frames {
-            self.owed |= u64::from(ties.asks) << lane;
-            answers |= u64::from(ties.answers) << lane;
+        for (lane, ack_flags) in frames {
+            self.owed |= u64::from(ack_flags.asks) << lane;
+            answers |= u64::from(ack_flags.answers) << lane;
         }
         if answers == 0 {
             return 0;
         }
-        self.flying &= !answers;
+        self.unacked &= !answers;
         self.expected |= answers;
-        if self.flying != 0 {
+        if self.unacked != 0 {
             return 0;
         }
         let waited = std::mem::take(&mut self.waiting);
@@ -90,7 +90,7 @@ impl Groups {
 mod tests {
     use super::*;
 
-    const ASKS: Ties = Ties {
+    const ASKS: AckFlags = AckFlags {
         asks: true,
         answers: false,
     };
@@ -107,18 +107,18 @@ mod tests {
         groups
     }
 
-    fn arrived(groups: &mut Groups, ties: Ties, lanes: &[usize]) -> Lanes {
-        groups.arrived(lanes.iter().map(|lane| (*lane, ties)))
+    fn arrived(groups: &mut Groups, ack_flags: AckFlags, lanes: &[usize]) -> Lanes {
+        groups.arrived(lanes.iter().map(|lane| (*lane, ack_flags)))
     }
 
     #[test]
     fn a_lone_frame_waits_for_nobody() {
         let mut groups = in_flight(&[1]);
         for lane in [1, 2, 2] {
-            assert_eq!(arrived(&mut groups, Ties::ANSWERS, &[1, 2]), 0);
+            assert_eq!(arrived(&mut groups, AckFlags::ANSWERS, &[1, 2]), 0);
             // Both acknowledged shards pass.
             for other in [1, 2] {
-                groups.sends(other, Ties::default());
+                groups.sends(other, AckFlags::default());
             }
             assert!(groups.may_ask(lane));
             groups.sends(lane, ASKS);
@@ -131,9 +131,9 @@ mod tests {
     fn who_comes_while_a_group_is_in_flight_waits_for_all_its_answers() {
         let mut groups = in_flight(&[0, 1]);
         assert!(!groups.may_ask(2));
-        assert_eq!(arrived(&mut groups, Ties::ANSWERS, &[0]), 0);
+        assert_eq!(arrived(&mut groups, AckFlags::ANSWERS, &[0]), 0);
         assert!(!groups.may_ask(0), "the second is not answered");
-        assert_eq!(arrived(&mut groups, Ties::ANSWERS, &[1]), 0b101);
+        assert_eq!(arrived(&mut groups, AckFlags::ANSWERS, &[1]), 0b101);
         assert!(groups.may_ask(2));
     }
 
@@ -141,11 +141,11 @@ mod tests {
     fn a_group_is_whole_when_all_who_are_expected_have_sent_or_passed() {
         let mut groups = in_flight(&[0, 1]);
         assert!(!groups.may_ask(3));
-        assert_eq!(arrived(&mut groups, Ties::ANSWERS, &[0, 1]), 0b1000);
+        assert_eq!(arrived(&mut groups, AckFlags::ANSWERS, &[0, 1]), 0b1000);
         groups.sends(1, ASKS);
         groups.sends(3, ASKS);
         assert!(!groups.is_whole());
-        groups.sends(0, Ties::default());
+        groups.sends(0, AckFlags::default());
         assert!(groups.is_whole());
         groups.written();
         assert!(!groups.may_ask(0));
@@ -155,19 +155,19 @@ mod tests {
     fn answers_leave_when_all_are_there() {
         let mut groups = Groups::default();
         assert_eq!(arrived(&mut groups, ASKS, &[0, 2]), 0);
-        groups.sends(2, Ties::ANSWERS);
+        groups.sends(2, AckFlags::ANSWERS);
         assert!(!groups.is_whole());
         // Shard 0 sends its own frame, and still owes its acknowledgement.
         groups.sends(0, ASKS);
         assert!(!groups.is_whole());
-        groups.sends(0, Ties::ANSWERS);
+        groups.sends(0, AckFlags::ANSWERS);
         assert!(groups.is_whole());
     }
 
     #[test]
     fn what_is_written_without_those_who_are_expected_waits_for_them_no_more() {
         let mut groups = in_flight(&[0, 1]);
-        arrived(&mut groups, Ties::ANSWERS, &[0, 1]);
+        arrived(&mut groups, AckFlags::ANSWERS, &[0, 1]);
         groups.sends(0, ASKS);
         groups.written();
         assert!(groups.is_whole());

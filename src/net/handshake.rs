@@ -24,7 +24,7 @@ use super::cookie::BoundCookie;
 use super::incarnation::is_credible;
 use super::names;
 use super::noise::Channel;
-use super::refusal::{Ended, Refusal};
+use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::protocol::growing;
 use crate::protocol::types::{Member, NodeName};
 use crate::wire::Release;
@@ -34,7 +34,7 @@ const MESSAGE_MAX: usize = 4096;
 
 /// The identity that one side presents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Face {
+pub(crate) struct NodeIdentity {
     /// Its name, incarnation and address.
     pub(crate) member: Member,
     /// A random id of the process, the same in all its incarnations.
@@ -45,7 +45,7 @@ pub(crate) struct Face {
 
 /// The acceptor's decision on an authenticated initiator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Verdict {
+pub(crate) enum HandshakeVerdict {
     /// The acceptor agrees. Now the initiator decides.
     Accept {
         /// The id of the link that the acceptor already has with the initiator, if any.
@@ -56,10 +56,10 @@ pub(crate) enum Verdict {
         at: Option<String>,
     },
     /// The acceptor refuses.
-    Refuse(Refusal),
+    Refuse(HandshakeRefusal),
 }
 
-impl Verdict {
+impl HandshakeVerdict {
     /// The acceptor agrees, and has no link with the initiator.
     pub(crate) const ACCEPT: Self = Self::Accept {
         have: None,
@@ -69,37 +69,37 @@ impl Verdict {
 
 /// What the initiator wants the connection for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Purpose {
+pub(crate) enum ConnectionPurpose {
     /// A link.
     #[default]
     Link,
     /// A link that runs through a relay.
-    Detour,
+    RelayedLink,
     /// Asks the acceptor to relay this connection to that node.
-    Pass(NodeName),
+    RelayTo(NodeName),
     /// A proxied admin request, and its response.
     Ask,
 }
 
 /// The initiator's first message.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Hello {
-    face: Face,
+struct ClientHello {
+    identity: NodeIdentity,
     expect: Option<String>,
-    purpose: Purpose,
+    purpose: ConnectionPurpose,
 }
 
 /// The acceptor's first message.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Answer {
-    face: Face,
-    verdict: Verdict,
+struct ServerHello {
+    identity: NodeIdentity,
+    verdict: HandshakeVerdict,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
-    Hello = 1,
-    Answer = 4,
+enum HandshakeKind {
+    ClientHello = 1,
+    ServerHello = 4,
     Go = 5,
     Ready = 6,
     Refused = 7,
@@ -107,9 +107,9 @@ enum Kind {
 
 /// The initiator's result when the acceptor is authenticated and accepts.
 #[derive(Debug)]
-pub(crate) struct Proposal {
+pub(crate) struct HandshakeAcceptance {
     /// The acceptor.
-    pub(crate) peer: Face,
+    pub(crate) peer: NodeIdentity,
     /// The link that the acceptor already has with us.
     pub(crate) have: Option<u64>,
     /// From a relay: the address at which it reaches the target.
@@ -118,22 +118,24 @@ pub(crate) struct Proposal {
 
 /// The acceptor's result when the initiator is authenticated.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct HandshakeRequest {
     /// The initiator.
-    pub(crate) peer: Face,
+    pub(crate) peer: NodeIdentity,
     expect: Option<String>,
     /// What the initiator wants.
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: ConnectionPurpose,
     hello: Vec<u8>,
 }
 
-impl Request {
+impl HandshakeRequest {
     /// Validates the initiator's identity, and checks that we are the node that it expects.
-    pub(crate) fn check(&self, us: &Face) -> Result<(), Refusal> {
-        acquaint(us, &self.peer)?;
+    pub(crate) fn check(&self, us: &NodeIdentity) -> Result<(), HandshakeRefusal> {
+        validate_peer(us, &self.peer)?;
         let name = &us.member.id.name;
         match &self.expect {
-            Some(expect) if !names::matches(expect, name) => Err(Refusal::WrongName(name.clone())),
+            Some(expect) if !names::matches(expect, name) => {
+                Err(HandshakeRefusal::WrongName(name.clone()))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -143,16 +145,16 @@ impl Request {
 pub(crate) async fn propose<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
-    us: &Face,
+    us: &NodeIdentity,
     expect: Option<&str>,
-    purpose: Purpose,
-) -> Result<Proposal, Ended>
+    purpose: ConnectionPurpose,
+) -> Result<HandshakeAcceptance, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     match meet(io, cookie, us, expect, purpose).await? {
-        (peer, Verdict::Accept { have, at }) => Ok(Proposal { peer, have, at }),
-        (_, Verdict::Refuse(refusal)) => Err(Ended::Refused(refusal)),
+        (peer, HandshakeVerdict::Accept { have, at }) => Ok(HandshakeAcceptance { peer, have, at }),
+        (_, HandshakeVerdict::Refuse(refusal)) => Err(HandshakeError::Refused(refusal)),
     }
 }
 
@@ -161,84 +163,88 @@ where
 pub(crate) async fn meet<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
-    us: &Face,
+    us: &NodeIdentity,
     expect: Option<&str>,
-    purpose: Purpose,
-) -> Result<(Face, Verdict), Ended>
+    purpose: ConnectionPurpose,
+) -> Result<(NodeIdentity, HandshakeVerdict), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let hello = cookie.sign(
         "initiator",
         &[],
-        &say(&Hello {
-            face: us.clone(),
+        &encode_with_release(&ClientHello {
+            identity: us.clone(),
             expect: expect.map(str::to_owned),
             purpose,
         })?,
     );
-    send(io, Kind::Hello, &hello).await?;
-    let answer = match receive(io, Kind::Answer).await {
+    send(io, HandshakeKind::ClientHello, &hello).await?;
+    let answer = match receive(io, HandshakeKind::ServerHello).await {
         // An honest acceptor sends only these two refusals before its own proof.
-        Err(ended @ Ended::Refused(Refusal::Cookie | Refusal::Malformed)) => return Err(ended),
+        Err(
+            ended @ HandshakeError::Refused(HandshakeRefusal::Cookie | HandshakeRefusal::Malformed),
+        ) => return Err(ended),
         Err(ended) => return Err(unproven(ended)),
         Ok(answer) => answer,
     };
     let Some(answer) = cookie.open("acceptor", &hello, &answer) else {
-        return refuse(io, Refusal::Cookie).await;
+        return refuse(io, HandshakeRefusal::Cookie).await;
     };
-    let Answer { face, verdict } = decode(understand(answer)?)?;
-    if let Verdict::Refuse(_) = verdict {
-        return Ok((face, verdict));
+    let ServerHello { identity, verdict } = decode(check_release(answer)?)?;
+    if let HandshakeVerdict::Refuse(_) = verdict {
+        return Ok((identity, verdict));
     }
-    if let Err(refusal) = acquaint(us, &face) {
+    if let Err(refusal) = validate_peer(us, &identity) {
         return refuse(io, refusal).await;
     }
-    if expect.is_some_and(|expect| !names::matches(expect, &face.member.id.name)) {
-        return refuse(io, Refusal::WrongName(face.member.id.name)).await;
+    if expect.is_some_and(|expect| !names::matches(expect, &identity.member.id.name)) {
+        return refuse(io, HandshakeRefusal::WrongName(identity.member.id.name)).await;
     }
-    Ok((face, verdict))
+    Ok((identity, verdict))
 }
 
 /// Commits the initiator to the link, and waits until the acceptor is ready.
 pub(crate) async fn go<S: AsyncRead + AsyncWrite + Unpin>(
     io: &mut Channel<S>,
-) -> Result<(), Ended> {
-    send(io, Kind::Go, &[]).await?;
-    receive(io, Kind::Ready).await.map(drop)
+) -> Result<(), HandshakeError> {
+    send(io, HandshakeKind::Go, &[]).await?;
+    receive(io, HandshakeKind::Ready).await.map(drop)
 }
 
 /// Runs the acceptor's side until the initiator's request is authenticated.
 pub(crate) async fn receive_request<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
-) -> Result<Request, Ended>
+) -> Result<HandshakeRequest, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let hello = receive(io, Kind::Hello).await.map_err(unproven)?;
+    let hello = receive(io, HandshakeKind::ClientHello)
+        .await
+        .map_err(unproven)?;
     let Some(opened) = cookie.open("initiator", &[], &hello) else {
-        return refuse(io, Refusal::Cookie).await;
+        return refuse(io, HandshakeRefusal::Cookie).await;
     };
-    let said = match understand(opened) {
+    let said = match check_release(opened) {
         Ok(said) => said,
         Err(ended) => {
             // The initiator learns our release from this, and reads no further.
-            let ours = cookie.sign("acceptor", &hello, &Release::ours().said());
-            send(io, Kind::Answer, &ours).await?;
+            let ours = cookie.sign("acceptor", &hello, &Release::ours().to_bytes());
+            send(io, HandshakeKind::ServerHello, &ours).await?;
             return Err(ended);
         }
     };
     let Ok(hello_said) = decode(said) else {
-        return refuse(io, Refusal::Malformed).await;
+        return refuse(io, HandshakeRefusal::Malformed).await;
     };
-    let Hello {
-        face,
+    let ClientHello {
+        identity,
         expect,
         purpose,
     } = hello_said;
-    Ok(Request {
-        peer: face,
+    Ok(HandshakeRequest {
+        peer: identity,
         expect,
         purpose,
         hello,
@@ -250,133 +256,141 @@ where
 pub(crate) async fn answer<S>(
     io: &mut Channel<S>,
     cookie: &BoundCookie<'_>,
-    us: &Face,
-    request: &Request,
-    verdict: &Verdict,
-) -> Result<(), Ended>
+    us: &NodeIdentity,
+    request: &HandshakeRequest,
+    verdict: &HandshakeVerdict,
+) -> Result<(), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let answer = Answer {
-        face: us.clone(),
+    let answer = ServerHello {
+        identity: us.clone(),
         verdict: verdict.clone(),
     };
-    let answer = say(&answer)?;
+    let answer = encode_with_release(&answer)?;
     let signed = cookie.sign("acceptor", &request.hello, &answer);
-    send(io, Kind::Answer, &signed).await?;
+    send(io, HandshakeKind::ServerHello, &signed).await?;
     match verdict {
-        Verdict::Accept { .. } => receive(io, Kind::Go).await.map(drop),
-        Verdict::Refuse(refusal) => Err(Ended::Refusing(refusal.clone())),
+        HandshakeVerdict::Accept { .. } => receive(io, HandshakeKind::Go).await.map(drop),
+        HandshakeVerdict::Refuse(refusal) => Err(HandshakeError::Refusing(refusal.clone())),
     }
 }
 
 /// Notifies the initiator that the acceptor is ready. The frames of the link follow.
 pub(crate) async fn ready<S: AsyncRead + AsyncWrite + Unpin>(
     io: &mut Channel<S>,
-) -> Result<(), Ended> {
-    send(io, Kind::Ready, &[]).await
+) -> Result<(), HandshakeError> {
+    send(io, HandshakeKind::Ready, &[]).await
 }
 
 /// Sends the reason for a refusal instead of the next message, and closes the stream.
-pub(crate) async fn refuse<S, T>(io: &mut Channel<S>, refusal: Refusal) -> Result<T, Ended>
+pub(crate) async fn refuse<S, T>(
+    io: &mut Channel<S>,
+    refusal: HandshakeRefusal,
+) -> Result<T, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     // The link is refused, even if this message does not arrive.
-    let _ = send(io, Kind::Refused, &encode(&refusal)?).await;
+    let _ = send(io, HandshakeKind::Refused, &encode(&refusal)?).await;
     let _ = io.io.shutdown().await;
-    Err(Ended::Refusing(refusal))
+    Err(HandshakeError::Refusing(refusal))
 }
 
-/// Converts an unauthenticated refusal into [`Ended::NotANode`], so that it is never logged as if
+/// Converts an unauthenticated refusal into [`HandshakeError::NotANode`], so that it is never logged as if
 /// it came from a node.
-fn unproven(ended: Ended) -> Ended {
+fn unproven(ended: HandshakeError) -> HandshakeError {
     match ended {
-        Ended::Refused(_) => Ended::NotANode("it refuses without a proof"),
+        HandshakeError::Refused(_) => HandshakeError::NotANode("it refuses without a proof"),
         ended => ended,
     }
 }
 
 /// Validates the other side's identity.
-fn acquaint(us: &Face, them: &Face) -> Result<(), Refusal> {
+fn validate_peer(us: &NodeIdentity, them: &NodeIdentity) -> Result<(), HandshakeRefusal> {
     if !names::valid(them.member.id.name.as_str()) || !names::valid_address(&them.member.addr) {
-        return Err(Refusal::Malformed);
+        return Err(HandshakeRefusal::Malformed);
     }
     if !is_credible(them.member.id.incarnation) {
-        return Err(Refusal::Clock);
+        return Err(HandshakeRefusal::Clock);
     }
     if them.boot == us.boot {
-        return Err(Refusal::Myself);
+        return Err(HandshakeRefusal::Myself);
     }
     if them.member.id.name == us.member.id.name {
-        return Err(Refusal::NameInUse);
+        return Err(HandshakeRefusal::NameInUse);
     }
     Ok(())
 }
 
 /// Serializes a side's first message, prefixed with our release.
-fn say<T: Serialize>(message: &T) -> Result<Vec<u8>, Ended> {
-    Ok([Release::ours().said(), encode(message)?].concat())
+fn encode_with_release<T: Serialize>(message: &T) -> Result<Vec<u8>, HandshakeError> {
+    Ok([Release::ours().to_bytes(), encode(message)?].concat())
 }
 
 /// Checks that the other side has a wire protocol version in common with us. Returns the message
 /// after the release prefix.
-fn understand(said: &[u8]) -> Result<&[u8], Ended> {
+fn check_release(said: &[u8]) -> Result<&[u8], HandshakeError> {
     let read = Release::read(said);
-    let (theirs, remainder) = read.ok_or(Ended::NotANode("it does not name its release"))?;
+    let (theirs, remainder) =
+        read.ok_or(HandshakeError::NotANode("it does not name its release"))?;
     Release::ours().agree(&theirs)?;
     Ok(remainder)
 }
 
-fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Ended> {
+fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, HandshakeError> {
     let mut bytes = Vec::new();
     growing::write(value, &mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Ended> {
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HandshakeError> {
     growing::read(bytes).map_err(|error| match error {
-        growing::Error::NotKnown => Ended::Refused(Refusal::NotKnown),
-        _ => Ended::NotANode("its message cannot be decoded"),
+        growing::Error::NotKnown => HandshakeError::Refused(HandshakeRefusal::NotKnown),
+        _ => HandshakeError::NotANode("its message cannot be decoded"),
     })
 }
 
 /// Sends a message: one byte for its kind, and then the body.
-async fn send<S>(io: &mut Channel<S>, kind: Kind, body: &[u8]) -> Result<(), Ended>
+async fn send<S>(
+    io: &mut Channel<S>,
+    kind: HandshakeKind,
+    body: &[u8],
+) -> Result<(), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let message = [&[kind as u8], body].concat();
     if message.len() > MESSAGE_MAX {
         let error = "the message of the handshake is too long";
-        return Err(Ended::Io(io::Error::other(error)));
+        return Err(HandshakeError::Io(io::Error::other(error)));
     }
     Ok(io.send(&message).await?)
 }
 
 /// Receives a message of that kind.
-async fn receive<S>(io: &mut Channel<S>, wanted: Kind) -> Result<Vec<u8>, Ended>
+async fn receive<S>(io: &mut Channel<S>, wanted: HandshakeKind) -> Result<Vec<u8>, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let Some(mut message) = io.receive(MESSAGE_MAX).await? else {
-        return Err(Ended::NotANode("its messages cannot be read"));
+        return Err(HandshakeError::NotANode("its messages cannot be read"));
     };
     if message.is_empty() {
-        return Err(Ended::NotANode("it says nothing"));
+        return Err(HandshakeError::NotANode("it says nothing"));
     }
     let kind = message.remove(0);
-    if kind == Kind::Refused as u8 {
+    if kind == HandshakeKind::Refused as u8 {
         return Err(match decode(&message)? {
             // Anyone whom we dial can send this, even without the cookie.
-            Refusal::Stale(known) if !is_credible(known) => {
-                Ended::NotANode("it claims to know an impossible incarnation")
+            HandshakeRefusal::Stale(known) if !is_credible(known) => {
+                HandshakeError::NotANode("it claims to know an impossible incarnation")
             }
-            refusal => Ended::Refused(refusal),
+            refusal => HandshakeError::Refused(refusal),
         });
     }
     if kind != wanted as u8 {
-        return Err(Ended::NotANode("it sends an unexpected message"));
+        return Err(HandshakeError::NotANode("it sends an unexpected message"));
     }
     Ok(message)
 }

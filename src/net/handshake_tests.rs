@@ -7,25 +7,25 @@ use super::*;
 use crate::net::cookie::Cookie;
 use crate::net::noise::{self, Binding};
 use crate::protocol::types::NodeId;
-use crate::wire::tests::recorded::{check_growing, check_whole};
+use crate::wire::tests::recorded::{check_all_variants, check_codec};
 
 type Channel = noise::Channel<DuplexStream>;
 
-fn face(name: &str, boot: u64) -> Face {
+fn identity(name: &str, boot: u64) -> NodeIdentity {
     let member = Member::new(NodeId::new(name, boot), "127.0.0.1:21500");
-    Face {
+    NodeIdentity {
         member,
         boot,
         tag: 1000 + boot,
     }
 }
 
-fn alice() -> Face {
-    face("alice@h", 1)
+fn alice() -> NodeIdentity {
+    identity("alice@h", 1)
 }
 
-fn bob() -> Face {
-    face("bob@h", 2)
+fn bob() -> NodeIdentity {
+    identity("bob@h", 2)
 }
 
 fn cookie() -> Cookie {
@@ -44,14 +44,14 @@ async fn channels() -> (Channel, Channel) {
 async fn accept(
     mut io: Channel,
     cookie: Cookie,
-    us: Face,
-    verdict: Verdict,
-) -> Result<Face, Ended> {
+    us: NodeIdentity,
+    verdict: HandshakeVerdict,
+) -> Result<NodeIdentity, HandshakeError> {
     let cookie = cookie.on(HERE);
     let request = receive_request(&mut io, &cookie).await?;
     let verdict = match request.check(&us) {
         Ok(()) => verdict,
-        Err(refusal) => Verdict::Refuse(refusal),
+        Err(refusal) => HandshakeVerdict::Refuse(refusal),
     };
     answer(&mut io, &cookie, &us, &request, &verdict).await?;
     ready(&mut io).await?;
@@ -61,19 +61,29 @@ async fn accept(
 async fn connect(
     mut io: Channel,
     cookie: Cookie,
-    us: Face,
+    us: NodeIdentity,
     expect: Option<&str>,
-) -> Result<Proposal, Ended> {
-    let proposal = propose(&mut io, &cookie.on(HERE), &us, expect, Purpose::Link).await?;
+) -> Result<HandshakeAcceptance, HandshakeError> {
+    let proposal = propose(
+        &mut io,
+        &cookie.on(HERE),
+        &us,
+        expect,
+        ConnectionPurpose::Link,
+    )
+    .await?;
     go(&mut io).await?;
     Ok(proposal)
 }
 
 /// Runs both sides, and returns how each ended.
 async fn both(
-    initiator: (Cookie, Face, Option<&str>),
-    acceptor: (Cookie, Face, Verdict),
-) -> (Result<Proposal, Ended>, Result<Face, Ended>) {
+    initiator: (Cookie, NodeIdentity, Option<&str>),
+    acceptor: (Cookie, NodeIdentity, HandshakeVerdict),
+) -> (
+    Result<HandshakeAcceptance, HandshakeError>,
+    Result<NodeIdentity, HandshakeError>,
+) {
     let (one, two) = channels().await;
     tokio::join!(
         connect(one, initiator.0, initiator.1, initiator.2),
@@ -81,20 +91,20 @@ async fn both(
     )
 }
 
-const YES: Verdict = Verdict::ACCEPT;
+const YES: HandshakeVerdict = HandshakeVerdict::ACCEPT;
 
 fn hello() -> Vec<u8> {
-    say(&Hello {
-        face: alice(),
+    encode_with_release(&ClientHello {
+        identity: alice(),
         expect: None,
-        purpose: Purpose::Link,
+        purpose: ConnectionPurpose::Link,
     })
     .unwrap()
 }
 
 #[tokio::test]
 async fn two_with_the_same_cookie_learn_who_the_other_is() {
-    let verdict = Verdict::Accept {
+    let verdict = HandshakeVerdict::Accept {
         have: Some(7),
         at: None,
     };
@@ -112,26 +122,37 @@ async fn another_cookie_is_refused_and_both_sides_know_why() {
     )
     .await;
     assert!(
-        matches!(proposal, Err(Ended::Refused(Refusal::Cookie))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
+        ),
         "{proposal:?}"
     );
     assert!(
-        matches!(peer, Err(Ended::Refusing(Refusal::Cookie))),
+        matches!(
+            peer,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+        ),
         "{peer:?}"
     );
 }
 
 #[tokio::test]
-async fn a_stranger_learns_nothing_of_the_acceptor() {
+async fn an_unauthenticated_peer_learns_nothing_of_the_acceptor() {
     let (mut one, two) = channels().await;
     let acceptor = tokio::spawn(accept(two, cookie(), bob(), YES));
     let guess = Cookie::of(b"other")
         .on(HERE)
         .sign("initiator", &[], &hello());
-    send(&mut one, Kind::Hello, &guess).await.unwrap();
-    let told = one.receive(MESSAGE_MAX).await.unwrap().unwrap();
-    let refusal = encode(&Refusal::Cookie).unwrap();
-    assert_eq!(told, [&[Kind::Refused as u8], &refusal[..]].concat());
+    send(&mut one, HandshakeKind::ClientHello, &guess)
+        .await
+        .unwrap();
+    let reported = one.receive(MESSAGE_MAX).await.unwrap().unwrap();
+    let refusal = encode(&HandshakeRefusal::Cookie).unwrap();
+    assert_eq!(
+        reported,
+        [&[HandshakeKind::Refused as u8], &refusal[..]].concat()
+    );
     assert!(one.receive(MESSAGE_MAX).await.is_err(), "nothing more");
     assert!(acceptor.await.unwrap().is_err());
 }
@@ -141,18 +162,26 @@ async fn an_acceptor_without_the_cookie_is_found_out_and_told() {
     let (one, mut two) = channels().await;
     let impostor = async move {
         // Without the cookie, the acceptor can only reflect the proof that it received.
-        let hello = receive(&mut two, Kind::Hello).await.unwrap();
-        send(&mut two, Kind::Answer, &hello).await.unwrap();
-        receive(&mut two, Kind::Go).await
+        let hello = receive(&mut two, HandshakeKind::ClientHello).await.unwrap();
+        send(&mut two, HandshakeKind::ServerHello, &hello)
+            .await
+            .unwrap();
+        receive(&mut two, HandshakeKind::Go).await
     };
-    let (proposal, told) = tokio::join!(connect(one, cookie(), alice(), None), impostor);
+    let (proposal, reported) = tokio::join!(connect(one, cookie(), alice(), None), impostor);
     assert!(
-        matches!(proposal, Err(Ended::Refusing(Refusal::Cookie))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+        ),
         "{proposal:?}"
     );
     assert!(
-        matches!(told, Err(Ended::Refused(Refusal::Cookie))),
-        "{told:?}"
+        matches!(
+            reported,
+            Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
+        ),
+        "{reported:?}"
     );
 }
 
@@ -160,21 +189,21 @@ async fn an_acceptor_without_the_cookie_is_found_out_and_told() {
 /// ignore that node.
 #[tokio::test]
 async fn a_refusal_without_a_proof_is_not_believed() {
-    for (refusal, is_told) in [
-        (Refusal::Myself, false),
-        (Refusal::Stale(7), false),
-        (Refusal::WrongName(NodeName::new("carol@h")), false),
-        (Refusal::Cookie, true),
+    for (refusal, is_reported) in [
+        (HandshakeRefusal::Myself, false),
+        (HandshakeRefusal::Stale(7), false),
+        (HandshakeRefusal::WrongName(NodeName::new("carol@h")), false),
+        (HandshakeRefusal::Cookie, true),
     ] {
         let (one, mut two) = channels().await;
         let impostor = async {
-            receive(&mut two, Kind::Hello).await.unwrap();
+            receive(&mut two, HandshakeKind::ClientHello).await.unwrap();
             refuse::<_, ()>(&mut two, refusal.clone()).await
         };
         let (proposal, _) = tokio::join!(connect(one, cookie(), alice(), None), impostor);
         match proposal {
-            Err(Ended::Refused(told)) => assert!(is_told && told == refusal),
-            Err(Ended::NotANode(_)) => assert!(!is_told),
+            Err(HandshakeError::Refused(reported)) => assert!(is_reported && reported == refusal),
+            Err(HandshakeError::NotANode(_)) => assert!(!is_reported),
             other => panic!("{other:?}"),
         }
     }
@@ -186,11 +215,19 @@ async fn a_proof_is_of_no_use_on_another_connection() {
         let (mut one, two) = channels().await;
         let acceptor = tokio::spawn(accept(two, cookie(), bob(), YES));
         let signed = cookie().on(binding).sign("initiator", &[], &hello());
-        send(&mut one, Kind::Hello, &signed).await.unwrap();
-        assert_eq!(receive(&mut one, Kind::Answer).await.is_ok(), is_right);
+        send(&mut one, HandshakeKind::ClientHello, &signed)
+            .await
+            .unwrap();
+        assert_eq!(
+            receive(&mut one, HandshakeKind::ServerHello).await.is_ok(),
+            is_right
+        );
         drop(one);
         let ended = acceptor.await.unwrap();
-        let refused = matches!(ended, Err(Ended::Refusing(Refusal::Cookie)));
+        let refused = matches!(
+            ended,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+        );
         assert_eq!(refused, !is_right, "{ended:?}");
     }
 }
@@ -202,34 +239,52 @@ async fn a_verdict_cannot_be_forged() {
         let cookie = cookie();
         let cookie = cookie.on(HERE);
         let request = receive_request(&mut two, &cookie).await.unwrap();
-        let (face, no) = (bob(), Verdict::Refuse(Refusal::Stale(9)));
-        let refuses = encode(&Answer { face, verdict: no }).unwrap();
+        let (identity, no) = (bob(), HandshakeVerdict::Refuse(HandshakeRefusal::Stale(9)));
+        let refuses = encode(&ServerHello {
+            identity,
+            verdict: no,
+        })
+        .unwrap();
         let signed = cookie.sign("acceptor", &request.hello, &refuses);
         // An attacker replaces the refusal by an acceptance, and keeps the proof of the refusal.
-        let (face, verdict) = (bob(), YES);
-        let mut forged = encode(&Answer { face, verdict }).unwrap();
+        let (identity, verdict) = (bob(), YES);
+        let mut forged = encode(&ServerHello { identity, verdict }).unwrap();
         forged.extend(&signed[refuses.len()..]);
-        send(&mut two, Kind::Answer, &forged).await.unwrap();
-        receive(&mut two, Kind::Go).await
+        send(&mut two, HandshakeKind::ServerHello, &forged)
+            .await
+            .unwrap();
+        receive(&mut two, HandshakeKind::Go).await
     };
-    let (proposal, told) = tokio::join!(connect(one, cookie(), alice(), None), acceptor);
+    let (proposal, reported) = tokio::join!(connect(one, cookie(), alice(), None), acceptor);
     assert!(
-        matches!(proposal, Err(Ended::Refusing(Refusal::Cookie))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+        ),
         "{proposal:?}"
     );
-    assert!(matches!(told, Err(Ended::Refused(Refusal::Cookie))));
+    assert!(matches!(
+        reported,
+        Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
+    ));
 }
 
 #[tokio::test]
 async fn a_refusing_verdict_reaches_the_initiator() {
-    let no = Verdict::Refuse(Refusal::Stale(9));
+    let no = HandshakeVerdict::Refuse(HandshakeRefusal::Stale(9));
     let (proposal, peer) = both((cookie(), alice(), None), (cookie(), bob(), no)).await;
     assert!(
-        matches!(proposal, Err(Ended::Refused(Refusal::Stale(9)))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refused(HandshakeRefusal::Stale(9)))
+        ),
         "{proposal:?}"
     );
     assert!(
-        matches!(peer, Err(Ended::Refusing(Refusal::Stale(9)))),
+        matches!(
+            peer,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Stale(9)))
+        ),
         "{peer:?}"
     );
 }
@@ -238,25 +293,37 @@ async fn a_refusing_verdict_reaches_the_initiator() {
 async fn a_node_that_dials_itself_is_told_so() {
     let (proposal, peer) = both((cookie(), alice(), None), (cookie(), alice(), YES)).await;
     assert!(
-        matches!(proposal, Err(Ended::Refused(Refusal::Myself))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refused(HandshakeRefusal::Myself))
+        ),
         "{proposal:?}"
     );
     assert!(
-        matches!(peer, Err(Ended::Refusing(Refusal::Myself))),
+        matches!(
+            peer,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Myself))
+        ),
         "{peer:?}"
     );
 }
 
 #[tokio::test]
 async fn two_processes_of_one_name_refuse_each_other() {
-    let other = face("alice@h", 3);
+    let other = identity("alice@h", 3);
     let (proposal, peer) = both((cookie(), alice(), None), (cookie(), other, YES)).await;
     assert!(
-        matches!(proposal, Err(Ended::Refused(Refusal::NameInUse))),
+        matches!(
+            proposal,
+            Err(HandshakeError::Refused(HandshakeRefusal::NameInUse))
+        ),
         "{proposal:?}"
     );
     assert!(
-        matches!(peer, Err(Ended::Refusing(Refusal::NameInUse))),
+        matches!(
+            peer,
+            Err(HandshakeError::Refusing(HandshakeRefusal::NameInUse))
+        ),
         "{peer:?}"
     );
 }
@@ -267,7 +334,7 @@ async fn another_name_than_expected_is_refused_with_the_one_found() {
         let (proposal, _) = both((cookie(), alice(), Some(expect)), (cookie(), bob(), YES)).await;
         let found = NodeName::new("bob@h");
         assert!(
-            matches!(proposal, Err(Ended::Refused(Refusal::WrongName(name))) if name == found),
+            matches!(proposal, Err(HandshakeError::Refused(HandshakeRefusal::WrongName(name))) if name == found),
             "{expect}"
         );
     }
@@ -278,43 +345,51 @@ async fn two_releases_that_do_not_understand_each_other_say_so() {
     let name = b"9.0.0";
     let next = [&[200, 201, name.len() as u8][..], name, b"what it says"].concat();
     let cookie = cookie();
-    let is_named =
-        |ended: &Ended| matches!(ended, Ended::OtherRelease(apart) if apart.theirs == "9.0.0");
+    let is_named = |ended: &HandshakeError| matches!(ended, HandshakeError::OtherRelease(apart) if apart.theirs == "9.0.0");
 
     let (mut one, mut two) = channels().await;
     let hello = cookie.on(HERE).sign("initiator", &[], &next);
-    send(&mut one, Kind::Hello, &hello).await.unwrap();
+    send(&mut one, HandshakeKind::ClientHello, &hello)
+        .await
+        .unwrap();
     let ended = receive_request(&mut two, &cookie.on(HERE)).await;
     assert!(ended.is_err_and(|ended| is_named(&ended)));
-    let answer = receive(&mut one, Kind::Answer).await.unwrap();
+    let answer = receive(&mut one, HandshakeKind::ServerHello).await.unwrap();
     let ours = cookie
         .on(HERE)
         .open("acceptor", &hello, &answer)
         .unwrap()
         .to_vec();
-    assert_eq!(ours, Release::ours().said());
+    assert_eq!(ours, Release::ours().to_bytes());
 
     let (mut one, mut two) = channels().await;
     let acceptor = async {
-        let hello = receive(&mut two, Kind::Hello).await.unwrap();
+        let hello = receive(&mut two, HandshakeKind::ClientHello).await.unwrap();
         let answer = cookie.on(HERE).sign("acceptor", &hello, &next);
-        send(&mut two, Kind::Answer, &answer).await.unwrap();
+        send(&mut two, HandshakeKind::ServerHello, &answer)
+            .await
+            .unwrap();
     };
     let (bound, us) = (cookie.on(HERE), alice());
     let (ended, ()) = tokio::join!(
-        propose(&mut one, &bound, &us, None, Purpose::Link),
+        propose(&mut one, &bound, &us, None, ConnectionPurpose::Link),
         acceptor
     );
     assert!(ended.is_err_and(|ended| is_named(&ended)));
 }
 
 #[tokio::test]
-async fn what_a_stranger_refuses_is_no_refusal_of_a_node() {
+async fn an_unauthenticated_refusal_does_not_count_as_that_of_a_node() {
     let (mut one, two) = channels().await;
-    let refused = encode(&Refusal::NameInUse).unwrap();
-    send(&mut one, Kind::Refused, &refused).await.unwrap();
+    let refused = encode(&HandshakeRefusal::NameInUse).unwrap();
+    send(&mut one, HandshakeKind::Refused, &refused)
+        .await
+        .unwrap();
     let ended = accept(two, cookie(), bob(), YES).await;
-    assert!(matches!(ended, Err(Ended::NotANode(_))), "{ended:?}");
+    assert!(
+        matches!(ended, Err(HandshakeError::NotANode(_))),
+        "{ended:?}"
+    );
 }
 
 #[tokio::test]
@@ -326,18 +401,21 @@ async fn names_and_addresses_that_make_no_sense_are_refused() {
         ("a@h", "h:0"),
         ("a@h", "h\u{1b}[31m:1"),
     ] {
-        let mut us = face(name, 1);
+        let mut us = identity(name, 1);
         us.member.addr = addr.into();
         let (proposal, _) = both((cookie(), us, None), (cookie(), bob(), YES)).await;
         assert!(
-            matches!(proposal, Err(Ended::Refused(Refusal::Malformed))),
+            matches!(
+                proposal,
+                Err(HandshakeError::Refused(HandshakeRefusal::Malformed))
+            ),
             "{name:?} {addr:?} {proposal:?}"
         );
     }
 }
 
 /// Sends these messages and then EOF to one side, and returns how its handshake ends.
-fn ends_with(messages: &[Vec<u8>], as_acceptor: bool) -> Ended {
+fn ends_with(messages: &[Vec<u8>], as_acceptor: bool) -> HandshakeError {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
@@ -356,64 +434,76 @@ fn ends_with(messages: &[Vec<u8>], as_acceptor: bool) -> Ended {
 }
 
 #[test]
-fn the_messages_are_read_and_written_as_recorded() {
-    let hello = |purpose| Hello {
-        face: alice(),
+fn the_messages_serialize_as_recorded() {
+    let hello = |purpose| ClientHello {
+        identity: alice(),
         expect: Some("bob@h".to_owned()),
         purpose,
     };
     let hellos = [
-        ("Link", hello(Purpose::Link)),
-        ("Detour", hello(Purpose::Detour)),
-        ("Pass", hello(Purpose::Pass(NodeName::new("carol@h")))),
-        ("Ask", hello(Purpose::Ask)),
+        ("Link", hello(ConnectionPurpose::Link)),
+        ("Detour", hello(ConnectionPurpose::RelayedLink)),
+        (
+            "Pass",
+            hello(ConnectionPurpose::RelayTo(NodeName::new("carol@h"))),
+        ),
+        ("Ask", hello(ConnectionPurpose::Ask)),
     ];
-    check_growing("hello", &hellos);
-    let answer = |verdict| Answer {
-        face: bob(),
+    check_codec("hello", &hellos);
+    let answer = |verdict| ServerHello {
+        identity: bob(),
         verdict,
     };
     let answers = [
         ("Accept", answer(YES)),
         (
             "Accept have",
-            answer(Verdict::Accept {
+            answer(HandshakeVerdict::Accept {
                 have: Some(7),
                 at: None,
             }),
         ),
         (
             "Accept at",
-            answer(Verdict::Accept {
+            answer(HandshakeVerdict::Accept {
                 have: None,
                 at: Some("10.0.0.1:21500".to_owned()),
             }),
         ),
-        ("Refuse", answer(Verdict::Refuse(Refusal::Stale(9)))),
+        (
+            "Refuse",
+            answer(HandshakeVerdict::Refuse(HandshakeRefusal::Stale(9))),
+        ),
     ];
-    check_growing("answer", &answers);
+    check_codec("answer", &answers);
     let refusals = [
-        ("Cookie", Refusal::Cookie),
-        ("Myself", Refusal::Myself),
-        ("NameInUse", Refusal::NameInUse),
-        ("WrongName", Refusal::WrongName(NodeName::new("carol@h"))),
-        ("Stale", Refusal::Stale(7)),
-        ("AlreadyConnected", Refusal::AlreadyConnected),
-        ("Busy", Refusal::Busy),
-        ("Malformed", Refusal::Malformed),
-        ("Clock", Refusal::Clock),
-        ("NoDoor", Refusal::NoDoor),
+        ("Cookie", HandshakeRefusal::Cookie),
+        ("Myself", HandshakeRefusal::Myself),
+        ("NameInUse", HandshakeRefusal::NameInUse),
+        (
+            "WrongName",
+            HandshakeRefusal::WrongName(NodeName::new("carol@h")),
+        ),
+        ("Stale", HandshakeRefusal::Stale(7)),
+        ("AlreadyConnected", HandshakeRefusal::AlreadyConnected),
+        ("Busy", HandshakeRefusal::Busy),
+        ("Malformed", HandshakeRefusal::Malformed),
+        ("Clock", HandshakeRefusal::Clock),
+        ("NoDoor", HandshakeRefusal::NoAdminSocket),
     ];
-    check_growing("refusals", &refusals);
-    check_whole(&refusals);
+    check_codec("refusals", &refusals);
+    check_all_variants(&refusals);
 }
 
 #[tokio::test]
 async fn a_refusal_of_a_later_release_is_one_without_a_known_reason() {
     let (mut one, mut two) = channels().await;
-    one.send(&[Kind::Refused as u8, 99]).await.unwrap();
-    let ended = receive(&mut two, Kind::Go).await;
-    assert!(matches!(ended, Err(Ended::Refused(Refusal::NotKnown))));
+    one.send(&[HandshakeKind::Refused as u8, 99]).await.unwrap();
+    let ended = receive(&mut two, HandshakeKind::Go).await;
+    assert!(matches!(
+        ended,
+        Err(HandshakeError::Refused(HandshakeRefusal::NotKnown))
+    ));
 }
 
 proptest! {

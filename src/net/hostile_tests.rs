@@ -11,9 +11,9 @@ use tokio::time::timeout;
 use super::cookie::Cookie;
 use super::frames::{Form, Frame};
 use super::halves::{ReadHalf, WriteHalf, split};
-use super::handshake::{Face, Proposal, Purpose, go, propose, refuse};
+use super::handshake::{ConnectionPurpose, HandshakeAcceptance, NodeIdentity, go, propose, refuse};
 use super::noise::{self, Binding, Channel};
-use super::refusal::{Ended, Refusal};
+use super::refusal::{HandshakeError, HandshakeRefusal};
 use super::*;
 use crate::log::unlinked::{Reason, Why};
 
@@ -23,16 +23,16 @@ pub(super) fn cookie() -> Cookie {
     Cookie::of(b"secret")
 }
 
-pub(super) fn mallory(incarnation: u64, boot: u64) -> Face {
+pub(super) fn mallory(incarnation: u64, boot: u64) -> NodeIdentity {
     let member = Member::new(NodeId::new("mallory@h", incarnation), "127.0.0.1:1");
-    Face {
+    NodeIdentity {
         member,
         boot,
         tag: boot,
     }
 }
 
-pub(super) async fn start() -> (Net, UnboundedReceiver<Event>) {
+pub(super) async fn start() -> (Net, UnboundedReceiver<NetEvent>) {
     let (sink, events) = tokio::sync::mpsc::unbounded_channel();
     let mut config = NetConfig::new(cookie());
     config.listen = Some(names::loopback(0));
@@ -71,10 +71,20 @@ pub(super) async fn encrypted(net: &Net) -> (Channel<TcpStream>, Binding) {
 }
 
 /// Runs the handshake of a peer that knows the cookie, up to the verdict.
-async fn proposed(net: &Net, face: &Face) -> Result<(Channel<TcpStream>, Proposal), Ended> {
+async fn proposed(
+    net: &Net,
+    identity: &NodeIdentity,
+) -> Result<(Channel<TcpStream>, HandshakeAcceptance), HandshakeError> {
     let (mut stream, binding) = encrypted(net).await;
     let cookie = cookie();
-    let proposal = propose(&mut stream, &cookie.on(binding), face, None, Purpose::Link).await?;
+    let proposal = propose(
+        &mut stream,
+        &cookie.on(binding),
+        identity,
+        None,
+        ConnectionPurpose::Link,
+    )
+    .await?;
     Ok((stream, proposal))
 }
 
@@ -83,8 +93,8 @@ pub(super) struct Peer(ReadHalf, WriteHalf);
 
 impl Peer {
     /// Establishes a link.
-    pub(super) async fn link(net: &Net, face: &Face) -> Self {
-        let (mut stream, _) = proposed(net, face).await.unwrap();
+    pub(super) async fn link(net: &Net, identity: &NodeIdentity) -> Self {
+        let (mut stream, _) = proposed(net, identity).await.unwrap();
         go(&mut stream).await.unwrap();
         let (read, write) = split(stream);
         Self(read, write)
@@ -110,12 +120,12 @@ impl Peer {
 }
 
 /// The next event, which must come in time.
-async fn next(events: &mut UnboundedReceiver<Event>) -> Event {
+async fn next(events: &mut UnboundedReceiver<NetEvent>) -> NetEvent {
     timeout(LIMIT, events.recv()).await.unwrap().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_and_misbehaving_peers_do_no_harm() {
+async fn unauthenticated_clients_and_misbehaving_peers_do_no_harm() {
     let (net, mut events) = start().await;
     let connect = || async { TcpStream::connect(net.local_addr()).await.unwrap() };
 
@@ -155,11 +165,14 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
         &other.on(binding),
         &mallory(6, 2),
         None,
-        Purpose::Link,
+        ConnectionPurpose::Link,
     )
     .await;
     assert!(
-        matches!(ended, Err(Ended::Refused(Refusal::Cookie))),
+        matches!(
+            ended,
+            Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
+        ),
         "{ended:?}"
     );
     until(&net, "cookie", |counters| counters.refused_cookie == 1).await;
@@ -168,7 +181,10 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     // remembered.)
     let ended = proposed(&net, &mallory(5, 3)).await;
     assert!(
-        matches!(ended, Err(Ended::Refused(Refusal::Stale(5)))),
+        matches!(
+            ended,
+            Err(HandshakeError::Refused(HandshakeRefusal::Stale(5)))
+        ),
         "{ended:?}"
     );
     until(&net, "stale", |counters| counters.refused_stale == 1).await;
@@ -176,7 +192,7 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     // A linked peer sends an invalid frame. This ends the link, and nothing else.
     assert!(events.try_recv().is_err(), "no link came up");
     let good = {
-        let (lane, form, body) = (0, Form::Whole(Ties::default()), &b"hi"[..]);
+        let (lane, form, body) = (0, Form::Whole(AckFlags::default()), &b"hi"[..]);
         let mut record = Vec::new();
         Frame { lane, form, body }.write(&mut record);
         record
@@ -185,38 +201,47 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
         .into_iter()
         .enumerate()
     {
-        let face = mallory(10 + n as u64, 10);
-        let mut peer = Peer::link(&net, &face).await;
+        let identity = mallory(10 + n as u64, 10);
+        let mut peer = Peer::link(&net, &identity).await;
         peer.say(&[&good[..], &bad].concat()).await;
         assert!(peer.is_closed().await);
-        assert_eq!(next(&mut events).await, Event::LinkUp(face.member.clone()));
+        assert_eq!(
+            next(&mut events).await,
+            NetEvent::LinkUp(identity.member.clone())
+        );
         let frame = next(&mut events).await;
-        assert!(matches!(frame, Event::Frame { lane: 0, .. }), "{frame:?}");
+        assert!(
+            matches!(frame, NetEvent::Frame { lane: 0, .. }),
+            "{frame:?}"
+        );
         let due = next(&mut events).await;
-        assert!(matches!(due, Event::Due { lanes: 1, .. }), "{due:?}");
+        assert!(matches!(due, NetEvent::Due { lanes: 1, .. }), "{due:?}");
         let down = next(&mut events).await;
-        assert!(matches!(down, Event::LinkDown { peer, .. } if peer == face.member.id));
+        assert!(matches!(down, NetEvent::LinkDown { peer, .. } if peer == identity.member.id));
     }
     until(&net, "frames", |counters| counters.malformed == 3).await;
 
     // A newer link of the same node replaces an older one.
-    let mut face = mallory(21, 10);
-    let mut old = Peer::link(&net, &face).await;
-    assert_eq!(next(&mut events).await, Event::LinkUp(face.member.clone()));
-    face.tag = 11;
-    let (mut new, proposal) = proposed(&net, &face).await.unwrap();
+    let mut identity = mallory(21, 10);
+    let mut old = Peer::link(&net, &identity).await;
+    assert_eq!(
+        next(&mut events).await,
+        NetEvent::LinkUp(identity.member.clone())
+    );
+    identity.tag = 11;
+    let (mut new, proposal) = proposed(&net, &identity).await.unwrap();
     assert_eq!(proposal.have, Some(10));
     go(&mut new).await.unwrap();
     assert!(old.is_closed().await);
-    let down = Event::LinkDown {
-        peer: face.member.id.clone(),
+    let down = NetEvent::LinkDown {
+        peer: identity.member.id.clone(),
         refused: false,
     };
     assert_eq!(next(&mut events).await, down);
-    assert_eq!(next(&mut events).await, Event::LinkUp(face.member));
+    assert_eq!(next(&mut events).await, NetEvent::LinkUp(identity.member));
     drop(new);
     let down = next(&mut events).await;
-    assert!(matches!(down, Event::LinkDown { .. }), "{down:?}");
+    assert!(matches!(down, NetEvent::LinkDown { .. }), "{down:?}");
 
     // Dials to the node itself, to an address where nobody listens, and to no valid address fail.
     let addr = net.local_addr().to_string();
@@ -244,7 +269,7 @@ async fn strangers_and_misbehaving_peers_do_no_harm() {
     ));
 
     assert!(
-        !net.send(&mallory(21, 10).member.id, 0, Ties::default(), vec![1]),
+        !net.send(&mallory(21, 10).member.id, 0, AckFlags::default(), vec![1]),
         "there is no link"
     );
     assert!(events.try_recv().is_err(), "nothing else has happened");
@@ -263,10 +288,10 @@ async fn no_incarnation_locks_its_name_out() {
 
     // An impossible incarnation is refused, and not remembered.
     for (boot, absurd) in [(1, u64::MAX), (2, 1 << 62)] {
-        let face = mallory(absurd, boot);
-        let ended = proposed(&net, &face).await;
+        let identity = mallory(absurd, boot);
+        let ended = proposed(&net, &identity).await;
         assert!(
-            matches!(ended, Err(Ended::Refused(Refusal::Clock))),
+            matches!(ended, Err(HandshakeError::Refused(HandshakeRefusal::Clock))),
             "{ended:?}"
         );
     }
@@ -275,18 +300,22 @@ async fn no_incarnation_locks_its_name_out() {
     let furthest = mallory(incarnation::latest(), 3);
     proposed(&net, &furthest).await.unwrap();
     let ended = proposed(&net, &mallory(incarnation::now(), 4)).await;
-    let Err(Ended::Refused(Refusal::Stale(known))) = ended else {
+    let Err(HandshakeError::Refused(HandshakeRefusal::Stale(known))) = ended else {
         panic!("{ended:?}");
     };
     let (mut stream, _) = proposed(&net, &mallory(known + 1, 4)).await.unwrap();
 
     // If a peer claims to know an impossible incarnation of ours, we ignore that.
-    let forged = refuse::<_, ()>(&mut stream, Refusal::Stale(1 << 62)).await;
-    assert!(matches!(forged, Err(Ended::Refusing(_))));
+    let forged = refuse::<_, ()>(&mut stream, HandshakeRefusal::Stale(1 << 62)).await;
+    assert!(matches!(forged, Err(HandshakeError::Refusing(_))));
     until(&net, "forged", |counters| counters.not_a_node == 1).await;
     let (mut stream, _) = proposed(&net, &mallory(known + 2, 4)).await.unwrap();
-    let _ = refuse::<_, ()>(&mut stream, Refusal::Stale(7)).await;
-    let told = timeout(LIMIT, events.recv()).await;
-    assert_eq!(told, Ok(Some(Event::Stale { known: 7 })), "nothing before");
+    let _ = refuse::<_, ()>(&mut stream, HandshakeRefusal::Stale(7)).await;
+    let reported = timeout(LIMIT, events.recv()).await;
+    assert_eq!(
+        reported,
+        Ok(Some(NetEvent::Stale { known: 7 })),
+        "nothing before"
+    );
     net.stop().await;
 }

@@ -7,20 +7,20 @@ use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWrite
 use tokio::sync::watch;
 
 use super::answerer::Answerer;
-use super::arbiter::{Choice, Existing, Known};
+use super::arbiter::{Choice, Existing, KnownIncarnations};
 use super::clocks::{Clocks, Times};
 use super::config::NetConfig;
 use super::counters::{Tally, count};
-use super::event::{Event, Events};
-use super::frames::Ties;
+use super::event::{Events, NetEvent};
+use super::frames::AckFlags;
 use super::groups::Lanes;
-use super::handshake::Face;
+use super::handshake::NodeIdentity;
 use super::link::{Link, Stage};
-use super::outgoing::Untaken;
+use super::outgoing::EnqueueError;
 #[cfg(feature = "ractor_cluster")]
-use super::passenger::Passenger;
-use super::refusal::Refusal;
-use super::seen::Seen;
+use super::passenger::Tunnel;
+use super::refusal::HandshakeRefusal;
+use super::seen::SeenAddresses;
 use crate::clock;
 use crate::log;
 use crate::log::repeats::Repeats;
@@ -43,25 +43,25 @@ pub(super) struct Hub {
     lanes: usize,
     /// The tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) passenger: Option<Passenger>,
+    pub(super) tunnel: Option<Tunnel>,
     /// Deduplicates the log lines about refused links and wrong addresses.
     pub(super) refusals: Repeats,
     /// Rate limits the log lines about floods of connections.
-    pub(super) strangers: Throttle,
+    pub(super) flood_log: Throttle,
     /// The callback for events.
     pub(super) events: Events,
     /// The clock skews of the peers that have been logged.
     clocks: Clocks,
     /// The addresses at which peers were seen.
-    pub(super) seen: Seen,
+    pub(super) seen: SeenAddresses,
     /// The handler for proxied admin requests. Whoever has set it keeps it alive.
     answerer: OnceLock<Weak<Answerer>>,
-    table: RwLock<Table>,
+    table: RwLock<LinkTable>,
     /// Counts the changes of the table, and wakes tasks that wait for one.
     changes: watch::Sender<u64>,
 }
 
-struct Table {
+struct LinkTable {
     me: Member,
     /// Counts our incarnations. A handshake is void if it began in an earlier one.
     identity_changes: u64,
@@ -72,19 +72,19 @@ struct Table {
     all: HashMap<u64, Arc<Link>>,
     /// The serial number of the latest link.
     serial: u64,
-    known: Known,
+    known: KnownIncarnations,
 }
 
 /// A handshake in progress.
 pub(super) struct Attempt {
     /// The identity that we present.
-    pub(super) us: Face,
+    pub(super) us: NodeIdentity,
     /// The count of our incarnations when the handshake began.
     identity_changes: u64,
     /// The serial number of the latest link when the handshake began.
     serial: u64,
     /// Whether the connection runs through a relay.
-    pub(super) is_detour: bool,
+    pub(super) is_relayed: bool,
     /// The id of the link that this one is to replace.
     pub(super) replaces: Option<u64>,
 }
@@ -108,14 +108,14 @@ impl Hub {
         lanes: usize,
         events: Events,
     ) -> Self {
-        let table = Table {
+        let table = LinkTable {
             me: me.clone(),
             identity_changes: 0,
             stopped: false,
             by_name: HashMap::new(),
             all: HashMap::new(),
             serial: 0,
-            known: Known::default(),
+            known: KnownIncarnations::default(),
         };
         Self {
             config,
@@ -123,14 +123,14 @@ impl Hub {
             name: me.id.name.clone(),
             boot: rand::random(),
             #[cfg(feature = "ractor_cluster")]
-            passenger: None,
+            tunnel: None,
             tally: Tally::default(),
             lanes,
             refusals: Repeats::default(),
-            strangers: Throttle::default(),
+            flood_log: Throttle::default(),
             events,
             clocks: Clocks::default(),
-            seen: Seen::default(),
+            seen: SeenAddresses::default(),
             answerer: OnceLock::new(),
             table: RwLock::new(table),
             changes: watch::Sender::new(0),
@@ -139,8 +139,8 @@ impl Hub {
 
     /// Sets the tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) fn with(self, passenger: Option<Passenger>) -> Self {
-        Self { passenger, ..self }
+    pub(super) fn with_tunnel(self, tunnel: Option<Tunnel>) -> Self {
+        Self { tunnel, ..self }
     }
 
     /// Sets the handler for proxied admin requests.
@@ -187,7 +187,7 @@ impl Hub {
     /// Whether the link is up and direct, and its peer was heard from recently.
     pub(super) fn hears_directly(&self, link: &Link) -> bool {
         let is_heard = link.silence() < self.config.silence;
-        is_heard && !link.is_detour && link.stage() == Stage::Up
+        is_heard && !link.is_relayed && link.stage() == Stage::Up
     }
 
     /// How many lanes a link has: those of the layers above us, then one for the clocks and one for
@@ -205,7 +205,7 @@ impl Hub {
     /// counters.
     pub(super) fn begin(&self) -> Attempt {
         let table = self.read();
-        let us = Face {
+        let us = NodeIdentity {
             member: table.me.clone(),
             boot: self.boot,
             tag: rand::random(),
@@ -214,7 +214,7 @@ impl Hub {
             us,
             identity_changes: table.identity_changes,
             serial: table.serial,
-            is_detour: false,
+            is_relayed: false,
             replaces: None,
         }
     }
@@ -222,21 +222,21 @@ impl Hub {
     /// Checks a peer's identity, and remembers its incarnation.
     ///
     /// # Errors
-    /// [`Refusal::NameInUse`] while a node of that name is linked from another address, since that
-    /// node may well be alive. [`Refusal::Stale`] if the incarnation is stale.
-    pub(super) fn admit(&self, face: &Face) -> Result<(), Refusal> {
+    /// [`HandshakeRefusal::NameInUse`] while a node of that name is linked from another address, since that
+    /// node may well be alive. [`HandshakeRefusal::Stale`] if the incarnation is stale.
+    pub(super) fn admit(&self, identity: &NodeIdentity) -> Result<(), HandshakeRefusal> {
         let mut table = self.write();
         let elsewhere = |link: &Arc<Link>| {
-            link.stage() == Stage::Up && link.peer.member.addr != face.member.addr
+            link.stage() == Stage::Up && link.peer.member.addr != identity.member.addr
         };
         if table
             .by_name
-            .get(&face.member.id.name)
+            .get(&identity.member.id.name)
             .is_some_and(elsewhere)
         {
-            return Err(Refusal::NameInUse);
+            return Err(HandshakeRefusal::NameInUse);
         }
-        table.known.admit(face).map_err(Refusal::Stale)
+        table.known.admit(identity).map_err(HandshakeRefusal::Stale)
     }
 
     /// Returns the link to that incarnation, if there is one that is not ending.
@@ -260,7 +260,7 @@ impl Hub {
     pub(super) fn register(
         &self,
         attempt: &Attempt,
-        peer: &Face,
+        peer: &NodeIdentity,
         outbound: bool,
         decide: impl FnOnce(&NodeName, Option<Existing>) -> Choice,
     ) -> Registered {
@@ -279,7 +279,7 @@ impl Hub {
             peer.clone(),
             outbound,
             attempt.us.tag,
-            attempt.is_detour,
+            attempt.is_relayed,
         ));
         let old = table
             .by_name
@@ -294,7 +294,7 @@ impl Hub {
 
     /// Waits until all earlier links to that name are gone. Otherwise their `LinkDown` would come
     /// after the `LinkUp` of this one.
-    pub(super) async fn settle(&self, link: &Link) {
+    pub(super) async fn await_earlier_links(&self, link: &Link) {
         let name = &link.peer_id().name;
         let is_former =
             |other: &Arc<Link>| other.peer_id().name == *name && other.serial < link.serial;
@@ -334,24 +334,30 @@ impl Hub {
 
     /// Sends a frame to a linked peer. Returns false if the frame is not queued. If the queue is full, the link ends, since the
     /// peer does not read.
-    pub(super) fn send(&self, to: &NodeId, lane: usize, ties: Ties, bytes: Vec<u8>) -> bool {
+    pub(super) fn send(
+        &self,
+        to: &NodeId,
+        lane: usize,
+        ack_flags: AckFlags,
+        bytes: Vec<u8>,
+    ) -> bool {
         let Some(link) = self.current(to) else {
             return false;
         };
-        match link.out.send(lane, ties, bytes) {
+        match link.out.send(lane, ack_flags, bytes) {
             Ok(()) => true,
-            Err(Untaken::Full) => {
+            Err(EnqueueError::Full) => {
                 count(&self.tally.congested);
                 log::warn!(node = %self.name, peer = %to, "the peer does not read, and its send queue is full: the link ends");
                 link.close();
                 false
             }
-            Err(Untaken::Closed) => false,
+            Err(EnqueueError::Closed) => false,
         }
     }
 
     /// Sends our wall clock to all peers.
-    pub(super) fn tell_time(&self) {
+    pub(super) fn broadcast_time(&self) {
         for link in self.links() {
             self.send_times(&link, Times::ours(clock::now_ms()));
         }
@@ -377,18 +383,18 @@ impl Hub {
 
     fn send_times(&self, link: &Link, times: Vec<u8>) {
         // If this does not reach the peer, the next message will.
-        let _ = link.out.send(self.lanes, Ties::default(), times);
+        let _ = link.out.send(self.lanes, AckFlags::default(), times);
     }
 
     /// Reports which shards have new frames (`arrived`), and which shards may now send an
     /// ack-eliciting frame (`may_ask`).
     pub(super) fn due(&self, arrived: Lanes, may_ask: Lanes, here: bool) {
         for lane in (0..self.control_lane()).filter(|lane| may_ask & 1 << lane != 0) {
-            (self.events)(Event::MayAsk { lane });
+            (self.events)(NetEvent::MayAsk { lane });
         }
         let lanes = arrived | may_ask;
         if lanes != 0 {
-            (self.events)(Event::Due { lanes, here });
+            (self.events)(NetEvent::Due { lanes, here });
         }
     }
 
@@ -401,12 +407,12 @@ impl Hub {
     pub(super) fn give_up(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
             // Act as if the acknowledgement had arrived.
-            let answer = std::iter::once((lane, Ties::ANSWERS));
+            let answer = std::iter::once((lane, AckFlags::ANSWERS));
             self.due(0, link.out.arrived(answer), false);
         }
     }
 
-    /// Whether a shard may send an ack-eliciting frame to a peer now. If not, [`Event::MayAsk`]
+    /// Whether a shard may send an ack-eliciting frame to a peer now. If not, [`NetEvent::MayAsk`]
     /// reports when it may.
     pub(super) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
         self.current(to).is_none_or(|link| link.out.may_ask(lane))
@@ -472,17 +478,17 @@ impl Hub {
         self.changes.send_modify(|n| *n = n.wrapping_add(1));
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Table> {
+    fn read(&self) -> RwLockReadGuard<'_, LinkTable> {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Table> {
+    fn write(&self) -> RwLockWriteGuard<'_, LinkTable> {
         self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Returns the link to that incarnation, if there is one that is not ending.
-fn current<'a>(table: &'a Table, peer: &NodeId) -> Option<&'a Arc<Link>> {
+fn current<'a>(table: &'a LinkTable, peer: &NodeId) -> Option<&'a Arc<Link>> {
     table
         .by_name
         .get(&peer.name)

@@ -8,27 +8,27 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::counters::count;
-use super::event::Event;
+use super::event::NetEvent;
 use super::halves::{self, ReadHalf};
 use super::hub::Hub;
 use super::link::{Link, Stage};
 use super::noise::Channel;
 use super::probe::is_refused;
-use super::reader::Reader;
+use super::reader::LinkReader;
 use crate::log::{self, unlinked};
 
 /// The timeout for probing whether a lost peer's port is closed.
-const PROBE_MAX: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A registered link whose handshake is not finished. Dropping it unregisters the link.
-pub(super) struct Pending {
+pub(super) struct PendingLink {
     hub: Arc<Hub>,
     /// The link.
     pub(super) link: Arc<Link>,
     is_open: bool,
 }
 
-impl Pending {
+impl PendingLink {
     /// Wraps a link that was just registered.
     pub(super) fn new(hub: &Arc<Hub>, link: Arc<Link>) -> Self {
         let (hub, is_open) = (Arc::clone(hub), false);
@@ -46,22 +46,22 @@ impl Pending {
         // The receiver of `LinkUp` may send at once.
         link.out.open(write);
         #[cfg(feature = "ractor_cluster")]
-        if let Some(passenger) = &hub.passenger {
+        if let Some(tunnel) = &hub.tunnel {
             let node = format!("{}.{:016x}", hub.name, hub.boot);
-            passenger.ride(node, Arc::clone(&link), hub.stream_lane());
+            tunnel.attach(node, Arc::clone(&link), hub.stream_lane());
         }
-        (hub.events)(Event::LinkUp(link.peer.member.clone()));
+        (hub.events)(NetEvent::LinkUp(link.peer.member.clone()));
         link.advance(Stage::Up);
         count(&hub.tally.links_up);
         unlinked::clear(hub.name.as_str(), link.peer_id().name.as_str());
         log::info!(node = %hub.name, peer = %link.peer_id(), addr = %link.peer.member.addr, "link up");
         hub.changed();
-        tokio::spawn(live(hub, link, read));
+        tokio::spawn(run(hub, link, read));
         true
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingLink {
     fn drop(&mut self) {
         if !self.is_open {
             self.link.close();
@@ -71,8 +71,8 @@ impl Drop for Pending {
 }
 
 /// Reads the link until it ends, and delivers `LinkDown`.
-async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
-    let reader = Reader::new(Arc::clone(&hub), Arc::clone(&link), socket);
+async fn run(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
+    let reader = LinkReader::new(Arc::clone(&hub), Arc::clone(&link), socket);
     // The reader has its own task, so that this one delivers `LinkDown` whatever happens to the
     // reader.
     let mut reading = tokio::spawn(reader.run());
@@ -91,12 +91,12 @@ async fn live(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
         biased;
         // We have closed the link, or a new link to that peer replaces it.
         () = link.reaches(Stage::Closing) => false,
-        refused = timeout(PROBE_MAX, has_gone(&hub, &link.peer.member.addr)) => refused.unwrap_or(false),
+        refused = timeout(PROBE_TIMEOUT, has_gone(&hub, &link.peer.member.addr)) => refused.unwrap_or(false),
     };
     let peer = link.peer_id().clone();
     count(&hub.tally.links_down);
     log::info!(node = %hub.name, %peer, refused, "link down");
-    (hub.events)(Event::LinkDown { peer, refused });
+    (hub.events)(NetEvent::LinkDown { peer, refused });
     hub.remove(&link);
 }
 

@@ -16,8 +16,8 @@ use tokio::sync::watch;
 
 use super::arbiter::Existing;
 use super::arrival::Arrival;
-use super::event::Event;
-use super::handshake::Face;
+use super::event::NetEvent;
+use super::handshake::NodeIdentity;
 use super::outgoing::Outgoing;
 #[cfg(feature = "ractor_cluster")]
 use super::stream::Inlet;
@@ -25,7 +25,7 @@ use crate::protocol::types::NodeId;
 
 /// The backpressure limit: while more received bytes than this are unhandled, we stop reading, and
 /// the peer has to wait.
-const ARRIVED_BYTES_MAX: usize = 16 * 1024 * 1024;
+const UNHANDLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The state of a link. It never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,11 +50,11 @@ pub(super) struct Link {
     /// The serial number of this link among all links of this node.
     pub(super) serial: u64,
     /// The peer.
-    pub(super) peer: Face,
+    pub(super) peer: NodeIdentity,
     /// Whether we initiated it.
     pub(super) outbound: bool,
     /// Whether it runs through a relay.
-    pub(super) is_detour: bool,
+    pub(super) is_relayed: bool,
     /// When it was created.
     begun: Instant,
     /// When the peer was last heard from, in milliseconds since `begun`.
@@ -73,13 +73,19 @@ pub(super) struct Link {
 
 impl Link {
     /// Creates a link whose handshake is in progress. `tag` is ours.
-    pub(super) fn new(serial: u64, peer: Face, outbound: bool, tag: u64, is_detour: bool) -> Self {
+    pub(super) fn new(
+        serial: u64,
+        peer: NodeIdentity,
+        outbound: bool,
+        tag: u64,
+        is_relayed: bool,
+    ) -> Self {
         Self {
             id: if outbound { tag } else { peer.tag },
             serial,
             peer,
             outbound,
-            is_detour,
+            is_relayed,
             begun: Instant::now(),
             heard_ms: AtomicU64::new(0),
             is_searching: AtomicBool::new(false),
@@ -161,8 +167,8 @@ impl Link {
     }
 
     /// Wraps a received frame in an event. Its bytes count as unhandled until it is dropped.
-    pub(super) fn frame(&self, lane: usize, bytes: Vec<u8>) -> Event {
-        Event::Frame {
+    pub(super) fn frame(&self, lane: usize, bytes: Vec<u8>) -> NetEvent {
+        NetEvent::Frame {
             from: self.peer_id().clone(),
             lane,
             bytes: Arrival::new(bytes, &self.unhandled),
@@ -171,6 +177,6 @@ impl Link {
 
     /// Whether so many received bytes are unhandled that we should stop reading.
     pub(super) fn is_flooded(&self) -> bool {
-        self.unhandled.load(Relaxed) > ARRIVED_BYTES_MAX
+        self.unhandled.load(Relaxed) > UNHANDLED_BYTES_MAX
     }
 }

@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 struct Node {
     net: Net,
     me: Member,
-    events: UnboundedReceiver<Event>,
+    events: UnboundedReceiver<NetEvent>,
 }
 
 impl Node {
@@ -33,11 +33,11 @@ impl Node {
         let events_to = Arc::new(move |event| drop(sink.send(event)));
         let net = Net::start(config, member, 2, events_to).await.unwrap();
         let me = member(net.local_addr());
-        let (mut vigil, silence) = (net.vigil(), net.hub.config.silence);
+        let (mut path_monitor, silence) = (net.path_monitor(), net.hub.config.silence);
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(silence / 8).await;
-                vigil.look();
+                path_monitor.check();
             }
         });
         Self { net, me, events }
@@ -48,14 +48,15 @@ impl Node {
     }
 
     fn send(&self, to: &Self, body: &[u8]) -> bool {
-        self.net.send(&to.me.id, 0, Ties::default(), body.to_vec())
+        self.net
+            .send(&to.me.id, 0, AckFlags::default(), body.to_vec())
     }
 
     /// Returns the next event other than `Due`.
-    async fn next(&mut self) -> Event {
+    async fn next(&mut self) -> NetEvent {
         loop {
             match timeout(LIMIT, self.events.recv()).await.unwrap().unwrap() {
-                Event::Due { .. } => {}
+                NetEvent::Due { .. } => {}
                 event => return event,
             }
         }
@@ -63,7 +64,7 @@ impl Node {
 
     async fn hears(&mut self, from: &Self, expected: &[u8]) {
         match self.next().await {
-            Event::Frame {
+            NetEvent::Frame {
                 from: id, bytes, ..
             } => assert!(id == from.me.id && *bytes == *expected),
             other => panic!("{other:?}"),
@@ -77,8 +78,8 @@ async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
     let mut a = Node::start("a@links", &partitions).await;
     let mut b = Node::start("b@links", &partitions).await;
     assert_eq!(a.dial(&b).await, Ok(b.me.clone()));
-    assert_eq!(a.next().await, Event::LinkUp(b.me.clone()));
-    assert_eq!(b.next().await, Event::LinkUp(a.me.clone()));
+    assert_eq!(a.next().await, NetEvent::LinkUp(b.me.clone()));
+    assert_eq!(b.next().await, NetEvent::LinkUp(a.me.clone()));
     assert_eq!(b.dial(&a).await, Ok(a.me.clone()), "they are linked");
     assert!(a.send(&b, b"hello") && b.send(&a, b"you too"));
     b.hears(&a, b"hello").await;
@@ -92,7 +93,7 @@ async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
     let (me, peer) = (a.me.id.clone(), b.me.id.clone());
     for (node, lost) in [(&mut b, me), (&mut a, peer)] {
         let down = node.next().await;
-        assert!(matches!(down, Event::LinkDown { peer, .. } if peer == lost));
+        assert!(matches!(down, NetEvent::LinkDown { peer, .. } if peer == lost));
     }
     assert!(!b.send(&a, b"too late"));
     b.net.stop().await;
@@ -113,7 +114,7 @@ async fn two_that_dial_each_other_at_once_have_one_link() {
             while let Ok(event) = node.events.try_recv() {
                 last = event;
             }
-            assert_eq!(last, Event::LinkUp(peer));
+            assert_eq!(last, NetEvent::LinkUp(peer));
         }
         tokio::join!(a.net.stop(), b.net.stop());
     }
@@ -138,11 +139,11 @@ async fn a_partition_holds_everything_back_until_it_heals() {
     let mut dials = tokio::spawn(async move { dialler.dial(None, &addr).await });
     // The other pairs are not affected.
     c.dial(&b).await.unwrap();
-    assert_eq!(b.next().await, Event::LinkUp(c.me.clone()));
+    assert_eq!(b.next().await, NetEvent::LinkUp(c.me.clone()));
     assert!(c.send(&b, b"they are cut off"));
     b.hears(&c, b"they are cut off").await;
     while let Ok(event) = b.events.try_recv() {
-        assert!(matches!(event, Event::Due { .. }), "{event:?}");
+        assert!(matches!(event, NetEvent::Due { .. }), "{event:?}");
     }
     assert!(futures_util::poll!(&mut dials).is_pending());
     set(&a, &b, false);
@@ -155,17 +156,17 @@ async fn a_partition_holds_everything_back_until_it_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_third_node_passes_on_what_has_no_direct_way() {
+async fn a_third_node_relays_when_there_is_no_direct_path() {
     let partitions: Arc<Partitions> = Arc::default();
     let mut a = Node::start("a@links", &partitions).await;
     let b = Node::start("b@links", &partitions).await;
     let c = Node::start("c@links", &partitions).await;
     let set =
         |is_partitioned| partitions.set(a.net.local_addr(), b.net.local_addr(), is_partitioned);
-    let is_detour = |node: &Node, peer: &Node| {
+    let is_relayed = |node: &Node, peer: &Node| {
         let links = node.net.hub.links().into_iter();
         let mut links = links.filter(|link| *link.peer_id() == peer.me.id);
-        links.any(|link| link.stage() == Stage::Up && link.is_detour)
+        links.any(|link| link.stage() == Stage::Up && link.is_relayed)
     };
     set(true);
     for (one, other) in [(&a, &c), (&b, &c)] {
@@ -174,12 +175,12 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     // A newcomer that cannot be reached directly.
     let dialled = a.net.dial(Some("b@links"), &b.me.addr).await;
     assert_eq!(dialled, Ok(b.me.clone()));
-    until("b knows of it as well", || is_detour(&b, &a)).await;
-    assert!(is_detour(&a, &b));
+    until("b knows of it as well", || is_relayed(&b, &a)).await;
+    assert!(is_relayed(&a, &b));
     // A proxied request and its response are relayed, too.
     let echo = Arc::new(Answerer {
         answer: Box::new(|question| Box::pin(async move { question })),
-        places: Arc::new(Semaphore::new(1)),
+        permits: Arc::new(Semaphore::new(1)),
     });
     b.net.answer_with(&echo);
     let mut answer = Vec::new();
@@ -189,8 +190,8 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     for is_partitioned in [false, true, false] {
         set(is_partitioned);
         until("the link takes the right path", || {
-            is_detour(&a, &b) == is_partitioned
-                && is_detour(&b, &a) == is_partitioned
+            is_relayed(&a, &b) == is_partitioned
+                && is_relayed(&b, &a) == is_partitioned
                 && a.send(&b, b"x")
         })
         .await;
@@ -200,8 +201,8 @@ async fn a_third_node_passes_on_what_has_no_direct_way() {
     let mut is_up = false;
     while !is_up || !a.events.is_empty() {
         match a.next().await {
-            Event::LinkUp(peer) if peer == b.me => assert!(!std::mem::replace(&mut is_up, true)),
-            Event::LinkDown { peer, .. } if peer == b.me.id => {
+            NetEvent::LinkUp(peer) if peer == b.me => assert!(!std::mem::replace(&mut is_up, true)),
+            NetEvent::LinkDown { peer, .. } if peer == b.me.id => {
                 assert!(std::mem::replace(&mut is_up, false))
             }
             _ => {}
@@ -217,7 +218,7 @@ fn talk(one: &Node, other: &Node) {
     for (net, to) in [(&one.net, &other.me.id), (&other.net, &one.me.id)] {
         let (net, to) = (net.clone(), to.clone());
         tokio::spawn(async move {
-            while net.send(&to, 1, Ties::default(), b"ping".to_vec()) {
+            while net.send(&to, 1, AckFlags::default(), b"ping".to_vec()) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         });

@@ -86,7 +86,7 @@ use self::frames::PAYLOAD_MAX;
 use self::hub::Hub;
 use self::link::{Link, Stage};
 #[cfg(feature = "ractor_cluster")]
-use self::passenger::Passenger;
+use self::passenger::Tunnel;
 use crate::error::StartError;
 use crate::log::{self, unlinked};
 use crate::protocol::types::{Member, NodeId, NodeName};
@@ -95,18 +95,18 @@ use crate::sync::lock;
 pub(crate) use self::answerer::Answerer;
 pub(crate) use self::arrival::Arrival;
 #[cfg(test)]
-pub(crate) use self::ask::SILENCE_MAX;
+pub(crate) use self::ask::IDLE_TIMEOUT;
 pub(crate) use self::ask::{AskError, QUESTION_MAX};
 pub(crate) use self::config::NetConfig;
 pub use self::counters::Counters;
 pub(crate) use self::cuts::Partitions;
 pub(crate) use self::dial::DialError;
-pub(crate) use self::event::{Event, Events};
-pub(crate) use self::frames::Ties;
-pub(crate) use self::vigil::Vigil;
+pub(crate) use self::event::{Events, NetEvent};
+pub(crate) use self::frames::AckFlags;
+pub(crate) use self::vigil::PathMonitor;
 
 /// How long graceful shutdown waits for the peers to read everything and close their links.
-const STOP_MAX: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The network layer of one node. Clones are handles to the same instance.
 #[derive(Clone)]
@@ -145,10 +145,10 @@ impl Net {
             addr.map_err(|e| StartError::Other(format!("the listener has no address: {e}")))?;
         let hub = Hub::new(config, addr, me(addr), lanes, events);
         #[cfg(feature = "ractor_cluster")]
-        let hub = hub.with(Passenger::board().await);
+        let hub = hub.with_tunnel(Tunnel::start().await);
         let hub = Arc::new(hub);
         let accept = tokio::spawn(accept::run(Arc::clone(&hub), listener));
-        let clocks = tokio::spawn(tell_time::tell(Arc::clone(&hub)));
+        let clocks = tokio::spawn(tell_time::run(Arc::clone(&hub)));
         log::debug!(node = %hub.name, %addr, "listening");
         Ok(Self {
             hub,
@@ -167,8 +167,8 @@ impl Net {
     /// ends.
     #[cfg(feature = "ractor_cluster")]
     pub(crate) fn watch(&self, root: ActorCell) {
-        if let Some(passenger) = &self.hub.passenger {
-            passenger.watch(root);
+        if let Some(tunnel) = &self.hub.tunnel {
+            tunnel.watch(root);
         }
     }
 
@@ -228,7 +228,7 @@ impl Net {
 
     /// Builds the death notice that this node's guardian sends to the members when this process has
     /// ended.
-    pub(crate) fn obituary(&self, me: &NodeId) -> Option<Vec<u8>> {
+    pub(crate) fn death_notice(&self, me: &NodeId) -> Option<Vec<u8>> {
         obituary::write(&self.hub.config.cookie, me).ok()
     }
 
@@ -240,7 +240,7 @@ impl Net {
 
     /// Records that `addr` is an alias of the peer that advertises `named`, so dials to `addr` also
     /// try the address where that peer was seen.
-    pub(crate) fn seen_alike(&self, addr: &str, named: &str) {
+    pub(crate) fn add_alias(&self, addr: &str, named: &str) {
         if let Some(seen) = self.hub.seen.at(named)
             && addr != named
         {
@@ -267,12 +267,18 @@ impl Net {
     /// Returns false if the frame is not queued: there is no link, the frame is longer than
     /// [`PAYLOAD_MAX`], or the send queue is full (64 MiB). A full queue also ends the link; use
     /// [`has_room`](Self::has_room) for backpressure.
-    pub(crate) fn send(&self, to: &NodeId, lane: usize, ties: Ties, bytes: Vec<u8>) -> bool {
+    pub(crate) fn send(
+        &self,
+        to: &NodeId,
+        lane: usize,
+        ack_flags: AckFlags,
+        bytes: Vec<u8>,
+    ) -> bool {
         if bytes.len() > PAYLOAD_MAX {
             log::error!(node = %self.hub.name, peer = %to, "a frame of {} bytes is not sent: the limit is {PAYLOAD_MAX}", bytes.len());
             return false;
         }
-        self.hub.send(to, lane, ties, bytes)
+        self.hub.send(to, lane, ack_flags, bytes)
     }
 
     /// Backpressure: whether the send queue to that peer is short enough for more frames.
@@ -281,12 +287,12 @@ impl Net {
     }
 
     /// Creates the path monitor. The caller must run its check periodically.
-    pub(crate) fn vigil(&self) -> Vigil {
-        Vigil::new(&self.hub)
+    pub(crate) fn path_monitor(&self) -> PathMonitor {
+        PathMonitor::new(&self.hub)
     }
 
-    /// Whether a shard may now send an [ack-eliciting](Ties::asks) frame to that peer. If not,
-    /// [`Event::MayAsk`] reports when it may.
+    /// Whether a shard may now send an [ack-eliciting](AckFlags::asks) frame to that peer. If not,
+    /// [`NetEvent::MayAsk`] reports when it may.
     pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
         self.hub.may_ask(to, lane)
     }
@@ -346,7 +352,7 @@ impl Net {
 
         let links = self.hub.links();
         links.iter().for_each(|link| end(link));
-        let deadline = Instant::now() + STOP_MAX;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         for link in &links {
             // After the deadline we close the link in any case.
             let _ = timeout_at(deadline, link.reaches(Stage::Lost)).await;
@@ -356,8 +362,8 @@ impl Net {
             link.reaches(Stage::Gone).await;
         }
         #[cfg(feature = "ractor_cluster")]
-        if let Some(passenger) = &self.hub.passenger {
-            passenger.leave().await;
+        if let Some(tunnel) = &self.hub.tunnel {
+            tunnel.leave().await;
         }
         unlinked::forget(self.hub.name.as_str());
     }

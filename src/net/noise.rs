@@ -18,7 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use snow::{Builder, HandshakeState, StatelessTransportState};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::refusal::Ended;
+use super::refusal::HandshakeError;
 
 /// The magic bytes that begin each direction. The first byte is that of TLS, which release 0.1.0
 /// speaks. So a node of that release answers with an alert, and we can report what it is.
@@ -28,7 +28,7 @@ pub(super) const TLS_HELLO: [u8; 2] = [0x16, 3];
 /// The first bytes of a TLS alert.
 const TLS_ALERT: [u8; 2] = [0x15, 3];
 /// The fatal TLS alert for an unsupported protocol version (RFC 8446, section 6).
-const TLS_NEVER: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
+const TLS_VERSION_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 70];
 /// How many bytes of a TLS client's first message we read at most.
 const TLS_HELLO_MAX: u64 = 4096;
 
@@ -47,7 +47,7 @@ const TAG_BYTES: usize = 16;
 pub(super) const PLAIN_MAX: usize = u16::MAX as usize - TAG_BYTES;
 /// The rekeying interval, in records. TLS 1.3 allows 2^24.5 records of 16 KiB for AES-GCM (RFC
 /// 8446, section 5.5). Ours are four times as long, so 2^22.5 would do. Tests rekey all the time.
-const KEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
+const REKEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
 
 /// The channel binding, which identifies one connection: the hash of the Noise handshake's
 /// transcript.
@@ -63,7 +63,7 @@ pub(super) struct Channel<S> {
 }
 
 /// Runs the Noise handshake on an outbound connection.
-pub(super) async fn connect<S>(mut io: S) -> Result<(Channel<S>, Binding), Ended>
+pub(super) async fn connect<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -79,7 +79,7 @@ where
     io.read_exact(&mut mark).await?;
     match mark {
         MARK => {}
-        TLS_ALERT => return Err(Ended::Tls),
+        TLS_ALERT => return Err(HandshakeError::Tls),
         _ => return Err(NO_NOISE),
     }
     let mut second = [0; SECOND_BYTES];
@@ -90,7 +90,7 @@ where
 
 /// Runs the Noise handshake on an inbound connection, whose [`MARK`] has been read. The caller sets
 /// the timeout.
-pub(super) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), Ended>
+pub(super) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -108,7 +108,7 @@ where
     Channel::new(io, noise)
 }
 
-const NO_NOISE: Ended = Ended::NotANode("it does not encrypt as a node does");
+const NO_NOISE: HandshakeError = HandshakeError::NotANode("it does not encrypt as a node does");
 
 fn begin(
     build: impl FnOnce(Builder<'static>) -> Result<HandshakeState, snow::Error>,
@@ -119,19 +119,19 @@ fn begin(
 }
 
 /// Rejects a TLS client with a protocol version alert.
-pub(super) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) -> Ended {
+pub(super) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) -> HandshakeError {
     // The client is refused, even if the alert does not arrive.
-    let _ = io.write_all(&TLS_NEVER).await;
+    let _ = io.write_all(&TLS_VERSION_ALERT).await;
     let _ = io.shutdown().await;
     // If we closed the connection with unread bytes, the client would lose the alert. The caller
     // sets the timeout.
     let mut remainder = io.take(TLS_HELLO_MAX);
     let _ = tokio::io::copy(&mut remainder, &mut tokio::io::sink()).await;
-    Ended::Tls
+    HandshakeError::Tls
 }
 
 impl<S> Channel<S> {
-    fn new(io: S, noise: HandshakeState) -> Result<(Self, Binding), Ended> {
+    fn new(io: S, noise: HandshakeState) -> Result<(Self, Binding), HandshakeError> {
         let hash = noise.get_handshake_hash().try_into();
         let binding = Binding(hash.map_err(io::Error::other)?);
         let keys = noise.into_stateless_transport_mode();
@@ -172,12 +172,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
 
 /// The keys of both directions. The write lock is taken only for rekeying, so that both directions
 /// work concurrently.
-type Keys = Arc<RwLock<StatelessTransportState>>;
+type SessionKeys = Arc<RwLock<StatelessTransportState>>;
 
 /// Encrypts the records that this side sends.
 #[derive(Debug)]
 pub(super) struct Sealer {
-    keys: Keys,
+    keys: SessionKeys,
     /// The number of records encrypted, which is also the next nonce.
     sealed: u64,
 }
@@ -185,7 +185,7 @@ pub(super) struct Sealer {
 /// Decrypts and authenticates the records that the other side sends.
 #[derive(Debug)]
 pub(super) struct Opener {
-    keys: Keys,
+    keys: SessionKeys,
     /// The number of records decrypted, which is also the next nonce.
     opened: u64,
 }
@@ -210,7 +210,7 @@ impl Sealer {
             .map_err(io::Error::other)?;
         drop(keys);
         self.sealed += 1;
-        if self.sealed.is_multiple_of(KEY_RECORDS) {
+        if self.sealed.is_multiple_of(REKEY_RECORDS) {
             let keys = self.keys.write();
             keys.unwrap_or_else(PoisonError::into_inner)
                 .rekey_outgoing();
@@ -231,7 +231,7 @@ impl Opener {
         let length = length.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
         drop(keys);
         self.opened += 1;
-        if self.opened.is_multiple_of(KEY_RECORDS) {
+        if self.opened.is_multiple_of(REKEY_RECORDS) {
             let keys = self.keys.write();
             keys.unwrap_or_else(PoisonError::into_inner)
                 .rekey_incoming();

@@ -11,27 +11,34 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::net::cookie::Cookie;
-use crate::net::handshake::{self, Face, Purpose, Verdict};
-use crate::net::refusal::Refusal;
+use crate::net::handshake::{self, ConnectionPurpose, HandshakeVerdict, NodeIdentity};
+use crate::net::refusal::HandshakeRefusal;
 use crate::protocol::types::{Member, NodeId};
 
-fn face(name: &str, boot: u64) -> Face {
+fn face(name: &str, boot: u64) -> NodeIdentity {
     let member = Member::new(NodeId::new(name, 1), "127.0.0.1:21500");
-    Face {
+    NodeIdentity {
         member,
         boot,
         tag: boot,
     }
 }
 
-async fn dial(addr: SocketAddr) -> Result<(Face, Verdict), Ended> {
+async fn dial(addr: SocketAddr) -> Result<(NodeIdentity, HandshakeVerdict), HandshakeError> {
     let (mut channel, binding) = connect(TcpStream::connect(addr).await?).await?;
     let cookie = Cookie::of(b"secret");
     let us = face("alice@h", 1);
-    handshake::meet(&mut channel, &cookie.on(binding), &us, None, Purpose::Link).await
+    handshake::meet(
+        &mut channel,
+        &cookie.on(binding),
+        &us,
+        None,
+        ConnectionPurpose::Link,
+    )
+    .await
 }
 
-async fn answer(listener: TcpListener) -> Result<(Channel<TcpStream>, Binding), Ended> {
+async fn answer(listener: TcpListener) -> Result<(Channel<TcpStream>, Binding), HandshakeError> {
     let mut socket = listener.accept().await?.0;
     let mut mark = [0; MARK.len()];
     socket.read_exact(&mut mark).await?;
@@ -39,18 +46,18 @@ async fn answer(listener: TcpListener) -> Result<(Channel<TcpStream>, Binding), 
     accept(socket).await
 }
 
-async fn serve(listener: TcpListener) -> Result<(), Ended> {
+async fn serve(listener: TcpListener) -> Result<(), HandshakeError> {
     let (mut channel, binding) = answer(listener).await?;
     let cookie = Cookie::of(b"secret");
     let cookie = cookie.on(binding);
     let request = handshake::receive_request(&mut channel, &cookie).await?;
-    let no = Verdict::Refuse(Refusal::Busy);
+    let no = HandshakeVerdict::Refuse(HandshakeRefusal::Busy);
     handshake::answer(&mut channel, &cookie, &face("bob@h", 2), &request, &no).await
 }
 
 /// Acts as a man in the middle: has an encrypted connection to each side, and forwards their
 /// messages.
-async fn relay(victim: TcpListener, target: SocketAddr) -> Result<(), Ended> {
+async fn man_in_the_middle(victim: TcpListener, target: SocketAddr) -> Result<(), HandshakeError> {
     let inner = async { connect(TcpStream::connect(target).await?).await };
     let (outer, inner) = tokio::join!(answer(victim), inner);
     let ((mut outer, one), (mut inner, two)) = (outer?, inner?);
@@ -66,7 +73,7 @@ async fn relay(victim: TcpListener, target: SocketAddr) -> Result<(), Ended> {
 }
 
 #[tokio::test]
-async fn a_relay_that_reads_what_it_passes_on_is_refused_by_both_sides() {
+async fn a_man_in_the_middle_is_refused_by_both_sides() {
     let listen = || async { TcpListener::bind("127.0.0.1:0").await.unwrap() };
     let target = listen().await;
     let (ours, _) = tokio::join!(dial(target.local_addr().unwrap()), serve(target));
@@ -77,9 +84,19 @@ async fn a_relay_that_reads_what_it_passes_on_is_refused_by_both_sides() {
 
     let (target, victim) = (listen().await, listen().await);
     let (there, between) = (target.local_addr().unwrap(), victim.local_addr().unwrap());
-    let (ours, theirs, _) = tokio::join!(dial(between), serve(target), relay(victim, there));
-    assert!(matches!(theirs, Err(Ended::Refusing(Refusal::Cookie))));
-    assert!(matches!(ours, Err(Ended::Refused(Refusal::Cookie))));
+    let (ours, theirs, _) = tokio::join!(
+        dial(between),
+        serve(target),
+        man_in_the_middle(victim, there)
+    );
+    assert!(matches!(
+        theirs,
+        Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+    ));
+    assert!(matches!(
+        ours,
+        Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
+    ));
 }
 
 #[tokio::test]
@@ -140,7 +157,7 @@ async fn a_node_that_speaks_tls_and_we_tell_each_other_why_there_is_no_link() {
     let (theirs, ours) = tokio::join!(speak_tls(socket, client), called);
     let version = Error::AlertReceived(AlertDescription::ProtocolVersion);
     assert_eq!(theirs, version);
-    assert!(matches!(ours, Ended::Tls));
+    assert!(matches!(ours, HandshakeError::Tls));
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -155,7 +172,7 @@ async fn a_node_that_speaks_tls_and_we_tell_each_other_why_there_is_no_link() {
     let calls = async { connect(TcpStream::connect(addr).await.unwrap()).await };
     let (theirs, ours) = tokio::join!(called, calls);
     assert!(matches!(theirs, Error::InvalidMessage(_)), "{theirs}");
-    assert!(matches!(ours, Err(Ended::Tls)));
+    assert!(matches!(ours, Err(HandshakeError::Tls)));
 }
 
 #[tokio::test]
@@ -165,7 +182,10 @@ async fn what_does_not_answer_as_a_node_is_none() {
         theirs.write_all(answer).await.unwrap();
         theirs.write_all(&[7; SECOND_BYTES]).await.unwrap();
         let ended = connect(ours).await.err();
-        assert!(matches!(ended, Some(Ended::NotANode(_))), "{ended:?}");
+        assert!(
+            matches!(ended, Some(HandshakeError::NotANode(_))),
+            "{ended:?}"
+        );
     }
 }
 
@@ -182,11 +202,11 @@ async fn each_key_seals_only_so_many_records() {
     };
     let mut last = sealed(&ours);
     for _ in 0..3 {
-        for n in 1..=KEY_RECORDS {
+        for n in 1..=REKEY_RECORDS {
             ours.send(b"x").await.unwrap();
             let heard = theirs.receive(PLAIN_MAX).await.unwrap();
             assert_eq!(heard.as_deref(), Some(&b"x"[..]));
-            assert_eq!(sealed(&ours) != last, n == KEY_RECORDS);
+            assert_eq!(sealed(&ours) != last, n == REKEY_RECORDS);
         }
         last = sealed(&ours);
     }

@@ -14,14 +14,14 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::cookie::Cookie;
-use super::refusal::{Ended, Refusal};
+use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::protocol::growing;
 use crate::protocol::types::NodeId;
 
 /// The maximum size of a notice: a name, an incarnation, and an HMAC for each secret.
 const BYTES_MAX: usize = 1024;
 /// The tag byte after the length.
-const OBITUARY: u8 = 8;
+const DEATH_NOTICE: u8 = 8;
 
 /// Builds the death notice of that incarnation. Anyone who has these bytes can send them, so only
 /// that node's own guardian gets them.
@@ -30,7 +30,7 @@ pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
     growing::write(who, &mut body).map_err(io::Error::other)?;
     let signed = cookie.sign("obituary", &[], &body);
     let length = u16::try_from(1 + signed.len()).map_err(io::Error::other)?;
-    Ok([&length.to_be_bytes()[..], &[OBITUARY], &signed].concat())
+    Ok([&length.to_be_bytes()[..], &[DEATH_NOTICE], &signed].concat())
 }
 
 /// Receives and verifies a death notice whose length has been read. Returns the incarnation that
@@ -39,22 +39,22 @@ pub(super) async fn receive<S>(
     io: &mut S,
     length: [u8; 2],
     cookie: &Cookie,
-) -> Result<NodeId, Ended>
+) -> Result<NodeId, HandshakeError>
 where
     S: AsyncRead + Unpin,
 {
     let length = usize::from(u16::from_be_bytes(length));
     if length > BYTES_MAX {
-        return Err(Ended::NotANode("it begins as no node does"));
+        return Err(HandshakeError::NotANode("it begins as no node does"));
     }
     let mut message = vec![0; length];
     io.read_exact(&mut message).await?;
-    let Some((&OBITUARY, signed)) = message.split_first() else {
-        return Err(Ended::NotANode("it sends an unexpected message"));
+    let Some((&DEATH_NOTICE, signed)) = message.split_first() else {
+        return Err(HandshakeError::NotANode("it sends an unexpected message"));
     };
     let who = cookie.open("obituary", &[], signed);
-    let who = who.ok_or(Ended::Refusing(Refusal::Cookie))?;
-    growing::read(who).map_err(|_| Ended::NotANode("its message cannot be decoded"))
+    let who = who.ok_or(HandshakeError::Refusing(HandshakeRefusal::Cookie))?;
+    growing::read(who).map_err(|_| HandshakeError::NotANode("its message cannot be decoded"))
 }
 
 #[cfg(test)]
@@ -64,17 +64,20 @@ mod tests {
     use super::*;
 
     /// Reads these bytes as an acceptor would.
-    async fn opened(bytes: &[u8]) -> Result<NodeId, Ended> {
+    async fn opened(bytes: &[u8]) -> Result<NodeId, HandshakeError> {
         let (length, mut remainder) = bytes.split_first_chunk().unwrap();
         receive(&mut remainder, *length, &Cookie::of(b"secret")).await
     }
 
     #[tokio::test]
-    async fn an_obituary_needs_the_cookie() {
+    async fn a_death_notice_needs_the_cookie() {
         let dead = NodeId::new("alice@h", 1);
         let forged = write(&Cookie::of(b"another"), &dead).unwrap();
         let refused = opened(&forged).await;
-        assert!(matches!(refused, Err(Ended::Refusing(Refusal::Cookie))));
+        assert!(matches!(
+            refused,
+            Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
+        ));
         let genuine = write(&Cookie::of(b"secret"), &dead).unwrap();
         assert!(matches!(opened(&genuine).await, Ok(who) if who == dead));
     }
@@ -83,7 +86,7 @@ mod tests {
         /// Otherwise the death notice of one incarnation could be changed into that of another
         /// incarnation or node.
         #[test]
-        fn an_obituary_that_was_touched_is_none(at in 0_usize..80, with in 1_u8..) {
+        fn a_tampered_death_notice_is_rejected(at in 0_usize..80, with in 1_u8..) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             let mut bytes = write(&Cookie::of(b"secret"), &NodeId::new("alice@h", 1)).unwrap();
             let at = at % bytes.len();
@@ -92,7 +95,7 @@ mod tests {
         }
 
         #[test]
-        fn arbitrary_bytes_are_no_obituary(bytes in prop::collection::vec(any::<u8>(), 2..2_000)) {
+        fn arbitrary_bytes_are_no_death_notice(bytes in prop::collection::vec(any::<u8>(), 2..2_000)) {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             prop_assert!(runtime.block_on(opened(&bytes)).is_err());
         }

@@ -21,24 +21,24 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
-use super::frames::Ties;
+use super::frames::AckFlags;
 use super::groups::{Groups, Lanes};
 use super::halves::WriteHalf;
-use super::queue::Queue;
+use super::queue::SendQueue;
 use crate::sync::lock;
 
 /// How many records a thread writes in one turn, since others may keep adding frames. Then the
 /// writer task takes over.
-const ROUNDS_MAX: usize = 4;
+const RECORDS_PER_TURN_MAX: usize = 4;
 /// A frame larger than this usually carries more than one message.
 const LONE_BYTES: usize = 96;
 /// The coalescing delay: how often the writer task yields to the expected shards before it writes
 /// without their frames.
-const TURNS_MAX: usize = 4;
+const YIELDS_MAX: usize = 4;
 
 /// Why a frame was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Untaken {
+pub(super) enum EnqueueError {
     /// The link is not up.
     Closed,
     /// The send queue is full.
@@ -46,7 +46,7 @@ pub(super) enum Untaken {
 }
 
 /// Who may write to the socket.
-enum Turn {
+enum WriteTurn {
     /// Any thread that has a frame.
     Free(WriteHalf),
     /// The thread that is writing now, or the writer task while it waits for the socket.
@@ -61,29 +61,29 @@ enum Turn {
 
 /// The send side of one link.
 pub(super) struct Outgoing {
-    state: Mutex<State>,
+    state: Mutex<OutgoingState>,
     /// Wakes the writer task when it has the turn, or when the link is closed.
     task: Notify,
 }
 
-struct State {
-    turn: Turn,
+struct OutgoingState {
+    turn: WriteTurn,
     /// Whether a [`Held`] exists. Dropping it flushes the queue.
     is_held: bool,
     /// No more frames are accepted. The stream ends when the queue is flushed.
     is_ending: bool,
-    queue: Queue,
+    queue: SendQueue,
     groups: Groups,
 }
 
 impl Outgoing {
     /// Creates a send side that is still closed.
     pub(super) fn new() -> Arc<Self> {
-        let state = State {
-            turn: Turn::Closed,
+        let state = OutgoingState {
+            turn: WriteTurn::Closed,
             is_held: false,
             is_ending: false,
-            queue: Queue::default(),
+            queue: SendQueue::default(),
             groups: Groups::default(),
         };
         Arc::new(Self {
@@ -95,7 +95,7 @@ impl Outgoing {
     /// Opens the send side, so that any thread may send. Spawns the writer task, which writes when
     /// no other thread can. [`close`](Self::close) ends the task.
     pub(super) fn open(self: &Arc<Self>, socket: WriteHalf) {
-        lock(&self.state).turn = Turn::Free(socket);
+        lock(&self.state).turn = WriteTurn::Free(socket);
         tokio::spawn(Arc::clone(self).run());
     }
 
@@ -119,19 +119,24 @@ impl Outgoing {
     }
 
     /// Adds a frame. Writes it at once, if the socket has room and the frame need not wait for others.
-    pub(super) fn send(&self, lane: usize, ties: Ties, body: Vec<u8>) -> Result<(), Untaken> {
+    pub(super) fn send(
+        &self,
+        lane: usize,
+        ack_flags: AckFlags,
+        body: Vec<u8>,
+    ) -> Result<(), EnqueueError> {
         let mut state = lock(&self.state);
-        if state.is_ending || matches!(state.turn, Turn::Closed) {
-            return Err(Untaken::Closed);
+        if state.is_ending || matches!(state.turn, WriteTurn::Closed) {
+            return Err(EnqueueError::Closed);
         }
         if !state.queue.has_place_for(body.len()) {
-            return Err(Untaken::Full);
+            return Err(EnqueueError::Full);
         }
         // Such a frame carries one shard's replies to many requests, so other shards are about to
         // send theirs.
-        let has_others = body.len() > LONE_BYTES && ties == Ties::default();
-        state.queue.add(lane, ties, body);
-        state.groups.sends(lane, ties);
+        let has_others = body.len() > LONE_BYTES && ack_flags == AckFlags::default();
+        state.queue.add(lane, ack_flags, body);
+        state.groups.sends(lane, ack_flags);
         self.write_or_wait(state, has_others);
         Ok(())
     }
@@ -141,8 +146,8 @@ impl Outgoing {
     #[cfg(feature = "ractor_cluster")]
     pub(super) fn stream(&self, lane: usize, bytes: Vec<u8>) {
         let mut state = lock(&self.state);
-        if !matches!(state.turn, Turn::Closed) {
-            state.queue.add_large(lane, Ties::default(), bytes);
+        if !matches!(state.turn, WriteTurn::Closed) {
+            state.queue.add_large(lane, AckFlags::default(), bytes);
             self.write_or_wait(state, false);
         }
     }
@@ -150,15 +155,15 @@ impl Outgoing {
     /// Records that a shard has nothing to send, so that other frames need not wait for it.
     pub(super) fn pass(&self, lane: usize) {
         let mut state = lock(&self.state);
-        state.groups.sends(lane, Ties::default());
-        if let Turn::Soon(_) = state.turn {
+        state.groups.sends(lane, AckFlags::default());
+        if let WriteTurn::Soon(_) = state.turn {
             self.write_or_wait(state, false);
         }
     }
 
     /// Records frames that arrived from the peer. Returns the shards that waited for others, and
     /// may send now.
-    pub(super) fn arrived(&self, frames: impl Iterator<Item = (usize, Ties)>) -> Lanes {
+    pub(super) fn arrived(&self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
         lock(&self.state).groups.arrived(frames)
     }
 
@@ -190,12 +195,14 @@ impl Outgoing {
 
     /// Flushes the queue, unless another thread is writing, or other shards are about to add
     /// frames.
-    fn write_or_wait(&self, mut state: MutexGuard<'_, State>, has_others: bool) {
+    fn write_or_wait(&self, mut state: MutexGuard<'_, OutgoingState>, has_others: bool) {
         let is_whole = state.groups.is_whole() && !has_others && !state.is_held;
-        match replace(&mut state.turn, Turn::Taken) {
-            Turn::Free(socket) | Turn::Soon(socket) if is_whole => self.write(state, socket),
-            Turn::Free(socket) => {
-                state.turn = Turn::Soon(socket);
+        match replace(&mut state.turn, WriteTurn::Taken) {
+            WriteTurn::Free(socket) | WriteTurn::Soon(socket) if is_whole => {
+                self.write(state, socket)
+            }
+            WriteTurn::Free(socket) => {
+                state.turn = WriteTurn::Soon(socket);
                 // The guard of `hold` flushes the queue when it is dropped.
                 if !state.is_held {
                     drop(state);
@@ -206,15 +213,15 @@ impl Outgoing {
         }
     }
 
-    /// Writes the queue as far as the socket has room. The caller has set the turn to [`Turn::Taken`].
-    fn write<'a>(&'a self, mut state: MutexGuard<'a, State>, mut socket: WriteHalf) {
-        for _ in 0..ROUNDS_MAX {
+    /// Writes the queue as far as the socket has room. The caller has set the turn to [`WriteTurn::Taken`].
+    fn write<'a>(&'a self, mut state: MutexGuard<'a, OutgoingState>, mut socket: WriteHalf) {
+        for _ in 0..RECORDS_PER_TURN_MAX {
             if socket.is_done() {
                 if !state.queue.take(&mut socket.record) {
                     if state.is_ending && state.queue.is_empty() {
                         return state.close();
                     }
-                    state.turn = Turn::Free(socket);
+                    state.turn = WriteTurn::Free(socket);
                     return;
                 }
                 state.groups.written();
@@ -223,14 +230,14 @@ impl Outgoing {
             let written = socket.write();
             state = lock(&self.state);
             match written {
-                _ if matches!(state.turn, Turn::Closed) => return,
+                _ if matches!(state.turn, WriteTurn::Closed) => return,
                 Ok(true) => {}
                 Ok(false) => break,
                 // The socket's reader sees the failure, too, and ends the link.
                 Err(_) => return state.close(),
             }
         }
-        state.turn = Turn::Blocked(socket);
+        state.turn = WriteTurn::Blocked(socket);
         drop(state);
         self.task.notify_one();
     }
@@ -240,9 +247,9 @@ impl Outgoing {
         loop {
             let blocked = {
                 let mut state = lock(&self.state);
-                match replace(&mut state.turn, Turn::Taken) {
-                    Turn::Closed => return state.close(),
-                    Turn::Blocked(socket) => Some(socket),
+                match replace(&mut state.turn, WriteTurn::Taken) {
+                    WriteTurn::Closed => return state.close(),
+                    WriteTurn::Blocked(socket) => Some(socket),
                     other => {
                         state.turn = other;
                         None
@@ -250,17 +257,17 @@ impl Outgoing {
                 }
             };
             match blocked {
-                Some(socket) => self.go_on(socket).await,
+                Some(socket) => self.resume(socket).await,
                 None if self.is_soon() => {
-                    for _ in 0..TURNS_MAX {
+                    for _ in 0..YIELDS_MAX {
                         tokio::task::yield_now().await;
                         if lock(&self.state).groups.is_whole() {
                             break;
                         }
                     }
                     let mut state = lock(&self.state);
-                    match replace(&mut state.turn, Turn::Taken) {
-                        Turn::Soon(socket) => self.write(state, socket),
+                    match replace(&mut state.turn, WriteTurn::Taken) {
+                        WriteTurn::Soon(socket) => self.write(state, socket),
                         other => state.turn = other,
                     }
                 }
@@ -270,23 +277,23 @@ impl Outgoing {
     }
 
     fn is_soon(&self) -> bool {
-        matches!(lock(&self.state).turn, Turn::Soon(_))
+        matches!(lock(&self.state).turn, WriteTurn::Soon(_))
     }
 
     /// Waits until the socket has room, and writes.
-    async fn go_on(&self, socket: WriteHalf) {
+    async fn resume(&self, socket: WriteHalf) {
         loop {
             tokio::select! {
                 ready = socket.writable() => {
                     let mut state = lock(&self.state);
                     return match ready {
-                        _ if matches!(state.turn, Turn::Closed) => {}
+                        _ if matches!(state.turn, WriteTurn::Closed) => {}
                         Ok(()) => self.write(state, socket),
                         Err(_) => state.close(),
                     };
                 }
                 // Most likely the link is closed.
-                () = self.task.notified() => if let Turn::Closed = lock(&self.state).turn {
+                () = self.task.notified() => if let WriteTurn::Closed = lock(&self.state).turn {
                     return;
                 },
             }
@@ -301,11 +308,11 @@ impl Drop for Held<'_> {
     fn drop(&mut self) {
         let mut state = lock(&self.0.state);
         state.is_held = false;
-        match replace(&mut state.turn, Turn::Taken) {
+        match replace(&mut state.turn, WriteTurn::Taken) {
             // Act as if the frames were added only now: if more are expected, the writer task has
             // to wait for them.
-            Turn::Soon(socket) => {
-                state.turn = Turn::Free(socket);
+            WriteTurn::Soon(socket) => {
+                state.turn = WriteTurn::Free(socket);
                 self.0.write_or_wait(state, false);
             }
             other => state.turn = other,
@@ -313,10 +320,10 @@ impl Drop for Held<'_> {
     }
 }
 
-impl State {
+impl OutgoingState {
     fn close(&mut self) {
-        self.turn = Turn::Closed;
-        self.queue = Queue::default();
+        self.turn = WriteTurn::Closed;
+        self.queue = SendQueue::default();
     }
 }
 

@@ -78,13 +78,13 @@ async fn connected() -> (Arc<Outgoing>, Peer, ReadHalf) {
 /// Whether the queue is flushed.
 fn is_idle(out: &Outgoing) -> bool {
     let state = lock(&out.state);
-    state.queue.is_empty() && matches!(state.turn, Turn::Free(_))
+    state.queue.is_empty() && matches!(state.turn, WriteTurn::Free(_))
 }
 
 /// Sends frames until the socket takes one at once.
 async fn gets_ready(out: &Outgoing) {
     until("the socket is ready", || {
-        out.send(0, Ties::default(), vec![1]).unwrap();
+        out.send(0, AckFlags::default(), vec![1]).unwrap();
         is_idle(out)
     })
     .await;
@@ -106,7 +106,7 @@ async fn frames_of_many_senders_stay_whole() {
                     while !out.has_room() {
                         std::thread::yield_now();
                     }
-                    out.send(lane, Ties::default(), body).unwrap();
+                    out.send(lane, AckFlags::default(), body).unwrap();
                 }
             })
         })
@@ -135,7 +135,7 @@ async fn a_lone_frame_is_written_by_its_sender() {
     let (out, mut theirs, _read) = connected().await;
     gets_ready(&out).await;
     // No other task runs between the next two lines, so the sender itself writes the frame.
-    out.send(1, Ties::default(), vec![2]).unwrap();
+    out.send(1, AckFlags::default(), vec![2]).unwrap();
     assert!(is_idle(&out));
     loop {
         match theirs.next(&out).await {
@@ -145,7 +145,7 @@ async fn a_lone_frame_is_written_by_its_sender() {
     }
 }
 
-const ASKS: Ties = Ties {
+const ASKS: AckFlags = AckFlags {
     asks: true,
     answers: false,
 };
@@ -153,7 +153,7 @@ const ASKS: Ties = Ties {
 #[tokio::test]
 async fn what_belongs_together_is_written_by_the_last_of_its_senders() {
     let (out, mut theirs, _read) = connected().await;
-    let answers = |lane| (lane, Ties::ANSWERS);
+    let answers = |lane| (lane, AckFlags::ANSWERS);
     for lane in [0, 1] {
         out.send(lane, ASKS, vec![1]).unwrap();
     }
@@ -180,7 +180,7 @@ async fn what_is_sent_while_it_is_held_leaves_at_the_end() {
     gets_ready(&out).await;
     let held = out.hold();
     for n in [2, 3] {
-        out.send(n, Ties::default(), vec![n as u8]).unwrap();
+        out.send(n, AckFlags::default(), vec![n as u8]).unwrap();
     }
     // The writer task does not write them either.
     tokio::task::yield_now().await;
@@ -199,7 +199,7 @@ async fn who_is_expected_and_does_not_come_is_not_waited_for() {
     let (out, mut theirs, _read) = connected().await;
     let both = [0, 1].map(|lane| (lane, ASKS));
     assert_eq!(out.arrived(both.into_iter()), 0);
-    out.send(0, Ties::ANSWERS, vec![7]).unwrap();
+    out.send(0, AckFlags::ANSWERS, vec![7]).unwrap();
     assert!(!is_idle(&out));
     assert_eq!(theirs.next(&out).await.1, [7]);
 }
@@ -213,7 +213,7 @@ async fn what_was_held_leaves_even_if_an_expected_shard_never_comes() {
     let both = [0, 1].map(|lane| (lane, ASKS));
     assert_eq!(out.arrived(both.into_iter()), 0);
     let held = out.hold();
-    out.send(0, Ties::ANSWERS, vec![7]).unwrap();
+    out.send(0, AckFlags::ANSWERS, vec![7]).unwrap();
     drop(held);
     while theirs.next(&out).await.1 != [7] {}
 }
@@ -223,11 +223,11 @@ async fn what_a_peer_does_not_read_is_limited() {
     let (out, mut theirs, _read) = connected().await;
     for body in [vec![7; 1024 * 1024], vec![7; 1024]] {
         let mut sent = 0;
-        while out.send(0, Ties::default(), body.clone()).is_ok() {
+        while out.send(0, AckFlags::default(), body.clone()).is_ok() {
             sent += 1;
         }
-        let refused = out.send(0, Ties::default(), body.clone());
-        assert_eq!(refused, Err(Untaken::Full));
+        let refused = out.send(0, AckFlags::default(), body.clone());
+        assert_eq!(refused, Err(EnqueueError::Full));
         assert!(!out.has_room());
         assert!(sent * body.len() > 60 << 20, "the queue's capacity is used");
         for _ in 0..sent {
@@ -241,10 +241,12 @@ async fn what_a_peer_does_not_read_is_limited() {
 #[tokio::test]
 async fn nothing_is_taken_before_the_beginning_and_after_the_end() {
     let closed = Outgoing::new();
-    let refused = |out: &Outgoing| out.send(0, Ties::default(), vec![1]) == Err(Untaken::Closed);
+    let refused =
+        |out: &Outgoing| out.send(0, AckFlags::default(), vec![1]) == Err(EnqueueError::Closed);
     assert!(refused(&closed));
     let (out, theirs, _read) = connected().await;
-    out.send(0, Ties::default(), vec![0; 15_000_000]).unwrap();
+    out.send(0, AckFlags::default(), vec![0; 15_000_000])
+        .unwrap();
     out.close();
     assert!(refused(&out));
     assert!(theirs.has_ended().await);
@@ -255,11 +257,11 @@ async fn nothing_is_taken_before_the_beginning_and_after_the_end() {
 async fn the_stream_ends_after_all_that_was_sent() {
     let (out, mut theirs, _read) = connected().await;
     let large = vec![5; 8_000_000];
-    out.send(1, Ties::default(), large.clone()).unwrap();
+    out.send(1, AckFlags::default(), large.clone()).unwrap();
     out.finish();
     assert_eq!(
-        out.send(0, Ties::default(), vec![1]),
-        Err(Untaken::Closed),
+        out.send(0, AckFlags::default(), vec![1]),
+        Err(EnqueueError::Closed),
         "nothing more"
     );
     assert!(theirs.next(&out).await == (1, large));
@@ -271,7 +273,7 @@ async fn a_broken_socket_ends_it() {
     let (out, theirs, _read) = connected().await;
     drop(theirs);
     until("the link is closed", || {
-        out.send(0, Ties::default(), vec![1]) == Err(Untaken::Closed)
+        out.send(0, AckFlags::default(), vec![1]) == Err(EnqueueError::Closed)
     })
     .await;
 }

@@ -28,24 +28,26 @@ use crate::log;
 
 /// The tunnel of one node, which runs a ractor_cluster session on each link.
 #[derive(Debug)]
-pub(super) struct Passenger {
-    lookout: ActorRef<Nothing>,
+pub(super) struct Tunnel {
+    watcher: ActorRef<Nothing>,
     /// Whether this process has a remotable ractor actor.
     is_wanted: watch::Receiver<bool>,
 }
 
-impl Passenger {
+impl Tunnel {
     /// Starts the tunnel of this process. None if another node has it.
-    pub(super) async fn board() -> Option<Self> {
-        let claim = Claim::take()?;
+    pub(super) async fn start() -> Option<Self> {
+        let claim = TunnelClaim::take()?;
         let (wanted, is_wanted) = watch::channel(false);
-        let (lookout, _) = Actor::spawn(None, Lookout, (claim, wanted)).await.ok()?;
-        Some(Self { lookout, is_wanted })
+        let (watcher, _) = Actor::spawn(None, RemotableWatcher, (claim, wanted))
+            .await
+            .ok()?;
+        Some(Self { watcher, is_wanted })
     }
 
     /// Joins the stream of a link, and runs a session on it until the link ends. `node` is unique
     /// in the cluster.
-    pub(super) fn ride(&self, node: String, link: Arc<Link>, lane: usize) {
+    pub(super) fn attach(&self, node: String, link: Arc<Link>, lane: usize) {
         let mut is_wanted = self.is_wanted.clone();
         let mut stream = Stream::new(Arc::clone(&link.out), lane, &link.stream);
         tokio::spawn(async move {
@@ -58,9 +60,9 @@ impl Passenger {
             let session = async {
                 stream.begin(wanted).await;
                 let (ours, theirs) = duplex(PIPE);
-                let (attendant, mut ended) = begin(&node, link.outbound, theirs).await?;
+                let (stub, mut ended) = begin(&node, link.outbound, theirs).await?;
                 tokio::select! {
-                    () = stream.carry(ours) => attendant.stop(None),
+                    () = stream.carry(ours) => stub.stop(None),
                     _ = &mut ended => {}
                 }
                 Ok::<_, SpawnErr>(())
@@ -78,28 +80,28 @@ impl Passenger {
     /// Links the watcher to that supervisor. If the watcher ended unnoticed, no further session
     /// would begin.
     pub(super) fn watch(&self, supervisor: ActorCell) {
-        self.lookout.link(supervisor);
+        self.watcher.link(supervisor);
     }
 
     /// Releases the tunnel for the next node that starts in this process.
     pub(super) async fn leave(&self) {
-        if let Some(supervisor) = self.lookout.try_get_supervisor() {
-            self.lookout.unlink(supervisor);
+        if let Some(supervisor) = self.watcher.try_get_supervisor() {
+            self.watcher.unlink(supervisor);
         }
         // The watcher does nothing that could block or fail.
-        let _ = self.lookout.stop_and_wait(None, None).await;
+        let _ = self.watcher.stop_and_wait(None, None).await;
     }
 }
 
 /// The exclusive claim of the one node of this process that has the tunnel.
-struct Claim;
+struct TunnelClaim;
 
 static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
-impl Claim {
+impl TunnelClaim {
     fn take() -> Option<Self> {
         if IS_CLAIMED.swap(true, Relaxed) {
-            // No `Claim` may be created here, not even by `then_some`: dropping it would release
+            // No `TunnelClaim` may be created here, not even by `then_some`: dropping it would release
             // the other node's claim.
             return None;
         }
@@ -107,7 +109,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for TunnelClaim {
     fn drop(&mut self) {
         IS_CLAIMED.store(false, Relaxed);
     }
@@ -120,11 +122,11 @@ enum Nothing {}
 impl ractor::Message for Nothing {}
 
 /// Watches for the first remotable ractor actor of this process.
-struct Lookout;
+struct RemotableWatcher;
 
-impl Actor for Lookout {
+impl Actor for RemotableWatcher {
     type Msg = Nothing;
-    type State = (Claim, watch::Sender<bool>);
+    type State = (TunnelClaim, watch::Sender<bool>);
     type Arguments = Self::State;
 
     async fn pre_start(
@@ -159,9 +161,9 @@ impl Actor for Lookout {
 /// A stub for ractor_cluster's `NodeServer`. A session asks it only whether the connection is a
 /// duplicate. It never is: each link is unique, and its handshake has authenticated the peer. The
 /// stub ends with its session.
-struct Attendant;
+struct NodeServerStub;
 
-impl Actor for Attendant {
+impl Actor for NodeServerStub {
     type Msg = NodeServerMessage;
     type State = ();
     type Arguments = ();
@@ -198,7 +200,7 @@ async fn begin(
     /// Remote ractor actors are identified by the number of their session.
     static SESSIONS: AtomicU64 = AtomicU64::new(1);
 
-    let (attendant, ended) = Actor::spawn(None, Attendant, ()).await?;
+    let (stub, ended) = Actor::spawn(None, NodeServerStub, ()).await?;
     let name = filled(NodeSession::new, |message| {
         message.name = node.to_owned();
         message.connection_string = node.to_owned();
@@ -208,7 +210,7 @@ async fn begin(
         !has_dialled,
         // No cookie: our handshake has authenticated both ends.
         String::new(),
-        attendant.clone(),
+        stub.clone(),
         name,
         NodeConnectionMode::Isolated,
     );
@@ -219,8 +221,8 @@ async fn begin(
         reader: Box::new(reader),
         writer: Box::new(writer),
     };
-    Actor::spawn_linked(None, session, stream, attendant.get_cell()).await?;
-    Ok((attendant, ended))
+    Actor::spawn_linked(None, session, stream, stub.get_cell()).await?;
+    Ok((stub, ended))
 }
 
 type New<T> =

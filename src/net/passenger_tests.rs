@@ -9,10 +9,10 @@ use ractor_cluster::RactorClusterMessage;
 use super::*;
 use crate::net::cookie::Cookie;
 use crate::net::halves;
-use crate::net::handshake::Face;
+use crate::net::handshake::NodeIdentity;
 use crate::net::hub::Hub;
 use crate::net::names::loopback;
-use crate::net::reader::Reader;
+use crate::net::reader::LinkReader;
 use crate::net::{NetConfig, until};
 use crate::protocol::types::{Member, NodeId};
 
@@ -59,42 +59,42 @@ fn end(
 ) -> Arc<Link> {
     let member = Member::new(NodeId::new(name, 1), "h:1");
     let (boot, tag) = (1, 2);
-    let face = Face {
+    let identity = NodeIdentity {
         member: member.clone(),
         boot,
         tag,
     };
     let config = NetConfig::new(Cookie::of(b"secret"));
     let hub = Arc::new(Hub::new(config, loopback(1), member, 2, Arc::new(|_| {})));
-    let link = Arc::new(Link::new(1, face, outbound, 3, false));
+    let link = Arc::new(Link::new(1, identity, outbound, 3, false));
     let (read, write) = halves::split(channel);
     link.out.open(write);
     link.advance(Stage::Up);
-    tokio::spawn(Reader::new(hub, Arc::clone(&link), read).run());
+    tokio::spawn(LinkReader::new(hub, Arc::clone(&link), read).run());
     link
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remotable_actors_reach_each_other_while_there_is_a_link() {
-    let passenger = loop {
+    let tunnel = loop {
         // A node of another test may have the tunnel.
-        match Passenger::board().await {
-            Some(passenger) => break passenger,
+        match Tunnel::start().await {
+            Some(tunnel) => break tunnel,
             None => tokio::task::yield_now().await,
         }
     };
     // A refusal must not release the claim. Otherwise nodes of other tests get sessions, and their
     // ractor actors join our group.
     for node in ["second", "third"] {
-        let other = Passenger::board().await;
+        let other = Tunnel::start().await;
         assert!(other.is_none(), "the {node} node has sessions, too");
     }
     let (ours, theirs) = halves::sockets().await;
     let links = [end("b@h", true, ours), end("a@h", false, theirs)];
     for (node, link) in ["a", "b"].into_iter().zip(&links) {
-        passenger.ride(node.to_owned(), Arc::clone(link), 3);
+        tunnel.attach(node.to_owned(), Arc::clone(link), 3);
     }
-    assert!(!*passenger.is_wanted.borrow(), "there is nobody to reach");
+    assert!(!*tunnel.is_wanted.borrow(), "there is nobody to reach");
     let (echo, _) = Actor::spawn(None, Echo, ()).await.unwrap();
     until("both ends know the other's", || remote().len() == 2).await;
     for actor in remote() {
@@ -113,5 +113,5 @@ async fn remotable_actors_reach_each_other_while_there_is_a_link() {
     echo.stop_and_wait(None, Some(Duration::from_secs(10)))
         .await
         .unwrap();
-    passenger.leave().await;
+    tunnel.leave().await;
 }

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 /// How long a connection must stay open to show that a live process serves it.
 const SERVED: Duration = Duration::from_millis(150);
 /// The interval between two attempts.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Whether the address refuses connections, which suggests that its process is gone.
 ///
@@ -24,12 +24,12 @@ pub(super) async fn is_refused(addr: &str) -> bool {
             Err(e) => return e.kind() == io::ErrorKind::ConnectionRefused,
             // A TCP self-connection: the kernel chose the dialled port for our end, too, so nothing
             // else listens there.
-            Ok(stream) if same_ends(&stream) => return true,
+            Ok(stream) if is_self_connection(&stream) => return true,
             Ok(mut stream) => {
                 if timeout(SERVED, stream.read_u8()).await.is_err() {
                     return false;
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -37,7 +37,7 @@ pub(super) async fn is_refused(addr: &str) -> bool {
 
 /// Whether this is a TCP self-connection. That happens when the kernel chooses the dialled port for
 /// our end as well.
-pub(super) fn same_ends(stream: &TcpStream) -> bool {
+pub(super) fn is_self_connection(stream: &TcpStream) -> bool {
     let ends: (io::Result<SocketAddr>, io::Result<SocketAddr>) =
         (stream.local_addr(), stream.peer_addr());
     matches!(ends, (Ok(local), Ok(peer)) if local == peer)

@@ -14,13 +14,13 @@
 
 use std::collections::VecDeque;
 
-use super::frames::{Form, Frame, HEAD_BYTES, SMALL_MAX, Ties};
+use super::frames::{AckFlags, Form, Frame, HEAD_BYTES, SMALL_MAX};
 use super::noise::PLAIN_MAX;
 
 /// The hard limit on queued bytes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The backpressure threshold: with more queued bytes than this, senders wait if they can.
-const BYTES_ROOM: usize = 4 * 1024 * 1024;
+const BACKPRESSURE_BYTES: usize = 4 * 1024 * 1024;
 /// The flow control window: how many bytes of pieces a lane may have in flight. A lane sends one
 /// window per round trip, which is 256 MB a second at 1 ms. A larger window would delay small
 /// frames for longer.
@@ -30,12 +30,12 @@ const PIECE_MIN: usize = 1024;
 
 /// The send queue of one link.
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct SendQueue {
     /// Small frames, batched into records that are filled in order.
     records: VecDeque<Vec<u8>>,
     /// An empty record, kept to reuse its allocation.
     spare: Vec<u8>,
-    lanes: Vec<Lane>,
+    lanes: Vec<LaneQueue>,
     /// The lane whose turn it is to send a piece.
     turn: usize,
     /// The number of queued bytes.
@@ -44,23 +44,23 @@ pub(super) struct Queue {
 
 /// The large frames of one lane.
 #[derive(Debug)]
-struct Lane {
+struct LaneQueue {
     frames: VecDeque<Large>,
     /// How many bytes the lane may send.
     credit: usize,
     /// How many bytes of the peer's pieces this side has read since it last sent a credit.
-    unsaid: usize,
+    ungranted: usize,
 }
 
 #[derive(Debug)]
 struct Large {
-    ties: Ties,
+    ack_flags: AckFlags,
     body: Vec<u8>,
     /// How many bytes of the body have been sent.
     sent: usize,
 }
 
-impl Queue {
+impl SendQueue {
     /// Whether a frame of that length may be added.
     pub(super) fn has_place_for(&self, length: usize) -> bool {
         self.bytes + length <= BYTES_MAX
@@ -68,7 +68,7 @@ impl Queue {
 
     /// Whether the queue is short enough for more frames.
     pub(super) fn has_room(&self) -> bool {
-        self.bytes < BYTES_ROOM
+        self.bytes < BACKPRESSURE_BYTES
     }
 
     /// Whether nothing is queued.
@@ -77,33 +77,37 @@ impl Queue {
     }
 
     /// Adds a frame.
-    pub(super) fn add(&mut self, lane: usize, ties: Ties, body: Vec<u8>) {
+    pub(super) fn add(&mut self, lane: usize, ack_flags: AckFlags, body: Vec<u8>) {
         if body.len() <= SMALL_MAX {
             return self.add_small(Frame {
                 lane,
-                form: Form::Whole(ties),
+                form: Form::Whole(ack_flags),
                 body: &body,
             });
         }
-        self.add_large(lane, ties, body);
+        self.add_large(lane, ack_flags, body);
     }
 
     /// Adds a frame that is sent in pieces. Such frames of one lane keep their order.
-    pub(super) fn add_large(&mut self, lane: usize, ties: Ties, body: Vec<u8>) {
+    pub(super) fn add_large(&mut self, lane: usize, ack_flags: AckFlags, body: Vec<u8>) {
         self.bytes += body.len();
         let sent = 0;
-        self.lane(lane).frames.push_back(Large { ties, body, sent });
+        self.lane(lane).frames.push_back(Large {
+            ack_flags,
+            body,
+            sent,
+        });
     }
 
     /// Records that this side has read that many bytes of pieces. Queues a credit for the peer
     /// after each quarter of a window, and returns whether it did so now.
     pub(super) fn grant(&mut self, lane: usize, bytes: usize) -> bool {
-        let unsaid = &mut self.lane(lane).unsaid;
-        *unsaid += bytes;
-        if *unsaid < WINDOW / 4 {
+        let ungranted = &mut self.lane(lane).ungranted;
+        *ungranted += bytes;
+        if *ungranted < WINDOW / 4 {
             return false;
         }
-        let credit = std::mem::take(unsaid) as u32;
+        let credit = std::mem::take(ungranted) as u32;
         self.add_small(Frame {
             lane,
             form: Form::Credit,
@@ -133,12 +137,12 @@ impl Queue {
         self.bytes += length;
     }
 
-    fn lane(&mut self, lane: usize) -> &mut Lane {
+    fn lane(&mut self, lane: usize) -> &mut LaneQueue {
         if self.lanes.len() <= lane {
-            self.lanes.resize_with(lane + 1, || Lane {
+            self.lanes.resize_with(lane + 1, || LaneQueue {
                 frames: VecDeque::new(),
                 credit: WINDOW,
-                unsaid: 0,
+                ungranted: 0,
             });
         }
         &mut self.lanes[lane]
@@ -163,7 +167,7 @@ impl Queue {
 
     /// Adds a piece from the lane whose turn it is, if that lane has one and has credit.
     fn add_piece(&mut self, record: &mut Vec<u8>) {
-        let Lane { frames, credit, .. } = &mut self.lanes[self.turn];
+        let LaneQueue { frames, credit, .. } = &mut self.lanes[self.turn];
         let room = PLAIN_MAX - HEAD_BYTES - record.len();
         let Some(large) = frames.front_mut() else {
             return;
@@ -174,7 +178,7 @@ impl Queue {
             return;
         }
         let form = match length == remainder.len() {
-            true => Form::Last(large.ties),
+            true => Form::Last(large.ack_flags),
             false => Form::Piece,
         };
         let body = &remainder[..length];
@@ -194,7 +198,7 @@ mod tests {
     use super::*;
 
     /// The frames of the next record, as the peer reads them.
-    fn next(queue: &mut Queue) -> Vec<(usize, Form, Vec<u8>)> {
+    fn next(queue: &mut SendQueue) -> Vec<(usize, Form, Vec<u8>)> {
         let mut record = Vec::new();
         queue.take(&mut record);
         assert!(record.len() <= PLAIN_MAX);
@@ -207,19 +211,19 @@ mod tests {
         frames
     }
 
-    const NONE: Ties = Ties {
+    const NONE: AckFlags = AckFlags {
         asks: false,
         answers: false,
     };
 
     #[test]
     fn small_frames_leave_in_their_order_and_as_many_as_fit() {
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         let body = |n: usize| vec![n as u8; SMALL_MAX];
         for n in 0..8 {
-            queue.add(n % 2, Ties::ANSWERS, body(n));
+            queue.add(n % 2, AckFlags::ANSWERS, body(n));
         }
-        let whole = |n| (n % 2, Form::Whole(Ties::ANSWERS), body(n));
+        let whole = |n| (n % 2, Form::Whole(AckFlags::ANSWERS), body(n));
         for n in [0, 3, 6] {
             let expected: Vec<_> = (n..8.min(n + 3)).map(whole).collect();
             assert_eq!(next(&mut queue), expected);
@@ -229,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_small_frame_overtakes_a_large_one_of_its_lane() {
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         queue.add(1, NONE, vec![1; 1 << 20]);
         assert!(matches!(&next(&mut queue)[..], [(1, Form::Piece, _)]));
         queue.add(1, NONE, vec![2]);
@@ -240,9 +244,9 @@ mod tests {
 
     #[test]
     fn a_lane_sends_no_more_than_a_window_until_the_peer_has_read() {
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         let large: Vec<u8> = (0..1 << 20).map(|n: u32| (n >> 8) as u8).collect();
-        queue.add(3, Ties::ANSWERS, large.clone());
+        queue.add(3, AckFlags::ANSWERS, large.clone());
         let (mut heard, mut unread) = (Vec::new(), 0);
         loop {
             let record = next(&mut queue);
@@ -255,7 +259,7 @@ mod tests {
                 assert_eq!(lane, 3);
                 unread += body.len();
                 heard.extend(body);
-                if form == Form::Last(Ties::ANSWERS) {
+                if form == Form::Last(AckFlags::ANSWERS) {
                     assert!(heard == large && queue.is_empty());
                     return;
                 }
@@ -265,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_lane_that_waits_for_its_peer_holds_up_no_other() {
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         queue.add(0, NONE, vec![0; 1 << 20]);
         while !next(&mut queue).is_empty() {}
         queue.add(1, NONE, vec![1; 20_000]);
@@ -275,7 +279,7 @@ mod tests {
 
     #[test]
     fn lanes_take_turns() {
-        let mut queue = Queue::default();
+        let mut queue = SendQueue::default();
         for lane in 0..3 {
             queue.add(lane, NONE, vec![0; 100_000]);
         }

@@ -14,13 +14,13 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 
 use super::hub::Hub;
-use super::probe::same_ends;
+use super::probe::is_self_connection;
 use crate::log::unlinked::Why;
 
 /// How many addresses of one host name are tried at most.
 const ADDRESSES_MAX: usize = 8;
 /// The connection attempt delay: how long an address is tried before the next attempt starts.
-const ALONE: Duration = Duration::from_millis(250);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to a node at its advertised address, or at the address where it was seen.
 pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
@@ -29,7 +29,7 @@ pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
     };
     let there = pin!(reach_there(hub, addr));
     let later = pin!(async {
-        sleep(ALONE).await;
+        sleep(ATTEMPT_DELAY).await;
         connect(hub, seen).await
     });
     match select(there, later).await {
@@ -44,11 +44,15 @@ pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
 pub(super) async fn reach_there(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
     let found = lookup_host(addr).await;
     let found = found.map_err(|error| Why::NoHost(error.to_string()))?;
-    race(hub, &in_turns(found.take(ADDRESSES_MAX).collect())).await
+    race(
+        hub,
+        &interleave_families(found.take(ADDRESSES_MAX).collect()),
+    )
+    .await
 }
 
 /// Interleaves the two address families, beginning with that of the first address.
-fn in_turns(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+fn interleave_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_first = |addr: &SocketAddr| addr.is_ipv4() == found[0].is_ipv4();
     let (mut one, mut other): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
     one.reverse();
@@ -74,7 +78,7 @@ async fn race(hub: &Hub, addrs: &[SocketAddr]) -> Result<TcpStream, Why> {
         let is_last = left.len() == 0;
         let ended = tokio::select! {
             ended = tries.next() => ended,
-            () = sleep(ALONE), if !is_last => continue,
+            () = sleep(ATTEMPT_DELAY), if !is_last => continue,
         };
         match ended {
             Some(Ok(stream)) => return Ok(stream),
@@ -93,7 +97,7 @@ async fn race(hub: &Hub, addrs: &[SocketAddr]) -> Result<TcpStream, Why> {
 pub(super) async fn connect(hub: &Hub, addr: SocketAddr) -> Result<TcpStream, Why> {
     hub.reaches(addr).await;
     let stream = TcpStream::connect(addr).await.map_err(|e| broken(&e))?;
-    if same_ends(&stream) {
+    if is_self_connection(&stream) {
         return Err(Why::NobodyListens);
     }
     stream.set_nodelay(true).map_err(|e| broken(&e))?;
@@ -122,7 +126,7 @@ mod tests {
         let addrs = |texts: &[&str]| Vec::from_iter(texts.iter().map(|a| a.parse().unwrap()));
         let found = addrs(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1"]);
         let turns = addrs(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "[::3]:1"]);
-        assert_eq!(in_turns(found), turns);
-        assert_eq!(in_turns(Vec::new()), []);
+        assert_eq!(interleave_families(found), turns);
+        assert_eq!(interleave_families(Vec::new()), []);
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::counters::count;
-use super::frames::{Form, Frame, PAYLOAD_MAX, Ties};
+use super::frames::{AckFlags, Form, Frame, PAYLOAD_MAX};
 use super::groups::Lanes;
 use super::halves::ReadHalf;
 use super::hub::Hub;
@@ -21,14 +21,14 @@ use crate::log;
 /// The limit for inline handling: up to this many bytes, the task that has read the frames also
 /// handles them, since waking other threads would take longer. Larger batches are spread over all
 /// threads.
-const HERE_BYTES_MAX: usize = 32 * 1024;
+const INLINE_BYTES_MAX: usize = 32 * 1024;
 /// How many reads in a row are allowed before we yield to other tasks.
 const READS_MAX: usize = 4;
 /// The polling interval while backpressure stops us from reading.
-const HANDLED_LOOK: Duration = Duration::from_millis(1);
+const BACKPRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Reads one link.
-pub(super) struct Reader {
+pub(super) struct LinkReader {
     hub: Arc<Hub>,
     link: Arc<Link>,
     socket: ReadHalf,
@@ -39,11 +39,11 @@ pub(super) struct Reader {
 }
 
 /// Frames that arrived together.
-type Arrived = SmallVec<[(usize, Ties, Vec<u8>); 4]>;
+type ReceivedFrames = SmallVec<[(usize, AckFlags, Vec<u8>); 4]>;
 
 /// Why the reader ends the link.
 #[derive(Debug, thiserror::Error)]
-enum Impossible {
+enum ProtocolViolation {
     #[error("a record arrived that cannot be decrypted with the key of this link")]
     Record,
     #[error("{0} bytes arrived where a whole frame of a known form was expected")]
@@ -56,12 +56,12 @@ enum Impossible {
     Oversized,
 }
 
-impl Reader {
+impl LinkReader {
     pub(super) fn new(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) -> Self {
         let large = vec![Vec::new(); hub.lanes()];
         // On a relayed link, the relay applies the injected partitions.
         let peer = link.peer.member.addr.parse().ok();
-        let peer = peer.filter(|_| !link.is_detour);
+        let peer = peer.filter(|_| !link.is_relayed);
         Self {
             hub,
             link,
@@ -75,22 +75,22 @@ impl Reader {
     pub(super) async fn run(mut self) {
         if let Err(impossible) = self.read().await {
             count(match impossible {
-                Impossible::Oversized => &self.hub.tally.oversized,
-                Impossible::Record
-                | Impossible::Frame(_)
-                | Impossible::Lane { .. }
-                | Impossible::Credit(_) => &self.hub.tally.malformed,
+                ProtocolViolation::Oversized => &self.hub.tally.oversized,
+                ProtocolViolation::Record
+                | ProtocolViolation::Frame(_)
+                | ProtocolViolation::Lane { .. }
+                | ProtocolViolation::Credit(_) => &self.hub.tally.malformed,
             });
             log::warn!(node = %self.hub.name, peer = %self.link.peer_id(), "{impossible}: the link ends");
         }
     }
 
-    async fn read(&mut self) -> Result<(), Impossible> {
+    async fn read(&mut self) -> Result<(), ProtocolViolation> {
         let mut reads = 0;
         loop {
             // Backpressure: meanwhile the socket buffers fill up, and the peer has to wait.
             while self.link.is_flooded() {
-                sleep(HANDLED_LOOK).await;
+                sleep(BACKPRESSURE_POLL_INTERVAL).await;
             }
             let filled = poll_fn(|cx| {
                 let filled = self.socket.poll_fill(cx);
@@ -105,7 +105,7 @@ impl Reader {
                 self.hub.reaches(peer).await;
             }
             self.link.hear();
-            let mut arrived = Arrived::new();
+            let mut arrived = ReceivedFrames::new();
             let result = self.open(&mut arrived);
             self.deliver(arrived);
             result?;
@@ -117,7 +117,7 @@ impl Reader {
     }
 
     /// Extracts the frames from all complete records in the buffer.
-    fn open(&mut self, arrived: &mut Arrived) -> Result<(), Impossible> {
+    fn open(&mut self, arrived: &mut ReceivedFrames) -> Result<(), ProtocolViolation> {
         let Self {
             hub,
             socket,
@@ -126,15 +126,15 @@ impl Reader {
             ..
         } = self;
         let stream = hub.stream_lane();
-        while let Some(mut record) = socket.next().map_err(|_| Impossible::Record)? {
+        while let Some(mut record) = socket.next().map_err(|_| ProtocolViolation::Record)? {
             while !record.is_empty() {
                 let left = record.len();
-                let frame = Frame::read(&mut record).ok_or(Impossible::Frame(left))?;
+                let frame = Frame::read(&mut record).ok_or(ProtocolViolation::Frame(left))?;
                 let Frame { lane, form, body } = frame;
                 let lanes = large.len();
                 let large = large
                     .get_mut(lane)
-                    .ok_or(Impossible::Lane { lane, lanes })?;
+                    .ok_or(ProtocolViolation::Lane { lane, lanes })?;
                 #[cfg(feature = "ractor_cluster")]
                 if lane == stream {
                     link.stream.take(form, body);
@@ -143,15 +143,15 @@ impl Reader {
                     Form::Credit => {
                         let bytes = body
                             .try_into()
-                            .map_err(|_| Impossible::Credit(body.len()))?;
+                            .map_err(|_| ProtocolViolation::Credit(body.len()))?;
                         link.out.credit(lane, u32::from_be_bytes(bytes) as usize);
                     }
                     _ if lane == stream => {}
-                    Form::Whole(ties) => arrived.push((lane, ties, body.to_vec())),
+                    Form::Whole(ack_flags) => arrived.push((lane, ack_flags, body.to_vec())),
                     Form::Piece => add_piece(large, link, frame)?,
-                    Form::Last(ties) => {
+                    Form::Last(ack_flags) => {
                         add_piece(large, link, frame)?;
-                        arrived.push((lane, ties, std::mem::take(large)));
+                        arrived.push((lane, ack_flags, std::mem::take(large)));
                     }
                 }
             }
@@ -161,12 +161,14 @@ impl Reader {
 
     /// Delivers frames that arrived together. [`Outgoing`](super::outgoing::Outgoing) must learn of
     /// all of them before a shard handles the first.
-    fn deliver(&self, arrived: Arrived) {
+    fn deliver(&self, arrived: ReceivedFrames) {
         if arrived.is_empty() || self.link.stage() != Stage::Up {
             return;
         }
-        let ties = arrived.iter().map(|(lane, ties, _)| (*lane, *ties));
-        let may_ask = self.link.out.arrived(ties);
+        let ack_flags = arrived
+            .iter()
+            .map(|(lane, ack_flags, _)| (*lane, *ack_flags));
+        let may_ask = self.link.out.arrived(ack_flags);
         let (mut lanes, mut bytes) = (0, 0);
         for (lane, _, body) in arrived {
             bytes += body.len();
@@ -174,7 +176,7 @@ impl Reader {
                 lanes |= Lanes::from(true) << lane;
             }
         }
-        let here = bytes <= HERE_BYTES_MAX;
+        let here = bytes <= INLINE_BYTES_MAX;
         let held = here.then(|| self.link.out.hold());
         self.hub.due(lanes, may_ask, here);
         drop(held);
@@ -182,9 +184,9 @@ impl Reader {
 }
 
 /// Appends a piece to the reassembly buffer. Memory grows only with the bytes that actually arrive.
-fn add_piece(large: &mut Vec<u8>, link: &Link, piece: Frame<'_>) -> Result<(), Impossible> {
+fn add_piece(large: &mut Vec<u8>, link: &Link, piece: Frame<'_>) -> Result<(), ProtocolViolation> {
     if large.len() + piece.body.len() > PAYLOAD_MAX {
-        return Err(Impossible::Oversized);
+        return Err(ProtocolViolation::Oversized);
     }
     large.extend_from_slice(piece.body);
     link.out.grant(piece.lane, piece.body.len());

@@ -7,9 +7,9 @@ use tokio::time::timeout;
 
 use super::*;
 use crate::net::cookie::Cookie;
-use crate::net::event::Event;
+use crate::net::event::NetEvent;
 use crate::net::halves::{self, WriteHalf};
-use crate::net::handshake::Face;
+use crate::net::handshake::NodeIdentity;
 use crate::net::names::loopback;
 use crate::net::{NetConfig, until};
 use crate::protocol::types::{Member, NodeId};
@@ -18,7 +18,7 @@ use crate::sync::lock;
 const LIMIT: Duration = Duration::from_secs(30);
 /// Two shard lanes and the control lane. The lane of the clocks comes after them.
 const LANES: usize = 3;
-const NONE: Ties = Ties {
+const NONE: AckFlags = AckFlags {
     asks: false,
     answers: false,
 };
@@ -34,7 +34,7 @@ struct Fixture {
     _peer_reads: ReadHalf,
     link: Arc<Link>,
     hub: Arc<Hub>,
-    seen: Arc<Mutex<Vec<Event>>>,
+    seen: Arc<Mutex<Vec<NetEvent>>>,
 }
 
 impl Fixture {
@@ -45,17 +45,17 @@ impl Fixture {
         let config = NetConfig::new(Cookie::of(b"secret"));
         let hub = Hub::new(config, loopback(1), member("alice@h"), LANES, events);
         let hub = Arc::new(hub);
-        let face = Face {
+        let identity = NodeIdentity {
             member: member("bob@h"),
             boot: 1,
             tag: 2,
         };
-        let link = Arc::new(Link::new(1, face, true, 3, false));
+        let link = Arc::new(Link::new(1, identity, true, 3, false));
         link.advance(Stage::Up);
         let (ours, theirs) = halves::sockets().await;
         let ((socket, write), (_peer_reads, peer)) = (halves::split(ours), halves::split(theirs));
         link.out.open(write);
-        let reader = Reader::new(Arc::clone(&hub), Arc::clone(&link), socket);
+        let reader = LinkReader::new(Arc::clone(&hub), Arc::clone(&link), socket);
         Self {
             reading: tokio::spawn(reader.run()),
             peer,
@@ -88,9 +88,9 @@ impl Fixture {
 }
 
 /// Takes the frames that were delivered.
-fn frames(seen: &Mutex<Vec<Event>>) -> Vec<(usize, Vec<u8>)> {
-    let frame = |event: Event| match event {
-        Event::Frame { lane, bytes, .. } => Some((lane, bytes.to_vec())),
+fn frames(seen: &Mutex<Vec<NetEvent>>) -> Vec<(usize, Vec<u8>)> {
+    let frame = |event: NetEvent| match event {
+        NetEvent::Frame { lane, bytes, .. } => Some((lane, bytes.to_vec())),
         _ => None,
     };
     lock(seen).drain(..).filter_map(frame).collect()
@@ -135,15 +135,15 @@ async fn what_the_peer_has_not_sealed_ends_the_link() {
 #[tokio::test]
 async fn frames_that_came_together_are_due_together_and_here_if_they_are_few() {
     let mut f = Fixture::start().await;
-    let long = vec![7; HERE_BYTES_MAX / 2];
+    let long = vec![7; INLINE_BYTES_MAX / 2];
     let few = [whole(0, b"one"), whole(1, b"two")].concat();
     let many = [whole(1, &long), whole(1, &long), whole(0, b"one")].concat();
     for (record, here) in [(few, true), (many, false)] {
         f.say(&record).await;
-        let is_due = |event: &Event| matches!(event, Event::Due { .. });
+        let is_due = |event: &NetEvent| matches!(event, NetEvent::Due { .. });
         until("they are due", || lock(&f.seen).iter().any(is_due)).await;
         let last = lock(&f.seen).pop();
-        assert_eq!(last, Some(Event::Due { lanes: 0b11, here }));
+        assert_eq!(last, Some(NetEvent::Due { lanes: 0b11, here }));
         assert!(!lock(&f.seen).iter().any(is_due), "once");
         assert!(frames(&f.seen).len() >= 2);
     }

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 
 use super::boot::Boot;
 use super::names;
-use crate::protocol::members::Memory;
+use crate::protocol::members::MembershipRecord;
 use crate::protocol::types::{ClusterId, Epoch, Mark, Member, NodeId};
 
 /// The extension of a node's file.
@@ -27,7 +27,7 @@ pub(super) const LEFT: &str = "left\n";
 
 /// The content of a file's first line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct RegistryRecord {
     /// The id of the process that wrote it.
     pub(crate) pid: u32,
     /// Where that node listens, or listened.
@@ -39,7 +39,7 @@ pub(crate) struct Record {
 }
 
 /// Serializes the file of a node that runs in this process.
-pub(super) fn written(addr: SocketAddr, incarnation: u64, memory: &Memory) -> String {
+pub(super) fn encode(addr: SocketAddr, incarnation: u64, memory: &MembershipRecord) -> String {
     let (cluster, epoch) = match memory.latest {
         Some(Mark { epoch, cluster }) => (cluster.to_string(), epoch.0),
         None => ("-".to_owned(), 0),
@@ -56,7 +56,7 @@ pub(super) fn written(addr: SocketAddr, incarnation: u64, memory: &Memory) -> St
 }
 
 /// Parses the first line. None if the file is empty, torn or damaged.
-pub(super) fn first_line(text: &str) -> Option<Record> {
+pub(super) fn first_line(text: &str) -> Option<RegistryRecord> {
     let mut words = text.lines().next()?.split_whitespace();
     let (pid, addr, incarnation) = (words.next()?, words.next()?, words.next()?);
     let (cluster, epoch) = (words.next()?, words.next()?);
@@ -64,7 +64,7 @@ pub(super) fn first_line(text: &str) -> Option<Record> {
         epoch: Epoch(epoch.parse().unwrap_or_default()),
         cluster: ClusterId(cluster),
     });
-    let record = Record {
+    let record = RegistryRecord {
         pid: pid.parse().ok()?,
         addr: addr.parse().ok()?,
         incarnation: incarnation.parse().ok()?,
@@ -82,13 +82,13 @@ pub(super) fn boot_of(text: &str) -> Option<Boot> {
 }
 
 /// Parses what the node knew about its cluster. The result is empty without a valid first line.
-pub(super) fn memory(text: &str) -> Memory {
+pub(super) fn memory(text: &str) -> MembershipRecord {
     let Some(record) = first_line(text) else {
-        return Memory::default();
+        return MembershipRecord::default();
     };
     let lines = text.split_inclusive('\n').skip(1);
     let whole = lines.map_while(|line| line.strip_suffix('\n'));
-    Memory {
+    MembershipRecord {
         latest: record.latest,
         known: whole
             .take_while(|line| *line != "end")
@@ -115,11 +115,11 @@ mod tests {
     fn of_a_damaged_file_only_whole_lines_count_that_a_node_can_have_written() {
         let member = |name: &str| Member::new(NodeId::new(name, 7), "h:1");
         let known = vec![member("a@h"), member("b@h"), member("c@h")];
-        let whole = Memory {
+        let whole = MembershipRecord {
             latest: None,
             known,
         };
-        let text = written(loopback(21_500), 7, &whole);
+        let text = encode(loopback(21_500), 7, &whole);
         assert_eq!(memory(&text), whole);
         let names = |text: &str| -> Vec<String> {
             let known = memory(text).known.into_iter();

@@ -5,11 +5,11 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::types::NodeName;
-use crate::wire::TooFarApart;
+use crate::wire::IncompatibleRelease;
 
 /// Why one side refuses the link. The reason is sent to the other side, so that both can log it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(crate) enum Refusal {
+pub(crate) enum HandshakeRefusal {
     /// The proof is wrong.
     #[error(
         "the cookies differ: give both nodes the same cookie file, unless they belong to different clusters"
@@ -45,7 +45,7 @@ pub(crate) enum Refusal {
     Clock,
     /// An admin request was proxied to a node that has no admin socket open.
     #[error("no shell can attach to it")]
-    NoDoor,
+    NoAdminSocket,
     /// A reason that only later releases know. This variant is never sent.
     #[error(
         "the other side runs a later release, and refuses for a reason that this one does not know: its log says why"
@@ -56,7 +56,7 @@ pub(crate) enum Refusal {
 
 /// How a handshake ends without a link.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Ended {
+pub(crate) enum HandshakeError {
     /// The connection broke.
     #[error("the connection broke in the handshake: {0}")]
     Io(#[from] io::Error),
@@ -69,11 +69,11 @@ pub(crate) enum Ended {
     /// The other side has the cookie, but its release has no wire protocol version in common with
     /// ours.
     #[error(transparent)]
-    OtherRelease(#[from] TooFarApart),
+    OtherRelease(#[from] IncompatibleRelease),
     /// The other side refused.
     #[error("the other side refused: {0}")]
-    Refused(Refusal),
+    Refused(HandshakeRefusal),
     /// We refused, and sent the reason.
     #[error("this side refused: {0}")]
-    Refusing(Refusal),
+    Refusing(HandshakeRefusal),
 }

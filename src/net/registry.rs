@@ -18,10 +18,10 @@ use rustix::process::geteuid;
 
 use super::boot::Boot;
 use super::names;
-use super::record::{self, LEFT, RUNS, Record, SUFFIX, boot_of, first_line};
+use super::record::{self, LEFT, RUNS, RegistryRecord, SUFFIX, boot_of, first_line};
 use super::rights;
 use crate::error::StartError;
-use crate::protocol::members::Memory;
+use crate::protocol::members::MembershipRecord;
 use crate::protocol::types::NodeName;
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one
@@ -36,7 +36,7 @@ const RECORD_MAX: u64 = 1024;
 /// running holds the lock for a moment.
 const CLAIM_TRIES: u32 = 20;
 /// The interval between two attempts, so that a claim takes 200 ms at most.
-const CLAIM_PAUSE: Duration = Duration::from_millis(10);
+const CLAIM_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How many files of the directory we scan. Further ones are ignored.
 const FILES_MAX: usize = 4096;
 
@@ -49,26 +49,26 @@ pub(crate) struct Registry {
 /// The lock on a name, held until this is dropped or the process ends. It also has what the
 /// previous process of that name left in the file.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct NameClaim {
     file: File,
-    before: Option<Record>,
-    memory: Memory,
+    before: Option<RegistryRecord>,
+    memory: MembershipRecord,
     ended_uncleanly: bool,
 }
 
 /// A name that was claimed on this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct RegistryEntry {
     pub(crate) name: NodeName,
     /// None until its first process has recorded its address.
-    pub(crate) record: Option<Record>,
+    pub(crate) record: Option<RegistryRecord>,
     /// The state of its process, as the lock on its file shows it.
-    pub(crate) process: Process,
+    pub(crate) process: ProcessState,
 }
 
 /// The state of the process that locked a file, as far as the lock shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Process {
+pub(crate) enum ProcessState {
     Runs,
     /// The lock is free, and was taken in the current boot.
     Ended,
@@ -77,7 +77,7 @@ pub(crate) enum Process {
     Unknown,
 }
 
-impl Process {
+impl ProcessState {
     fn of(file: &File) -> Self {
         if file.try_lock_shared().is_err() {
             return Self::Runs;
@@ -97,10 +97,10 @@ impl Process {
     }
 }
 
-impl Entry {
+impl RegistryEntry {
     /// Whether its process is certainly running.
     pub(crate) fn runs(&self) -> bool {
-        self.process == Process::Runs
+        self.process == ProcessState::Runs
     }
 }
 
@@ -153,7 +153,7 @@ impl Registry {
             return Err(failed(format!(
                 "belongs to the user with the id {}; run this as that user, or {}",
                 meta.uid(),
-                rights::take_one_inside(&dir)
+                rights::subdirectory_advice(&dir)
             )));
         }
         if meta.mode() & 0o022 != 0 {
@@ -172,7 +172,7 @@ impl Registry {
     /// # Errors
     /// [`StartError::NameInUse`] if a running process has the name. [`StartError::Other`] if its
     /// file cannot be opened or locked.
-    pub(crate) fn claim(&self, name: &NodeName) -> Result<Claim, StartError> {
+    pub(crate) fn claim(&self, name: &NodeName) -> Result<NameClaim, StartError> {
         if !names::valid(name.as_str()) {
             let name = name.clone();
             return Err(StartError::Name {
@@ -206,7 +206,7 @@ impl Registry {
                 Ok(()) => {
                     let text = read(&file, FILE_MAX).unwrap_or_default();
                     let before = first_line(&text);
-                    return Ok(Claim {
+                    return Ok(NameClaim {
                         file,
                         before,
                         memory: record::memory(&text),
@@ -214,7 +214,7 @@ impl Registry {
                     });
                 }
                 Err(TryLockError::WouldBlock) if attempt < CLAIM_TRIES => {
-                    std::thread::sleep(CLAIM_PAUSE)
+                    std::thread::sleep(CLAIM_RETRY_INTERVAL)
                 }
                 Err(TryLockError::WouldBlock) => break,
                 Err(TryLockError::Error(e)) => return Err(failed(e)),
@@ -234,7 +234,7 @@ impl Registry {
 
     /// The nodes that run now, sorted by name.
     pub(crate) fn running(&self) -> Vec<(NodeName, SocketAddr)> {
-        let running = self.entries().into_iter().filter(Entry::runs);
+        let running = self.entries().into_iter().filter(RegistryEntry::runs);
         running
             .filter_map(|entry| Some((entry.name, entry.record?.addr)))
             .collect()
@@ -252,11 +252,11 @@ impl Registry {
     }
 
     /// All names that were ever claimed here, sorted.
-    pub(crate) fn entries(&self) -> Vec<Entry> {
+    pub(crate) fn entries(&self) -> Vec<RegistryEntry> {
         let Ok(files) = fs::read_dir(&self.dir) else {
             return Vec::new();
         };
-        let mut entries: Vec<Entry> = files
+        let mut entries: Vec<RegistryEntry> = files
             .take(FILES_MAX)
             .flatten()
             .filter_map(|file| {
@@ -264,9 +264,9 @@ impl Registry {
                 let name = name.to_str()?.strip_suffix(SUFFIX)?;
                 let name = names::valid(name).then(|| NodeName::new(name))?;
                 let file = open(&file.path())?;
-                let process = Process::of(&file);
+                let process = ProcessState::of(&file);
                 let record = record_of(&file);
-                Some(Entry {
+                Some(RegistryEntry {
                     name,
                     record,
                     process,
@@ -283,14 +283,14 @@ impl Registry {
     }
 }
 
-impl Claim {
+impl NameClaim {
     /// The record that the previous process of that name left.
-    pub(crate) fn before(&self) -> Option<Record> {
+    pub(crate) fn before(&self) -> Option<RegistryRecord> {
         self.before
     }
 
     /// What the previous process of that name knew about its cluster.
-    pub(crate) fn memory(&self) -> &Memory {
+    pub(crate) fn memory(&self) -> &MembershipRecord {
         &self.memory
     }
 
@@ -320,9 +320,9 @@ impl Claim {
         &self,
         addr: SocketAddr,
         incarnation: u64,
-        memory: &Memory,
+        memory: &MembershipRecord,
     ) -> Result<(), StartError> {
-        let text = record::written(addr, incarnation, memory);
+        let text = record::encode(addr, incarnation, memory);
         // Write first, and then truncate. A concurrent reader ignores what follows 'end'.
         self.file
             .write_all_at(text.as_bytes(), 0)
@@ -337,7 +337,7 @@ fn open(path: &Path) -> Option<File> {
     is_file.then(|| File::open(path).ok())?
 }
 
-fn record_of(file: &File) -> Option<Record> {
+fn record_of(file: &File) -> Option<RegistryRecord> {
     first_line(&read(file, RECORD_MAX)?)
 }
 
@@ -369,7 +369,7 @@ mod tests {
         let bob = NodeName::new("bob@host");
         let claim = registry.claim(&bob).unwrap();
         claim
-            .record(loopback(21_500), 7, &Memory::default())
+            .record(loopback(21_500), 7, &MembershipRecord::default())
             .unwrap();
         let error = registry.claim(&bob).unwrap_err();
         assert!(
@@ -385,9 +385,9 @@ mod tests {
         let (_dir, registry) = registry();
         let bob = NodeName::new("bob@host");
         let claim = || registry.claim(&bob).unwrap();
-        let record = |claim: &Claim| {
+        let record = |claim: &NameClaim| {
             claim
-                .record(loopback(21_500), 7, &Memory::default())
+                .record(loopback(21_500), 7, &MembershipRecord::default())
                 .unwrap()
         };
         let first = claim();
@@ -415,11 +415,11 @@ mod tests {
             .record(
                 "[2001:db8::1]:21999".parse().unwrap(),
                 u64::MAX,
-                &Memory::default(),
+                &MembershipRecord::default(),
             )
             .unwrap();
         claim
-            .record(loopback(21_500), 7, &Memory::default())
+            .record(loopback(21_500), 7, &MembershipRecord::default())
             .unwrap();
         drop(claim);
         assert_eq!(registry.lookup(&bob), Some(loopback(21_500)));
@@ -437,8 +437,8 @@ mod tests {
             epoch: Epoch(9),
             cluster: ClusterId(0xbad),
         });
-        let memory = Memory { latest, known };
-        for memory in [memory, Memory::default()] {
+        let memory = MembershipRecord { latest, known };
+        for memory in [memory, MembershipRecord::default()] {
             let claim = registry.claim(&bob).unwrap();
             claim.record(loopback(21_500), 7, &memory).unwrap();
             drop(claim);
@@ -451,12 +451,12 @@ mod tests {
         let (_dir, registry) = registry();
         let (bob, eve) = (NodeName::new("bob@host"), NodeName::new("eve@host"));
         let bobs = registry.claim(&bob).unwrap();
-        bobs.record(loopback(21_500), 1, &Memory::default())
+        bobs.record(loopback(21_500), 1, &MembershipRecord::default())
             .unwrap();
         registry
             .claim(&eve)
             .unwrap()
-            .record(loopback(21_501), 1, &Memory::default())
+            .record(loopback(21_501), 1, &MembershipRecord::default())
             .unwrap();
         assert_eq!(registry.running(), [(bob.clone(), loopback(21_500))]);
         assert_eq!(registry.ports_of_others(&bob), [21_501]);
@@ -475,7 +475,7 @@ mod tests {
         let (_dir, registry) = registry();
         let bob = NodeName::new("bob@host");
         fs::write(registry.path(&bob), OLD).unwrap();
-        assert_eq!(registry.entries()[0].process, Process::Unknown);
+        assert_eq!(registry.entries()[0].process, ProcessState::Unknown);
         let claim = registry.claim(&bob).unwrap();
         let before = claim.before().unwrap();
         assert_eq!(
@@ -484,7 +484,7 @@ mod tests {
         );
         assert_eq!(before.latest.unwrap().cluster, ClusterId(0x4bad));
         assert_eq!(claim.memory().known.len(), 2);
-        assert_eq!(registry.entries()[0].process, Process::Runs);
+        assert_eq!(registry.entries()[0].process, ProcessState::Runs);
         // The first release reads the words up to the first 'end', and then whole lines.
         let memory = claim.memory().clone();
         claim
@@ -503,13 +503,13 @@ mod tests {
         let (_dir, registry) = registry();
         let bob = NodeName::new("bob@host");
         drop(registry.claim(&bob).unwrap());
-        assert_eq!(registry.entries()[0].process, Process::Ended);
+        assert_eq!(registry.entries()[0].process, ProcessState::Ended);
         let claim = registry.claim(&bob).unwrap();
         claim
-            .record(loopback(21_500), 7, &Memory::default())
+            .record(loopback(21_500), 7, &MembershipRecord::default())
             .unwrap();
         drop(claim);
-        assert_eq!(registry.entries()[0].process, Process::Ended);
+        assert_eq!(registry.entries()[0].process, ProcessState::Ended);
         let written = fs::read_to_string(registry.path(&bob)).unwrap();
         let (boot, machine) = Boot::current().unwrap().as_str().split_once('/').unwrap();
         let another = "0c6b9f3e-5f0e-4d52-8f4c-6a3c5b1b7f10";
@@ -521,7 +521,7 @@ mod tests {
             let (here, other) = (format!("{boot}/{machine}"), other.unwrap());
             fs::write(registry.path(&bob), written.replace(&here, other.as_str())).unwrap();
             let entry = &registry.entries()[0];
-            assert_eq!(entry.process, Process::Unknown, "{other:?}");
+            assert_eq!(entry.process, ProcessState::Unknown, "{other:?}");
             assert_eq!(entry.record.unwrap().addr, loopback(21_500));
             // Whoever sees the lock knows that the process runs.
             let claim = registry.claim(&bob).unwrap();
@@ -530,7 +530,7 @@ mod tests {
         }
         // A torn write.
         fs::write(registry.path(&bob), written.split_once(" end\n").unwrap().0).unwrap();
-        assert_eq!(registry.entries()[0].process, Process::Unknown);
+        assert_eq!(registry.entries()[0].process, ProcessState::Unknown);
     }
 
     #[test]

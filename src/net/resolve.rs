@@ -6,7 +6,7 @@ use crate::config::PORTS;
 
 /// The address of a node, and the name that must answer there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct DialTarget {
     /// A full name, or only the text before its `@`; see [`matches`](super::names::matches).
     pub(crate) expect: String,
     /// `HOST:PORT`.
@@ -19,7 +19,7 @@ pub(crate) struct Place {
 ///
 /// # Errors
 /// What is missing, and what to do.
-pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, String> {
+pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<DialTarget, String> {
     let local = spec.is_local();
     if local && spec.port.is_none() {
         let name = match spec.host.as_deref() {
@@ -31,7 +31,7 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
             .node_name(),
         };
         if let Some(addr) = registry.lookup(&name) {
-            return Ok(Place {
+            return Ok(DialTarget {
                 expect: name.to_string(),
                 addr: addr.to_string(),
             });
@@ -41,7 +41,7 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
             .into_iter()
             .filter(|(n, _)| spec.host.is_none() && n.short() == spec.name);
         if let (Some((name, addr)), None) = (running.next(), running.next()) {
-            return Ok(Place {
+            return Ok(DialTarget {
                 expect: name.to_string(),
                 addr: addr.to_string(),
             });
@@ -58,7 +58,7 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
             .into_iter()
             .find(|(name, _)| *name == whole)
     {
-        return Ok(Place {
+        return Ok(DialTarget {
             expect: whole.to_string(),
             addr: addr.to_string(),
         });
@@ -67,7 +67,7 @@ pub(crate) fn resolve(spec: &PeerSpec, registry: &Registry) -> Result<Place, Str
         Some(host) if !local || is_loopback(host) => host,
         _ => "127.0.0.1",
     };
-    Ok(Place {
+    Ok(DialTarget {
         expect: spec.name.clone(),
         addr: host_and_port(host, spec.port.unwrap_or(*PORTS.start())),
     })
@@ -85,7 +85,7 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
 mod tests {
     use super::super::names::{loopback, short_host};
     use super::*;
-    use crate::protocol::members::Memory;
+    use crate::protocol::members::MembershipRecord;
 
     #[test]
     fn local_nodes_are_found_in_the_registry_and_others_at_their_host() {
@@ -100,7 +100,7 @@ mod tests {
 
         let claim = registry.claim(&bob.node_name()).unwrap();
         claim
-            .record(loopback(21_501), 1, &Memory::default())
+            .record(loopback(21_501), 1, &MembershipRecord::default())
             .unwrap();
         for text in [
             "bob",
@@ -108,10 +108,10 @@ mod tests {
             "bob@127.0.0.1",
             &format!("bob@{}", short_host()),
         ] {
-            let place = resolve(&PeerSpec::parse(text).unwrap(), &registry).unwrap();
+            let target = resolve(&PeerSpec::parse(text).unwrap(), &registry).unwrap();
             assert_eq!(
-                place,
-                Place {
+                target,
+                DialTarget {
                     expect: bob.node_name().to_string(),
                     addr: "127.0.0.1:21501".to_owned()
                 },
@@ -124,10 +124,10 @@ mod tests {
             ("bob@localhost:7", "localhost:7"),
             (&format!("bob@{}:7", short_host()), "127.0.0.1:7"),
         ] {
-            let place = resolve(&PeerSpec::parse(text).unwrap(), &registry).unwrap();
+            let target = resolve(&PeerSpec::parse(text).unwrap(), &registry).unwrap();
             assert_eq!(
-                place,
-                Place {
+                target,
+                DialTarget {
                     expect: "bob".to_owned(),
                     addr: addr.to_owned()
                 },

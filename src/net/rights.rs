@@ -19,7 +19,7 @@ const MOUNTS: &str = "/proc/self/mountinfo";
 /// which Kubernetes grants at each mount of a volume. If we cannot, or if another user owns the
 /// file, the group may read it: that is how containers get secrets. The file may be world-readable
 /// only if a platform has mounted it into a container as a secret.
-pub(super) fn keep_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
+pub(super) fn secure_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
     let file = path.display();
     if mode & 0o007 != 0 {
         if is_mounted_secret(path) {
@@ -33,7 +33,7 @@ pub(super) fn keep_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), Stri
         return Err(format!("everybody can read it; {remedy} ({mounted})"));
     }
     if ours && mode & 0o070 != 0 {
-        match close(path) {
+        match restrict_to_owner(path) {
             Ok(()) => {
                 warn!("its group could read the cookie {file}: this node has taken that right away")
             }
@@ -58,9 +58,12 @@ pub(super) fn secure_dir(dir: &Path, mode: u32) -> Result<(), String> {
     const STICKY: u32 = 0o1000;
     let shown = dir.display();
     if mode & STICKY != 0 || !is_for_nodes(dir) {
-        return Err(format!("others can write to it; {}", take_one_inside(dir)));
+        return Err(format!(
+            "others can write to it; {}",
+            subdirectory_advice(dir)
+        ));
     }
-    match close(dir) {
+    match restrict_to_owner(dir) {
         Ok(()) => {
             warn!(
                 "others could write to the data directory {shown}: this node has taken that right away"
@@ -80,7 +83,7 @@ pub(super) fn secure_dir(dir: &Path, mode: u32) -> Result<(), String> {
 }
 
 /// The advice for a directory that has another use or another owner, such as the root of a volume.
-pub(super) fn take_one_inside(dir: &Path) -> String {
+pub(super) fn subdirectory_advice(dir: &Path) -> String {
     let inside = dir.join("statekeeper");
     format!("take a new one inside of it: --data {}", inside.display())
 }
@@ -101,7 +104,7 @@ fn is_for_nodes(dir: &Path) -> bool {
 /// # Errors
 /// The system refuses the change, or the volume ignores it: on some volumes the mount fixes the
 /// permissions of all files.
-fn close(path: &Path) -> io::Result<()> {
+fn restrict_to_owner(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     let ours = file.metadata()?.mode() & 0o700;
     file.set_permissions(Permissions::from_mode(ours))?;
@@ -145,8 +148,8 @@ mod tests {
     #[test]
     fn a_cookie_of_another_user_may_be_readable_by_its_group() {
         let path = Path::new("/nowhere");
-        assert!(keep_cookie(path, false, 0o100440).is_ok());
-        let refusal = keep_cookie(path, false, 0o100444).unwrap_err();
+        assert!(secure_cookie(path, false, 0o100440).is_ok());
+        let refusal = secure_cookie(path, false, 0o100444).unwrap_err();
         assert!(refusal.contains("make it belong to the user"));
     }
 

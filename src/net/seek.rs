@@ -10,7 +10,7 @@ use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 use super::dial::DialError;
-use super::resolve::Place;
+use super::resolve::DialTarget;
 use super::{Net, hub::Hub};
 use crate::log::unlinked::{self, Why};
 use crate::log::{debug, warn};
@@ -20,7 +20,7 @@ use crate::protocol::types::{Member, NodeName};
 const ADDRESSES_MAX: usize = 32;
 /// The stagger between dials to the addresses of one name. They mostly lead to the same node, which
 /// is linked by then.
-const PAUSE: Duration = Duration::from_millis(50);
+const DIAL_STAGGER: Duration = Duration::from_millis(50);
 
 impl Net {
     /// Links to the node that is known as `name`, at the given address.
@@ -34,23 +34,23 @@ impl Net {
     pub(crate) async fn seek(
         &self,
         name: &NodeName,
-        place: &Place,
+        target: &DialTarget,
     ) -> Result<Vec<Member>, DialError> {
-        let found = timeout(self.hub.config.dial_timeout, lookup_host(&place.addr)).await;
+        let found = timeout(self.hub.config.dial_timeout, lookup_host(&target.addr)).await;
         let addrs: BTreeSet<SocketAddr> = match found {
             Ok(Ok(addrs)) => addrs.take(ADDRESSES_MAX).collect(),
             // The dial reports why the lookup fails.
             Ok(Err(_)) | Err(_) => BTreeSet::new(),
         };
         let sought = match addrs.len() {
-            0 | 1 => self.dial_as(name, place).await.map(|peer| vec![peer]),
-            _ => self.dial_all(name, place, addrs).await,
+            0 | 1 => self.dial_as(name, target).await.map(|peer| vec![peer]),
+            _ => self.dial_all(name, target, addrs).await,
         };
         match &sought {
             Ok(_) | Err(DialError::Myself(_)) => {
                 unlinked::clear(self.hub.name.as_str(), name.as_str())
             }
-            Err(error) => tell(&self.hub, name, error),
+            Err(error) => report_failure(&self.hub, name, error),
         }
         sought
     }
@@ -58,16 +58,16 @@ impl Net {
     async fn dial_all(
         &self,
         name: &NodeName,
-        place: &Place,
+        target: &DialTarget,
         addrs: BTreeSet<SocketAddr>,
     ) -> Result<Vec<Member>, DialError> {
         let dials = (0..).zip(addrs).map(|(number, addr)| async move {
-            sleep(PAUSE * number).await;
-            let place = Place {
-                expect: place.expect.clone(),
+            sleep(DIAL_STAGGER * number).await;
+            let target = DialTarget {
+                expect: target.expect.clone(),
                 addr: addr.to_string(),
             };
-            (addr, self.dial_as(name, &place).await)
+            (addr, self.dial_as(name, &target).await)
         });
         let (mut peers, mut errors) = (Vec::new(), Vec::new());
         for (addr, dialled) in join_all(dials).await {
@@ -83,14 +83,14 @@ impl Net {
         }
     }
 
-    async fn dial_as(&self, name: &NodeName, place: &Place) -> Result<Member, DialError> {
-        let dialled = self.dial(Some(&place.expect), &place.addr).await;
+    async fn dial_as(&self, name: &NodeName, target: &DialTarget) -> Result<Member, DialError> {
+        let dialled = self.dial(Some(&target.expect), &target.addr).await;
         // The name may come from another node's list, which knows the node under a different host.
         match why(&dialled) {
             Some(Why::AnotherNode(found))
                 if NodeName::new(found.as_str()).short() == name.short() =>
             {
-                self.dial(Some(found), &place.addr).await
+                self.dial(Some(found), &target.addr).await
             }
             _ => dialled,
         }
@@ -121,7 +121,7 @@ fn why(dialled: &Result<Member, DialError>) -> Option<&Why> {
 
 /// Records the reason for error messages. Warns only if an operator has to correct something: that
 /// a node is down is either expected or already logged.
-fn tell(hub: &Hub, name: &NodeName, error: &DialError) {
+fn report_failure(hub: &Hub, name: &NodeName, error: &DialError) {
     let node = &hub.name;
     debug!(%node, peer = %name, "no link: {error}");
     let Some(reason) = error.reason() else {

@@ -13,9 +13,9 @@ const PEERS_MAX: usize = 1_024;
 
 /// Maps the address that a peer advertises (`HOST:PORT`) to the one at which it was last seen.
 #[derive(Debug, Default)]
-pub(super) struct Seen(Mutex<HashMap<String, SocketAddr>>);
+pub(super) struct SeenAddresses(Mutex<HashMap<String, SocketAddr>>);
 
-impl Seen {
+impl SeenAddresses {
     /// Records that the peer that advertises `addr` was reached at `at`, or is known to be there.
     pub(super) fn record(&self, addr: &str, at: SocketAddr) {
         let mut seen = lock(&self.0);
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_peer_is_where_it_came_from_at_the_port_that_it_names() {
-        let seen = Seen::default();
+        let seen = SeenAddresses::default();
         let (from, own) = (
             "::ffff:10.0.0.3".parse().unwrap(),
             "10.0.0.3:21500".parse().ok(),
@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn there_are_never_more_than_some() {
-        let seen = Seen::default();
+        let seen = SeenAddresses::default();
         for port in 0..2 * PEERS_MAX as u16 {
             seen.record_from(&format!("h:{port}"), "10.0.0.1".parse().unwrap(), None);
         }

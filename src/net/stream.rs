@@ -1,5 +1,5 @@
 //! An ordered, flow-controlled byte stream beside the frames of a link, for the
-//! [tunnel](super::passenger). It is an in-memory pipe whose bytes travel on their own lane.
+//! [tunnel](super::tunnel). It is an in-memory pipe whose bytes travel on their own lane.
 //!
 //! ```text
 //!   tunnel ──▶ pipe ──▶ at most one window that the peer's tunnel has not read ──▶ the peer
@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, split};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use super::frames::{Form, Ties};
+use super::frames::{AckFlags, Form};
 use super::outgoing::Outgoing;
 use super::queue::WINDOW;
 use crate::sync::lock;
@@ -26,12 +26,12 @@ pub(super) const PIPE: usize = 16 * 1024;
 
 /// Receives the stream's frames from the link's reader. Without a tunnel, they are dropped.
 #[derive(Debug, Default)]
-pub(super) struct Inlet(Mutex<Option<Open>>);
+pub(super) struct Inlet(Mutex<Option<InletState>>);
 
 /// The state of a stream that the link's reader needs.
 #[derive(Debug)]
-struct Open {
-    sink: UnboundedSender<Arrived>,
+struct InletState {
+    sink: UnboundedSender<StreamInput>,
     /// The flow control credit: how many bytes may be sent.
     credit: Arc<Semaphore>,
     /// How many received bytes the tunnel has not read.
@@ -39,7 +39,7 @@ struct Open {
 }
 
 #[derive(Debug)]
-enum Arrived {
+enum StreamInput {
     Joined,
     /// An empty vector marks the end of the stream.
     Bytes(Vec<u8>),
@@ -49,7 +49,7 @@ impl Inlet {
     /// Handles a frame of the stream's lane.
     pub(super) fn take(&self, form: Form, body: &[u8]) {
         let mut open = lock(&self.0);
-        let Some(Open {
+        let Some(InletState {
             sink,
             credit,
             unread,
@@ -64,8 +64,8 @@ impl Inlet {
                 return credit.add_permits(room.min(u32::from_be_bytes(bytes) as usize));
             }
             (Form::Credit, Err(_)) => return,
-            (Form::Whole(_), _) => Arrived::Joined,
-            (Form::Piece | Form::Last(_), _) => Arrived::Bytes(body.to_vec()),
+            (Form::Whole(_), _) => StreamInput::Joined,
+            (Form::Piece | Form::Last(_), _) => StreamInput::Bytes(body.to_vec()),
         };
         // This fails if nobody reads the stream any more.
         let _ = sink.send(arrived);
@@ -80,7 +80,7 @@ impl Inlet {
 pub(super) struct Stream {
     out: Arc<Outgoing>,
     lane: usize,
-    arrived: UnboundedReceiver<Arrived>,
+    arrived: UnboundedReceiver<StreamInput>,
     /// The flow control credit: how many bytes may be sent.
     credit: Arc<Semaphore>,
     /// How many received bytes the tunnel has not read.
@@ -92,7 +92,7 @@ impl Stream {
     pub(super) fn new(out: Arc<Outgoing>, lane: usize, inlet: &Inlet) -> Self {
         let (sink, arrived) = unbounded_channel();
         let (credit, unread) = (Arc::new(Semaphore::new(WINDOW)), Arc::default());
-        *lock(&inlet.0) = Some(Open {
+        *lock(&inlet.0) = Some(InletState {
             sink,
             credit: Arc::clone(&credit),
             unread: Arc::clone(&unread),
@@ -114,7 +114,7 @@ impl Stream {
             () = wanted => false,
         };
         // If this does not arrive, the link has ended, and so has the stream.
-        let _ = self.out.send(self.lane, Ties::default(), Vec::new());
+        let _ = self.out.send(self.lane, AckFlags::default(), Vec::new());
         if !is_asked {
             let _ = self.arrived.recv().await;
         }
@@ -124,7 +124,7 @@ impl Stream {
     pub(super) async fn carry(mut self, pipe: DuplexStream) {
         let (mut from, mut to) = split(pipe);
         let inward = async {
-            while let Some(Arrived::Bytes(bytes)) = self.arrived.recv().await
+            while let Some(StreamInput::Bytes(bytes)) = self.arrived.recv().await
                 && !bytes.is_empty()
             {
                 to.write_all(&bytes).await?;
@@ -164,7 +164,7 @@ mod tests {
             inlet.take(Form::Piece, &piece);
         }
         let mut arrived = 0;
-        while let Ok(Arrived::Bytes(bytes)) = stream.arrived.try_recv() {
+        while let Ok(StreamInput::Bytes(bytes)) = stream.arrived.try_recv() {
             arrived += bytes.len();
         }
         assert!((WINDOW..3 * WINDOW).contains(&arrived), "{arrived}");

@@ -9,14 +9,14 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::hub::Hub;
 
 /// The interval between two clock messages to a peer.
-const EVERY: Duration = Duration::from_secs(5);
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends our time to all peers at each interval. Never returns.
-pub(super) async fn tell(hub: Arc<Hub>) {
-    let mut every = interval(EVERY);
+pub(super) async fn run(hub: Arc<Hub>) {
+    let mut every = interval(INTERVAL);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        hub.tell_time();
+        hub.broadcast_time();
     }
 }

@@ -14,16 +14,16 @@ use tokio::task::AbortHandle;
 use crate::sync::lock;
 
 /// The unauthenticated connections of one listener.
-pub(crate) struct Unproven(Arc<Mutex<List>>);
+pub(crate) struct Unproven(Arc<Mutex<HandshakeList>>);
 
 /// A connection's slot in [`Unproven`]. Its task drops the slot when the peer has proven the
 /// cookie.
-pub(crate) struct Place {
+pub(crate) struct HandshakeSlot {
     number: u64,
-    list: Arc<Mutex<List>>,
+    list: Arc<Mutex<HandshakeList>>,
 }
 
-struct List {
+struct HandshakeList {
     most: usize,
     next: u64,
     /// The connections, oldest first. The handle is `None` until the task is spawned.
@@ -34,11 +34,11 @@ impl Unproven {
     /// Creates an empty set with that capacity.
     pub(crate) fn new(most: usize) -> Self {
         let (next, tasks) = (0, BTreeMap::new());
-        Self(Arc::new(Mutex::new(List { most, next, tasks })))
+        Self(Arc::new(Mutex::new(HandshakeList { most, next, tasks })))
     }
 
     /// Spawns the task of a connection from that address. Returns whether another task was aborted to make room for it.
-    pub(crate) fn spawn<F>(&self, addr: IpAddr, task: impl FnOnce(Place) -> F) -> bool
+    pub(crate) fn spawn<F>(&self, addr: IpAddr, task: impl FnOnce(HandshakeSlot) -> F) -> bool
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -49,20 +49,20 @@ impl Unproven {
         };
         let was_full = crowded_out.inspect(AbortHandle::abort).is_some();
         let list = Arc::clone(&self.0);
-        // We must not hold the lock here: a runtime that shuts down drops the task at once, and dropping its `Place` takes the lock.
-        let task = tokio::spawn(task(Place { number, list }));
+        // We must not hold the lock here: a runtime that shuts down drops the task at once, and dropping its `HandshakeSlot` takes the lock.
+        let task = tokio::spawn(task(HandshakeSlot { number, list }));
         lock(&self.0).attach(number, task.abort_handle());
         was_full
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         lock(&self.list).tasks.remove(&self.number);
     }
 }
 
-impl List {
+impl HandshakeList {
     fn add(&mut self, addr: IpAddr) -> u64 {
         self.next += 1;
         self.tasks.insert(self.next, (addr, None));
@@ -70,8 +70,8 @@ impl List {
     }
 
     fn attach(&mut self, number: u64, task: AbortHandle) {
-        if let Some((_, place)) = self.tasks.get_mut(&number) {
-            *place = Some(task);
+        if let Some((_, handle)) = self.tasks.get_mut(&number) {
+            *handle = Some(task);
         }
     }
 
@@ -100,13 +100,13 @@ mod tests {
     const MOST: usize = 512;
 
     #[tokio::test]
-    async fn of_too_many_strangers_the_oldest_of_a_crowd_goes_else_the_oldest_of_all() {
-        let mut unproven = List {
+    async fn at_the_limit_the_oldest_of_the_busiest_address_goes_else_the_oldest_of_all() {
+        let mut unproven = HandshakeList {
             most: MOST,
             next: 0,
             tasks: BTreeMap::new(),
         };
-        let enter = |unproven: &mut List, addr| {
+        let enter = |unproven: &mut HandshakeList, addr| {
             let gone = unproven.make_room();
             let number = unproven.add(addr);
             let task = tokio::spawn(std::future::pending::<()>());
@@ -125,7 +125,7 @@ mod tests {
             "it was never in the way"
         );
 
-        let mut unproven = List {
+        let mut unproven = HandshakeList {
             most: MOST,
             next: 0,
             tasks: BTreeMap::new(),

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
-use super::detour::through_another;
+use super::detour::find_relay;
 use super::dial::agree;
-use super::handshake::Purpose;
+use super::handshake::ConnectionPurpose;
 use super::hub::Hub;
 use super::link::{Link, Stage};
 use super::reach::reach;
@@ -21,17 +21,17 @@ use crate::log;
 
 /// The minimum lifetime of a relayed link, and the interval at which the direct path is retried.
 /// This damps flapping: each switch loses the frames in flight.
-const DETOUR_MIN: Duration = match cfg!(test) {
+const RELAY_MIN: Duration = match cfg!(test) {
     true => Duration::from_millis(500),
     false => Duration::from_secs(10),
 };
 
 /// The longest normal gap between checks, even when the node is idle. A longer one means that this
 /// node stalled.
-const LOOK_MAX: Duration = Duration::from_millis(250);
+const CHECK_GAP_MAX: Duration = Duration::from_millis(250);
 
 /// Monitors the paths of one node's links.
-pub(crate) struct Vigil {
+pub(crate) struct PathMonitor {
     hub: Arc<Hub>,
     /// The time of the last check.
     last: Instant,
@@ -39,7 +39,7 @@ pub(crate) struct Vigil {
     is_late: bool,
 }
 
-impl Vigil {
+impl PathMonitor {
     pub(super) fn new(hub: &Arc<Hub>) -> Self {
         Self {
             hub: Arc::clone(hub),
@@ -49,11 +49,11 @@ impl Vigil {
     }
 
     /// Checks all links.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn check(&mut self) {
         let (hub, links) = (&self.hub, self.hub.links());
         let silence = hub.config.silence;
         let since = std::mem::replace(&mut self.last, Instant::now()).elapsed();
-        let was_late = std::mem::replace(&mut self.is_late, since > LOOK_MAX.max(silence / 2));
+        let was_late = std::mem::replace(&mut self.is_late, since > CHECK_GAP_MAX.max(silence / 2));
         if self.is_late && !was_late {
             // This node itself has stalled, and has yet to read what arrived meanwhile.
             return;
@@ -64,8 +64,8 @@ impl Vigil {
             if link.silence() > silence / 2 {
                 hub.ask_for_time(&link);
             }
-            let is_due = match link.is_detour {
-                true => link.age() > DETOUR_MIN,
+            let is_due = match link.is_relayed {
+                true => link.age() > RELAY_MIN,
                 false => hears_others && link.silence() > silence,
             };
             if link.stage() == Stage::Up && is_due && link.begins_search() {
@@ -78,14 +78,17 @@ impl Vigil {
 /// Looks for the other path to a peer, relayed or direct, and replaces the link if there is one.
 async fn search(hub: Arc<Hub>, link: Arc<Link>) {
     let member = &link.peer.member;
-    let way = async {
-        match link.is_detour {
-            true => Some((reach(&hub, &member.addr).await.ok()?, Purpose::Link)),
-            false => through_another(&hub, &member.id.name, &member.addr).await,
+    let path = async {
+        match link.is_relayed {
+            true => Some((
+                reach(&hub, &member.addr).await.ok()?,
+                ConnectionPurpose::Link,
+            )),
+            false => find_relay(&hub, &member.id.name, &member.addr).await,
         }
     };
     let found = timeout(hub.config.dial_timeout, async {
-        let Some((socket, purpose)) = way.await else {
+        let Some((socket, purpose)) = path.await else {
             return;
         };
         let name = Some(member.id.name.as_str());
@@ -96,8 +99,8 @@ async fn search(hub: Arc<Hub>, link: Arc<Link>) {
     });
     // On timeout the link stays as it is, unless both sides have already agreed on the new one.
     let _ = found.await;
-    sleep(if link.is_detour {
-        DETOUR_MIN
+    sleep(if link.is_relayed {
+        RELAY_MIN
     } else {
         hub.config.silence
     })

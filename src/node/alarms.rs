@@ -25,11 +25,11 @@ use crate::vitals::{Alarm, AlarmKind};
 const TARGET: &str = "statekeeper::alarm";
 
 /// The polling interval for causes while the view is unchanged.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The debounce delay: how long a cause that is briefly normal must persist before its alarm is
 /// raised.
-const USUAL_MAX: Duration = Duration::from_secs(3);
+const DEBOUNCE: Duration = Duration::from_secs(3);
 
 /// The grace period in which a new node may be alone, until its operator has connected it.
 const ALONE_MAX: Duration = Duration::from_secs(60);
@@ -53,7 +53,7 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
             Some(Alarm::new(*kind, text))
         });
         let now = causes.take(seen.collect(), Instant::now());
-        let before = std::mem::replace(&mut *lock(&shared.tally.alarms), now.clone());
+        let before = std::mem::replace(&mut *lock(&shared.stats.alarms), now.clone());
         for alarm in only_in(&before, &now) {
             info!(target: TARGET, node = %shared.name, "alarm {} has ended", alarm.kind.name());
         }
@@ -61,7 +61,7 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
         // The channel cannot close, because `shared` holds the sender.
-        let _ = timeout(LOOK_EVERY, views.changed()).await;
+        let _ = timeout(POLL_INTERVAL, views.changed()).await;
     }
 }
 
@@ -85,7 +85,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::CopyMissing
         | AlarmKind::DiskBehind
         | AlarmKind::TooMuchWaits
-        | AlarmKind::DiskNearLimit => USUAL_MAX,
+        | AlarmKind::DiskNearLimit => DEBOUNCE,
         AlarmKind::PossibleLoss
         | AlarmKind::DiskFull
         | AlarmKind::OptionsDiffer
@@ -113,7 +113,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::CopyMissing => {
             let is_syncing = view.status == Status::Syncing;
             let no_room = is_syncing.then(|| limits::no_room_for_copies(shared));
-            no_room.flatten().or_else(|| copy_missing(view, shared.tally.backups.load(Relaxed)))
+            no_room.flatten().or_else(|| copy_missing(view, shared.stats.backups.load(Relaxed)))
         }
         AlarmKind::MemoryHigh => limits::memory_high(shared),
         AlarmKind::MemoryFull => limits::memory_full(shared),
@@ -137,7 +137,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
                 "the queues of this node are more than half full, and when they are full calls are refused; look for a slow actor or node, or reduce the load".to_owned()
             })
         }
-        AlarmKind::OptionsDiffer => lock(&shared.tally.config_mismatch).clone(),
+        AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
         AlarmKind::Other => None,
     }
 }
@@ -194,8 +194,8 @@ mod tests {
         };
         let (mut causes, start) = (Causes::default(), Instant::now());
         assert_eq!(causes.take(seen(1), start), seen(1)[1..]);
-        assert_eq!(causes.take(seen(2), start + USUAL_MAX), seen(1));
-        assert_eq!(causes.take(Vec::new(), start + USUAL_MAX), []);
-        assert_eq!(causes.take(seen(3), start + 2 * USUAL_MAX), seen(3)[1..]);
+        assert_eq!(causes.take(seen(2), start + DEBOUNCE), seen(1));
+        assert_eq!(causes.take(Vec::new(), start + DEBOUNCE), []);
+        assert_eq!(causes.take(seen(3), start + 2 * DEBOUNCE), seen(3)[1..]);
     }
 }

@@ -4,11 +4,11 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use crate::actors::listing::Local;
+use crate::actors::listing::ListedServer;
 use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
-use crate::protocol::types::{Key, KeyRef, Kind, NodeName};
+use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
 use crate::transfer;
 use crate::vitals::Alarm;
 
@@ -123,7 +123,7 @@ impl Node {
                 let kind = self.kind(server)?;
                 let _turn = self.shared.listing.lock().await;
                 let found = self.list(kind).await.map_err(failed)?;
-                let line = |(key, _, version, keepers): Local| {
+                let line = |(key, _, version, keepers): ListedServer| {
                     let at = Whereis {
                         node: Some(self.name().clone()),
                         keepers: keepers.into_iter().map(|id| id.name).collect(),
@@ -160,10 +160,10 @@ impl Node {
                 }
             }
             ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),
-            [transfer::ORDER, order] => {
-                let order = transfer::of_word(order).map_err(failed)?;
+            [transfer::REQUEST_PREFIX, order] => {
+                let order = transfer::decode(order).map_err(failed)?;
                 let reply = Box::pin(self.transfer(order)).await.map_err(failed)?;
-                Ok(vec![transfer::word(&reply)])
+                Ok(vec![transfer::encode(&reply)])
             }
             ["connect", peer] => done(self.connect(peer).await),
             ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),
@@ -212,11 +212,11 @@ impl Node {
         ]
     }
 
-    /// The `Kind` of an actor type that some member hosts.
-    fn kind(&self, server: &str) -> Result<Kind, String> {
+    /// The `ActorKind` of an actor type that some member hosts.
+    fn kind(&self, server: &str) -> Result<ActorKind, String> {
         let hosts = self.view().hosts;
         if hosts.contains_key(server) {
-            return Ok(Kind::of(server));
+            return Ok(ActorKind::of(server));
         }
         let names: Vec<&str> = hosts.keys().map(String::as_str).collect();
         let names = names.join(", ");

@@ -11,32 +11,29 @@ use crate::actors::messages::{ToDisks, ToMembers};
 use crate::actors::sure;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::{self, DiskInfo};
-use crate::protocol::disks::{GIVEN_UP_AFTER, Input, Standing};
+use crate::protocol::disks::{DiskStatus, GIVEN_UP_AFTER, Input};
 use crate::protocol::members::Status;
 
 impl Node {
     /// The status and lag of each member's [disk](super::NodeBuilder::disk), sorted by name. Empty
     /// if no member has a disk, and while this node is not in a serving cluster.
     pub fn disks(&self) -> Vec<DiskInfo> {
-        let standings = self.shared.standings.borrow().1.clone();
+        let statuses = self.shared.standings.borrow().1.clone();
         let now = self.shared.lease.now();
-        let info = |standing: Standing| {
-            let own = self
-                .shared
-                .writer()
-                .filter(|_| standing.node == *self.name());
+        let info = |status: DiskStatus| {
+            let own = self.shared.writer().filter(|_| status.node == *self.name());
             DiskInfo {
-                behind: standing
+                behind: status
                     .behind
-                    .map(|ms| Duration::from_millis((ms + (now - standing.at)).0)),
-                has_all_copies: standing.has_all,
-                is_given_up: standing.is_given_up,
+                    .map(|ms| Duration::from_millis((ms + (now - status.at)).0)),
+                has_all_copies: status.has_all,
+                is_given_up: status.is_given_up,
                 bytes: own.map(|writer| writer.bytes()),
                 trouble: own.and_then(|writer| writer.trouble()),
-                node: standing.node,
+                node: status.node,
             }
         };
-        standings.into_iter().map(info).collect()
+        statuses.into_iter().map(info).collect()
     }
 
     /// This node's entry in [`disks`](Self::disks).
@@ -51,38 +48,40 @@ impl Node {
     ///
     /// # Errors
     /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
-    pub async fn wait_safe(&self, patience: Duration) -> Result<(), DiskError> {
-        let (mut info, mut standings) = (
+    pub async fn wait_safe(&self, max_wait: Duration) -> Result<(), DiskError> {
+        let (mut info, mut statuses) = (
             self.shared.info.subscribe(),
             self.shared.standings.subscribe(),
         );
         let safe = async {
             while !self.is_leaving() {
-                if self.danger().is_none() && self.flush(patience).await && self.danger().is_none()
+                if self.unsafe_reason().is_none()
+                    && self.flush(max_wait).await
+                    && self.unsafe_reason().is_none()
                 {
                     return true;
                 }
                 tokio::select! {
                     _ = info.changed() => {}
-                    _ = standings.changed() => {}
+                    _ = statuses.changed() => {}
                 }
             }
             false
         };
-        if timeout(patience, safe).await == Ok(true) {
+        if timeout(max_wait, safe).await == Ok(true) {
             return Ok(());
         }
         let slow = || "the disks lack the latest changes".to_owned();
-        let danger = self.danger().unwrap_or_else(slow);
+        let unsafe_reason = self.unsafe_reason().unwrap_or_else(slow);
         Err(DiskError::NotSafe(format!(
-            "{danger}; do not stop the next node, and ask again"
+            "{unsafe_reason}; do not stop the next node, and ask again"
         )))
     }
 
     /// Makes all changes so far durable, if all members have working disks. False if that failed.
-    async fn flush(&self, patience: Duration) -> bool {
+    async fn flush(&self, max_wait: Duration) -> bool {
         match sure::begin(&self.shared) {
-            Ok(epoch) => sure::wait(&self.shared, epoch, patience).await.is_ok(),
+            Ok(epoch) => sure::wait(&self.shared, epoch, max_wait).await.is_ok(),
             Err(_) => true,
         }
     }
@@ -101,11 +100,11 @@ impl Node {
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this sync round it has either written, or is
         // given up.
-        let patience = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
-        if self.view().status.answers() && !self.flush(patience).await {
-            let mut standings = self.shared.standings.subscribe();
-            let told = standings.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
-            let _ = timeout(Duration::from_secs(1), told).await;
+        let max_wait = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
+        if self.view().status.answers() && !self.flush(max_wait).await {
+            let mut statuses = self.shared.standings.subscribe();
+            let reported = statuses.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
+            let _ = timeout(Duration::from_secs(1), reported).await;
         }
         sure::check_disks(&self.shared)?;
         let view = self.view();
@@ -114,7 +113,7 @@ impl Node {
                 "this node still looks for its cluster, and cannot stop the others; send SIGTERM to each node".to_owned(),
             ));
         }
-        let order = ToMembers::Disk(ToDisks::Input(Input::StopAll));
+        let order = ToMembers::Disk(ToDisks::Input(Input::FullShutdown));
         self.shared.members.push(order);
         match self.shutdown.departed().await {
             Stopped::Left(Ok(())) => Ok(()),
@@ -123,9 +122,9 @@ impl Node {
     }
 
     /// Why it is not safe to stop the next node now, if it is not.
-    fn danger(&self) -> Option<String> {
+    fn unsafe_reason(&self) -> Option<String> {
         let (view, epoch) = (self.view(), self.shared.standings.borrow().0);
-        let (disks, backups) = (self.disks(), self.shared.tally.backups.load(Relaxed));
+        let (disks, backups) = (self.disks(), self.shared.stats.backups.load(Relaxed));
         let lacks =
             |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);
         let missing = view.missing_nodes();

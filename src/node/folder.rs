@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::actors::journal::TARGET;
 use crate::actors::writer::log_damage;
-use crate::disk::{Contents, Error, Limit, Place, RESCUE, Store, listed, store_of_old_name};
+use crate::disk::{Contents, Error, Limit, RESCUE, Store, StoreDir, listed, store_of_old_name};
 use crate::error::StartError;
 use crate::log::warn;
 use crate::protocol::disks::StoreInfo;
@@ -12,7 +12,7 @@ use crate::protocol::types::NodeName;
 
 /// The builder's disk options.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Disk {
+pub(super) struct DiskOptions {
     pub(super) is_on: bool,
     pub(super) limit: Limit,
     /// For tests: whether the end of the node discards everything that was not fsynced.
@@ -21,16 +21,16 @@ pub(super) struct Disk {
 
 /// What the node does with the records that it finds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
+pub(super) enum OpenMode {
     /// It brings the records to its cluster, which has other copies.
     Member,
     /// It sets the records aside, and starts empty.
-    Anew,
+    Fresh,
     /// It has the only copy.
     Solo,
 }
 
-impl Default for Disk {
+impl Default for DiskOptions {
     fn default() -> Self {
         Self {
             is_on: false,
@@ -40,14 +40,14 @@ impl Default for Disk {
     }
 }
 
-impl Disk {
+impl DiskOptions {
     /// Opens the store of `node` in the data directory, if the node has a disk. This blocks until
     /// all files are verified.
     pub(super) fn open(
         self,
         data: &Path,
         node: &NodeName,
-        purpose: Purpose,
+        mode: OpenMode,
     ) -> Result<Option<(Store, StoreInfo)>, StartError> {
         if !self.is_on {
             return Ok(None);
@@ -58,41 +58,41 @@ impl Disk {
                 Limit::MIN.0
             )));
         }
-        if purpose == Purpose::Member
+        if mode == OpenMode::Member
             && let Some(old) = store_of_old_name(data, node)
         {
             return Err(renamed(&old, &data.join(format!("{}.disk", node.short()))));
         }
-        let place = match purpose {
-            Purpose::Solo => Place::take_first(data, node),
-            Purpose::Member | Purpose::Anew => Place::take(data, node),
+        let place = match mode {
+            OpenMode::Solo => StoreDir::take_first(data, node),
+            OpenMode::Member | OpenMode::Fresh => StoreDir::take(data, node),
         };
         let mut store = Store::new(place.map_err(refused)?, self.limit);
         if self.simulates_power_losses {
             store.simulate_power_losses();
         }
         let mut contents = store.open().map_err(refused)?;
-        if purpose == Purpose::Solo
+        if mode == OpenMode::Solo
             && contents.found.is_damaged
             && let Some(damage) = contents.damage.first()
         {
-            let dir = store.place().dir().display();
+            let dir = store.store_dir().dir().display();
             return Err(StartError::Other(format!(
                 "{damage}; nothing was changed; put a copy of {dir} in its place, or save all that is intact: run 'statekeeper --export-stores {dir} > FILE', move {dir} away, start this node, and type 'import FILE'"
             )));
         }
         contents.damage.iter().for_each(|it| log_damage(node, it));
-        if purpose == Purpose::Anew {
+        if mode == OpenMode::Fresh {
             set_aside(&mut store, node)?;
             contents = Contents::default();
         }
-        if purpose == Purpose::Solo && contents.found.manifest.members().count() > 1 {
+        if mode == OpenMode::Solo && contents.found.manifest.members().count() > 1 {
             return Err(StartError::Other(format!(
                 "{} belongs to a cluster, and has only some of its actors; start this node without 'solo', or give it another name",
-                store.place().dir().display()
+                store.store_dir().dir().display()
             )));
         }
-        let store_info = StoreInfo::new(store.place().id(), contents.found);
+        let store_info = StoreInfo::new(store.store_dir().id(), contents.found);
         Ok(Some((store, store_info)))
     }
 }
@@ -144,10 +144,10 @@ fn refused(error: Error) -> StartError {
             dir.join("records/newest").display()
         ),
         Error::Locked(_) => "stop that node, or give this one another name",
-        Error::Later { .. } => {
+        Error::NewerFormat { .. } => {
             "nothing was changed; start the later release, or name another data directory"
         }
-        Error::Io { .. } | Error::Replaced(_) | Error::AtLimit(_) | Error::Crowded(_) => {
+        Error::Io { .. } | Error::Replaced(_) | Error::AtLimit(_) | Error::LowSpace(_) => {
             "let this user read and write there, or name another data directory (--data)"
         }
     };

@@ -33,18 +33,18 @@ use crate::actors::contain;
 use crate::actors::inbox::Wake;
 use crate::actors::messages::{ToMembers, ToShard};
 use crate::actors::shared::Shared;
-use crate::door::Door;
+use crate::door::AdminSocket;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
-use crate::log::blocked::Watch;
+use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
-use crate::net::registry::Claim;
-use crate::protocol::disks::Ending;
-use crate::protocol::members::{Failure, Memory, Status};
+use crate::net::registry::NameClaim;
+use crate::protocol::disks::ShutdownMode;
+use crate::protocol::members::{Failure, MembershipRecord, Status};
 
 /// The timeout for a leaving node to drain its open requests and then hand over its data.
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);
 /// How much of that time draining the open requests may take.
-const QUIET_MAX: Duration = Duration::from_millis(3_500);
+const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
 /// The timeout for saying farewell and closing the network. Anything slower continues in the
 /// background.
 const DEPART_MAX: Duration = Duration::from_secs(1);
@@ -86,13 +86,13 @@ impl ShutdownHandle {
     /// name. The ractor actors that drive the protocol must become children of the root.
     pub(super) fn begin(
         shared: Arc<Shared>,
-        claim: Option<Arc<Claim>>,
+        claim: Option<Arc<NameClaim>>,
         platform: &Platform,
-        door: Arc<OnceLock<Door>>,
+        admin_socket: Arc<OnceLock<AdminSocket>>,
     ) -> Self {
         let watch = claim.as_ref().map(|claim| {
-            ends::tell_start(&shared, platform, claim);
-            Watch::start(shared.name.to_string())
+            ends::log_start(&shared, platform, claim);
+            Watchdog::start(shared.name.to_string())
         });
         let drain = platform.drain;
         let root = Root {
@@ -123,20 +123,20 @@ impl ShutdownHandle {
             let why = disk::close(&shared, why, for_good, until).await;
             if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
                 let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
-                if let Err(error) = claim.record(addr, incarnation, &Memory::default()) {
+                if let Err(error) = claim.record(addr, incarnation, &MembershipRecord::default()) {
                     warn!(node = %shared.name, "{error}; started again, this node looks for its cluster");
                 }
             }
             if let Some(claim) = &claim {
-                ends::tell_end(&shared, &why);
+                ends::log_end(&shared, &why);
                 if matches!(why, Stopped::Left(_)) {
                     claim.leave();
                 }
             }
             // Close the admin socket before the name is free: after that, the socket could belong
             // to a successor.
-            if let Some(door) = door.get() {
-                door.close();
+            if let Some(admin_socket) = admin_socket.get() {
+                admin_socket.close();
             }
             go.send_replace(Some(why.clone()));
             drop(watch);
@@ -198,12 +198,12 @@ async fn run(
     let left = async {
         tokio::select! {
             () = drained(shared, asked, drain) => {}
-            () = disk::reached(shared, Ending::Ordered) => {}
+            () = disk::reached(shared, ShutdownMode::Ordered) => {}
         }
         let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
         let handed_over = tokio::select! {
             biased;
-            () = disk::reached(shared, Ending::Together) => Ok(Ok(())),
+            () = disk::reached(shared, ShutdownMode::Together) => Ok(Ok(())),
             handed_over = timeout(HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
         };
         let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
@@ -252,22 +252,24 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
         return Err(Failure::NotHandedOver);
     }
     let quiet = shared.ask_all_shards(ToShard::Quiesce);
-    if timeout(QUIET_MAX, quiet).await.is_err() {
-        warn!(node = %shared.name, "some requests were still open after {QUIET_MAX:?}");
+    if timeout(QUIESCE_MAX, quiet).await.is_err() {
+        warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}");
     }
     if !has_members {
         return Ok(()); // a solo node has nobody to hand over to
     }
-    let (port, answer) = oneshot::channel();
-    shared.members.push(ToMembers::Leave { for_good, port });
+    let (reply_tx, answer) = oneshot::channel();
+    shared.members.push(ToMembers::Leave { for_good, reply_tx });
     answer.await.unwrap_or(Err(Failure::NotHandedOver))
 }
 
 /// Says farewell if the leave did not, and closes the network.
 async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
     if why != Stopped::Left(Ok(())) {
-        let (port, said) = oneshot::channel();
-        shared.members.push(ToMembers::Farewell { for_good, port });
+        let (reply_tx, said) = oneshot::channel();
+        shared
+            .members
+            .push(ToMembers::Farewell { for_good, reply_tx });
         let _ = timeout(DEPART_MAX / 2, said).await;
     }
     if let Some(net) = shared.net() {

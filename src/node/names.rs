@@ -13,7 +13,7 @@ use crate::error::CallError;
 use crate::gen_server::GenServer;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
-use crate::protocol::types::{Key, Kind};
+use crate::protocol::types::{ActorKind, Key};
 
 use super::Node;
 
@@ -30,7 +30,7 @@ use super::Node;
 #[derive(Clone)]
 pub struct Names {
     shared: Arc<Shared>,
-    kind: Kind,
+    kind: ActorKind,
     prefix: String,
 }
 
@@ -53,7 +53,7 @@ impl Node {
     pub fn names<G: GenServer>(&self, prefix: &str) -> Names {
         Names {
             shared: Arc::clone(&self.shared),
-            kind: Kind::of(G::NAME),
+            kind: ActorKind::of(G::NAME),
             prefix: prefix.to_owned(),
         }
     }

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::folder::Disk;
+use super::folder::DiskOptions;
 use crate::actors::memory::Budget;
 use crate::actors::rebalancer::Rebalancer;
 use crate::actors::shared::Shared;
@@ -29,13 +29,13 @@ pub(super) struct Platform {
     pub(super) zone: String,
     /// How many nodes bootstrap a cluster; 0 if the list of nodes decides that.
     pub(super) begin_with: usize,
-    pub(super) disk: Disk,
+    pub(super) disk: DiskOptions,
     /// How long the node keeps answering after it is told to leave.
     pub(super) drain: Duration,
     /// How long the node waits for stores that are needed. None: until an operator gives them up.
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a missing store if the others have all the data.
-    pub(super) patience: Option<Duration>,
+    pub(super) store_timeout: Option<Duration>,
     /// If no size is set, the limit of the container or the machine applies.
     pub(super) budget: Budget,
     /// None: after [`REBALANCE_AFTER`].
@@ -86,7 +86,7 @@ impl Platform {
     }
 
     /// Gives a new node its budget and its rebalancer.
-    pub(super) fn equip(&self, shared: &Shared) {
+    pub(super) fn apply(&self, shared: &Shared) {
         let bytes = self.budget.bytes.or_else(memory::budget);
         shared.memory().set_budget(Budget {
             bytes,
@@ -103,11 +103,11 @@ impl Platform {
     /// The address that other nodes dial: the advertised one if set; else the listen address
     /// `addr`, or the host in the node's name if it listens on all interfaces.
     pub(super) fn address(&self, name: &NodeName, addr: SocketAddr) -> String {
-        if let Some(told) = &self.advertise {
-            let has_port = matches!(names::parse_host(told), Ok((_, Some(_))));
+        if let Some(advertised) = &self.advertise {
+            let has_port = matches!(names::parse_host(advertised), Ok((_, Some(_))));
             return match has_port {
-                true => told.clone(),
-                false => format!("{told}:{}", addr.port()),
+                true => advertised.clone(),
+                false => format!("{advertised}:{}", addr.port()),
             };
         }
         match name.as_str().split_once('@') {
@@ -124,15 +124,15 @@ mod tests {
     #[test]
     fn the_others_dial_what_they_were_told_or_where_the_node_listens() {
         let name = NodeName::new("a@web-1");
-        let address = |told: Option<&str>, addr: &str| {
+        let address = |advertised: Option<&str>, addr: &str| {
             let platform = Platform {
-                advertise: told.map(str::to_owned),
+                advertise: advertised.map(str::to_owned),
                 ..Platform::default()
             };
             platform.check(false).map_err(|e| e.to_string())?;
             Ok::<_, String>(platform.address(&name, addr.parse().unwrap()))
         };
-        for (told, addr, dialled) in [
+        for (advertised, addr, dialled) in [
             (None, "10.0.0.1:7", "10.0.0.1:7"),
             (None, "0.0.0.0:7", "web-1:7"),
             (Some("game.example"), "0.0.0.0:7", "game.example:7"),
@@ -143,7 +143,7 @@ mod tests {
             ),
             (Some("[2001:db8::1]"), "[::]:7", "[2001:db8::1]:7"),
         ] {
-            assert_eq!(address(told, addr).as_deref(), Ok(dialled));
+            assert_eq!(address(advertised, addr).as_deref(), Ok(dialled));
         }
         for wrong in ["", "a b", "h:0", "::1"] {
             assert!(address(Some(wrong), "0.0.0.0:7").is_err(), "{wrong}");

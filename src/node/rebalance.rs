@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::actors::rebalancer::Answer;
+use crate::actors::rebalancer::RebalanceStatus;
 use crate::actors::shared::Shared;
 use crate::sync::lock;
 
@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const UNAVAILABLE_MAX: Duration = Duration::from_secs(15);
 
 /// The polling interval for the members' reports.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of [`Node::rebalance`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -45,9 +45,9 @@ pub enum RebalanceError {
 }
 
 /// Ends a request when it is dropped, even if the caller gives up.
-struct Asking<'a>(&'a Shared);
+struct RebalanceGuard<'a>(&'a Shared);
 
-impl Drop for Asking<'_> {
+impl Drop for RebalanceGuard<'_> {
     fn drop(&mut self) {
         lock(&self.0.rebalancer).end_request();
     }
@@ -68,22 +68,22 @@ impl Node {
             return Ok(Rebalanced { moved: 0 });
         }
         let number = lock(rebalancer).begin_request();
-        let _asking = Asking(&self.shared);
+        let _guard = RebalanceGuard(&self.shared);
         let (began, before) = (Instant::now(), lock(rebalancer).moves());
         let mut available_at = began;
         loop {
-            let answer = lock(rebalancer).answer(number);
+            let answer = lock(rebalancer).status(number);
             match answer {
-                Answer::OlderRelease => return Err(RebalanceError::OlderRelease),
-                Answer::Done => break,
+                RebalanceStatus::OlderRelease => return Err(RebalanceError::OlderRelease),
+                RebalanceStatus::Done => break,
                 _ if self.is_leaving() || available_at.elapsed() > UNAVAILABLE_MAX => {
                     return Err(RebalanceError::Unavailable);
                 }
                 _ if began.elapsed() > TIMEOUT => return Err(RebalanceError::TimedOut),
-                Answer::UnderWay => available_at = Instant::now(),
-                Answer::Unavailable => {}
+                RebalanceStatus::UnderWay => available_at = Instant::now(),
+                RebalanceStatus::Unavailable => {}
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         let after = lock(rebalancer).moves();
         let since = |(id, moves): (_, &u64)| moves.saturating_sub(*before.get(id).unwrap_or(&0));

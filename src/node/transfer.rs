@@ -6,14 +6,15 @@ use futures_util::future::join_all;
 
 use crate::actors::messages::ToShard;
 use crate::actors::part::shard_of;
-use crate::actors::writer::Writer;
+use crate::actors::writer::DiskWriter;
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{ListedBackup, Selection};
-use crate::protocol::types::{Key, KeyRef, Kind};
+use crate::protocol::types::{ActorKind, Key, KeyRef};
 use crate::transfer::{
-    self, CONTENT_BYTES_MAX, Cursor, Imported, Order, Reply, SERVERS_MAX, Saved,
+    self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, TransferReply,
+    TransferRequest,
 };
 
 use super::Node;
@@ -21,35 +22,35 @@ use super::names::next_range;
 
 impl Node {
     /// Executes a transfer request. An error is permanent: no retry will succeed.
-    pub(super) async fn transfer(&self, order: Order) -> Result<Reply, String> {
-        match order {
-            Order::Export {
+    pub(super) async fn transfer(&self, request: TransferRequest) -> Result<TransferReply, String> {
+        match request {
+            TransferRequest::Export {
                 from,
                 allows_incomplete,
             } => checked(self.export(from).await?, allows_incomplete),
-            Order::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
+            TransferRequest::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
                 "got {} actors at once; expected at most {SERVERS_MAX}",
                 servers.len()
             )),
-            Order::Import { servers, replaces } => {
+            TransferRequest::Import { servers, replaces } => {
                 let imports = servers.iter().map(|server| self.import(server, replaces));
-                Ok(Reply::Imported(join_all(imports).await))
+                Ok(TransferReply::Imported(join_all(imports).await))
             }
         }
     }
 
-    async fn export(&self, cursor: Option<Cursor>) -> Result<Reply, String> {
+    async fn export(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
         let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
         if shard >= SHARDS || from == u64::MAX {
             return Err("this export has ended already".to_owned());
         }
         let page = match self
             .shared
-            .keys(shard, Kind(0), from, Selection::backups())
+            .keys(shard, ActorKind(0), from, Selection::backups())
             .await
         {
             Ok(page) => page,
-            Err(error) => return Ok(Reply::Later(error.to_string())),
+            Err(error) => return Ok(TransferReply::Later(error.to_string())),
         };
         let view = self.view();
         let cluster = view.cluster.0;
@@ -67,25 +68,29 @@ impl Node {
                 .map(ToString::to_string),
         );
         if page.is_incomplete && missing.is_empty() {
-            return Ok(Reply::Later(
+            return Ok(TransferReply::Later(
                 "the missing nodes are just coming back".to_owned(),
             ));
         }
         let backups = page
             .backups
             .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
-        let remembered = self.shared.writer().map(Writer::types).unwrap_or_default();
+        let remembered = self
+            .shared
+            .writer()
+            .map(DiskWriter::types)
+            .unwrap_or_default();
         let names = view.hosts.keys().map(String::as_str);
         let names = names.chain(remembered.iter().map(|name| name.as_str()));
-        let types = names.map(|name| (Kind::of(name), name)).collect();
+        let types = names.map(|name| (ActorKind::of(name), name)).collect();
         let servers = backups.iter().map(|backup| saved(backup, &types));
         let (shard, from) = next_range(shard, page.to);
-        let next = (shard < SHARDS).then_some(Cursor {
+        let next = (shard < SHARDS).then_some(ExportCursor {
             cluster,
             shard: shard as u32,
             from,
         });
-        Ok(Reply::Exported {
+        Ok(TransferReply::Exported {
             servers: servers.collect::<Result<_, _>>()?,
             next,
             missing,
@@ -96,14 +101,14 @@ impl Node {
         if let Err(reason) = Key::check(&saved.key) {
             return Imported::Refused(CallError::Key(reason).to_string());
         }
-        if saved.content.weight() > CONTENT_BYTES_MAX {
+        if saved.content.approx_bytes() > CONTENT_BYTES_MAX {
             return Imported::Refused(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
         }
         let key = KeyRef::new(kind_of(&saved.server), &saved.key);
         match self
             .ask(
                 key,
-                call::import(replaces, &transfer::written(&saved.content)),
+                call::import(replaces, &transfer::serialize(&saved.content)),
             )
             .await
         {
@@ -135,9 +140,9 @@ impl Node {
 
 /// Turns an incomplete page into an error for an older shell, which would mistake it for a complete
 /// one.
-fn checked(reply: Reply, allows_incomplete: bool) -> Result<Reply, String> {
+fn checked(reply: TransferReply, allows_incomplete: bool) -> Result<TransferReply, String> {
     match &reply {
-        Reply::Exported { missing, .. } if !missing.is_empty() && !allows_incomplete => {
+        TransferReply::Exported { missing, .. } if !missing.is_empty() && !allows_incomplete => {
             Err(format!(
                 "the export would be incomplete, since these nodes are missing: {}; start them, or export with the shell of a later release",
                 missing.join(", ")
@@ -147,7 +152,7 @@ fn checked(reply: Reply, allows_incomplete: bool) -> Result<Reply, String> {
     }
 }
 
-fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, String> {
+fn saved(backup: &ListedBackup, types: &BTreeMap<ActorKind, &str>) -> Result<Saved, String> {
     let version = call::Version {
         generation: backup.gen_.0,
         number: backup.ver,
@@ -157,10 +162,10 @@ fn saved(backup: &ListedBackup, types: &BTreeMap<Kind, &str>) -> Result<Saved, S
 
 /// The kind of an actor type, from its name or from the hash that [`saved`] exports in place of an
 /// unknown name.
-fn kind_of(server: &str) -> Kind {
+fn kind_of(server: &str) -> ActorKind {
     let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
     let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-    hash.map_or_else(|| Kind::of(server), Kind)
+    hash.map_or_else(|| ActorKind::of(server), ActorKind)
 }
 
 #[cfg(test)]
@@ -169,7 +174,7 @@ mod tests {
 
     #[test]
     fn an_old_shell_gets_an_error_in_place_of_an_incomplete_page() {
-        let page = |missing: &[&str]| Reply::Exported {
+        let page = |missing: &[&str]| TransferReply::Exported {
             servers: Vec::new(),
             next: None,
             missing: missing.iter().map(ToString::to_string).collect(),

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::actors::writer::Writer;
+use crate::actors::writer::DiskWriter;
 use crate::call::meter::Meters;
 use crate::clock;
-use crate::door::protocol::written;
+use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
 use crate::protocol::engine::Holdings;
@@ -26,7 +26,7 @@ impl Node {
     /// The metrics of this node, for a monitoring system. They are collected now; the actor counts
     /// are as of the last tick.
     pub fn vitals(&self) -> Vitals {
-        let (shared, tally) = (&self.shared, &self.shared.tally);
+        let (shared, stats) = (&self.shared, &self.shared.stats);
         let (view, holdings) = (self.view(), self.holdings());
         let disk = self.own_disk();
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
@@ -37,14 +37,14 @@ impl Node {
             is_ready: self.is_ready(),
             epoch: view.epoch.0,
             members: view.members.len() as u64,
-            backups: tally.backups.load(Relaxed),
+            backups: stats.backups.load(Relaxed),
             lease_ms: shared.net().map(|_| clock::ms_of(shared.lease.left())),
-            nodes_joined: tally.joined.load(Relaxed),
-            nodes_lost: tally.lost.load(Relaxed),
+            nodes_joined: stats.joined.load(Relaxed),
+            nodes_lost: stats.lost.load(Relaxed),
             awake: holdings.owned as u64,
             at_rest: holdings.loose as u64,
             kept: holdings.kept as u64,
-            copies_missing: holdings.unsettled as u64,
+            copies_missing: holdings.under_replicated as u64,
             waiting_calls: shared
                 .shards
                 .iter()
@@ -54,7 +54,7 @@ impl Node {
             crashes: shared.shards[0].this_node.throttles.crashes.total(),
             disk_behind_ms: behind.map(clock::ms_of),
             disk_bytes,
-            calls: tally.meters.get().map(Meters::counts).unwrap_or_default(),
+            calls: stats.meters.get().map(Meters::counts).unwrap_or_default(),
             alarms: self.alarms(),
             memory_used: usage.used,
             memory_max: memory.budget(),
@@ -64,7 +64,7 @@ impl Node {
             memory_after_failover: ledger.after_failover(),
             writes_refused: memory.refused(),
             actors_max: shared.config.actors_max as u64,
-            disk_max: shared.writer().map(Writer::bytes_max),
+            disk_max: shared.writer().map(DiskWriter::bytes_max),
             state_max: encoding::VALUE_BYTES_MAX as u64,
             largest_states: shared.largest_states(),
             busy: activity.busy.iter().map(|(_, count)| count).sum(),
@@ -80,7 +80,7 @@ impl Node {
             return Some(self.vitals());
         }
         let (line, person) = (QUESTION.to_owned(), false);
-        let (question, mut answer) = (written(&Question::Run { line, person }), Vec::new());
+        let (question, mut answer) = (encode(&Question::Run { line, person }), Vec::new());
         let net = self.shared.net()?;
         Box::pin(net.ask(member, &question, &mut answer))
             .await
@@ -92,17 +92,17 @@ impl Node {
     /// Enables counts and latency histograms for the calls of this node's clients, for
     /// [`Vitals::calls`].
     pub fn count_calls(&self) {
-        self.shared.tally.meters.get_or_init(Meters::new);
+        self.shared.stats.meters.get_or_init(Meters::new);
     }
 
     /// Lists this node's active alarms, the most severe first. The log records when each alarm is
     /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
     pub fn alarms(&self) -> Vec<Alarm> {
-        lock(&self.shared.tally.alarms).clone()
+        lock(&self.shared.stats.alarms).clone()
     }
 
     /// The answer to [`QUESTION`]. None for any other question.
-    pub(super) fn tell_vitals(&self, question: &Question) -> Option<Answer> {
+    pub(super) fn answer_vitals(&self, question: &Question) -> Option<Answer> {
         if !matches!(question, Question::Run { line, .. } if line == QUESTION) {
             return None;
         }
@@ -122,7 +122,7 @@ impl Node {
             owned: all.owned + shard.owned,
             kept: all.kept + shard.kept,
             loose: all.loose + shard.loose,
-            unsettled: all.unsettled + shard.unsettled,
+            under_replicated: all.under_replicated + shard.under_replicated,
         })
     }
 }

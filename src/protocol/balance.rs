@@ -33,11 +33,11 @@ const PENALTY: u8 = 3;
 const STRICT_PENALTY: u8 = 8;
 
 /// At this score or above, an actor does not move for balance.
-const LEANS: u8 = 4;
+const STAY_SCORE: u8 = 4;
 
 /// At this strict score or above, an actor moves to its caller. Two nodes with random calls reach
 /// it about once in a million calls.
-const FOLLOWS: u8 = 20;
+const FOLLOW_SCORE: u8 = 20;
 
 /// The highest score. A new caller takes the lead after eleven calls.
 const SCORE_MAX: u8 = 32;
@@ -119,7 +119,7 @@ impl Callers {
         // A single call may only have set a timer.
         let has_no_leader = self.has_dissent || self.score <= 1;
         match self.score {
-            LEANS.. => Pattern::Leans(self.leader),
+            STAY_SCORE.. => Pattern::Leans(self.leader),
             _ if self.has_dissent && is_urgent => Pattern::Mixed,
             _ if has_no_leader && self.calls >= MIXED_CALLS_MIN => Pattern::Mixed,
             _ => Pattern::Unknown,
@@ -160,7 +160,7 @@ pub enum Affinity {
 
 /// The call history of one actor, which is sampled regularly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct History {
+pub struct CallHistory {
     callers: Callers,
     /// The tick of the last sample that found new calls.
     called_at: u32,
@@ -170,7 +170,7 @@ pub struct History {
     has_moved: bool,
 }
 
-impl History {
+impl CallHistory {
     /// The history of an actor that is activated now.
     pub fn new(tick: u32) -> Self {
         Self {
@@ -187,11 +187,11 @@ impl History {
     }
 
     /// Samples the callers.
-    pub fn look(&mut self, callers: Callers, tick: u32) {
+    pub fn sample(&mut self, callers: Callers, tick: u32) {
         if callers == self.callers {
             return;
         }
-        if !self.is_busy(tick) || callers.pattern(false) != self.callers.pattern(false) {
+        if !self.has_recent_traffic(tick) || callers.pattern(false) != self.callers.pattern(false) {
             self.since = tick;
         }
         (self.callers, self.called_at) = (callers, tick);
@@ -199,7 +199,7 @@ impl History {
 
     /// Whether the actor was called repeatedly and recently, and so counts as busy for rebalancing.
     /// An import or a burst of single calls therefore moves no other actors.
-    pub fn is_busy(&self, tick: u32) -> bool {
+    pub fn has_recent_traffic(&self, tick: u32) -> bool {
         (self.has_moved || self.callers.calls > 1)
             && tick.wrapping_sub(self.called_at) <= BUSY_TICKS
     }
@@ -207,7 +207,7 @@ impl History {
     /// Where the actor should live. An operator's request is urgent, and does not wait until the traffic is sustained.
     pub fn affinity(&self, tick: u32, is_urgent: bool) -> Affinity {
         let is_sustained = self.called_at.wrapping_sub(self.since) >= SUSTAINED_TICKS;
-        if !self.is_busy(tick) || !(is_sustained || is_urgent) {
+        if !self.has_recent_traffic(tick) || !(is_sustained || is_urgent) {
             return Affinity::Here;
         }
         match self.callers.pattern(is_urgent) {
@@ -216,7 +216,7 @@ impl History {
             }
             Pattern::Mixed => Affinity::Anywhere,
             Pattern::Leans(caller)
-                if caller != Caller::LOCAL && self.callers.strict_score >= FOLLOWS =>
+                if caller != Caller::LOCAL && self.callers.strict_score >= FOLLOW_SCORE =>
             {
                 Affinity::To(caller)
             }

@@ -174,13 +174,13 @@ impl Serialize for Blob {
 
 impl<'de> Deserialize<'de> for Blob {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        from.deserialize_bytes(Read)
+        from.deserialize_bytes(BlobVisitor)
     }
 }
 
-struct Read;
+struct BlobVisitor;
 
-impl Visitor<'_> for Read {
+impl Visitor<'_> for BlobVisitor {
     type Value = Blob;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -82,7 +82,7 @@ defects! {
     /// copies.
     TombstoneDroppedEarly,
     /// The record of a passivated actor counts as correctly placed although members have joined.
-    RestedKept,
+    PassivatedKept,
     /// A tombstone is dropped at the first opportunity, while clients may still retry their
     /// requests.
     TombstoneForgotten,
@@ -107,7 +107,7 @@ defects! {
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// A repeating timer ends when its handler fails once.
-    FailureEndsRounds,
+    FailureEndsRepeats,
     /// A home answers a key scan before its barrier is complete.
     ListBeforeBarrier,
     /// An actor is passivated although a node watches for its next change.
@@ -152,7 +152,7 @@ defects! {
     /// A node that joins a degraded cluster is not informed which members were lost.
     NewcomerUnwarned,
     /// Nodes do not gossip the names that they know.
-    NamesUntold,
+    NamesNotGossiped,
     /// A leader bootstraps a cluster, or continues its own, when only a majority of the known nodes
     /// follow it.
     MostFollow,
@@ -172,7 +172,7 @@ defects! {
     FileLater,
     /// A node serves after a possible loss, although it is configured to wait until an operator
     /// accepts the loss.
-    LossUntold,
+    LossUnreported,
     /// A node does not ask the nodes of its own machine that were in its cluster.
     NeighboursUnasked,
     /// A node that looks for its cluster follows a member of another cluster, although members of
@@ -180,7 +180,7 @@ defects! {
     ForeignFollowed,
     /// A node that handed over in a view other than the last one counts as having left without a
     /// loss.
-    PartedBefore,
+    LeftInOtherView,
     /// A newcomer is admitted although a member cannot reach it.
     UnmetAdmitted,
     /// The last node with the data leaves although other nodes are expected back.
@@ -206,7 +206,7 @@ defects! {
     /// A disk removes a record as soon as its node has dropped it.
     RemovedAtOnce,
     /// A view counts as being on all disks when it is on one.
-    BaseWithoutRound,
+    BaseWithoutSyncRound,
     /// A tombstone is dropped while a disk may have an older copy.
     TombstoneBeforeDisks,
     /// A durable reply waits only for the disk of the client's node.

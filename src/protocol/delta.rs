@@ -29,7 +29,7 @@ const CHUNK: (usize, usize, usize) = (64, 256, 1_024);
 
 /// A piece of the new bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Piece {
+pub enum DeltaPiece {
     /// A range of the old bytes.
     Old {
         /// The offset of the first byte.
@@ -43,13 +43,13 @@ pub enum Piece {
 
 /// The pieces of the new bytes, in order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Delta(pub Vec<Piece>);
+pub struct Delta(pub Vec<DeltaPiece>);
 
 impl Delta {
     /// The difference between two byte strings.
     pub(crate) fn between(old: &[u8], new: &[u8]) -> Self {
         let (start, end) = common(old, new);
-        let mut delta = Pieces::default();
+        let mut delta = DeltaBuilder::default();
         delta.take(old, 0..start);
         let middle = start..old.len() - end;
         delta.chunks(old, middle, &new[start..new.len() - end]);
@@ -60,8 +60,8 @@ impl Delta {
     /// The number of literal new bytes.
     pub(crate) fn len(&self) -> usize {
         let lens = self.0.iter().map(|piece| match piece {
-            Piece::Old { .. } => 0,
-            Piece::New(bytes) => bytes.len(),
+            DeltaPiece::Old { .. } => 0,
+            DeltaPiece::New(bytes) => bytes.len(),
         });
         lens.sum()
     }
@@ -73,12 +73,12 @@ impl Delta {
         let mut new = Vec::with_capacity(old.len() + self.len());
         for piece in &self.0 {
             match piece {
-                Piece::Old { from, len } => {
+                DeltaPiece::Old { from, len } => {
                     let (from, len) = (usize::try_from(*from).ok()?, usize::try_from(*len).ok()?);
                     left = left.checked_sub(len)?;
                     new.extend_from_slice(old.get(from..)?.get(..len)?);
                 }
-                Piece::New(bytes) => new.extend_from_slice(bytes),
+                DeltaPiece::New(bytes) => new.extend_from_slice(bytes),
             }
         }
         Some(new)
@@ -106,15 +106,15 @@ fn common(old: &[u8], new: &[u8]) -> (usize, usize) {
 
 /// A [`Delta`] under construction.
 #[derive(Default)]
-struct Pieces {
-    done: Vec<Piece>,
+struct DeltaBuilder {
+    done: Vec<DeltaPiece>,
     /// Literal bytes that follow the finished pieces.
     new: Vec<u8>,
     /// How many old bytes the delta references so far.
     taken: usize,
 }
 
-impl Pieces {
+impl DeltaBuilder {
     /// References a range of old bytes, or copies it as a literal if the delta would reference more
     /// bytes than `old` has.
     fn take(&mut self, old: &[u8], range: Range<usize>) {
@@ -129,8 +129,8 @@ impl Pieces {
         self.end_new();
         let (at, more) = (range.start as u64, range.len() as u64);
         match self.done.last_mut() {
-            Some(Piece::Old { from, len }) if *from + *len == at => *len += more,
-            _ => self.done.push(Piece::Old {
+            Some(DeltaPiece::Old { from, len }) if *from + *len == at => *len += more,
+            _ => self.done.push(DeltaPiece::Old {
                 from: at,
                 len: more,
             }),
@@ -181,14 +181,14 @@ impl Pieces {
     /// The offset after the last piece, if that piece references old bytes.
     fn next(&self) -> Option<usize> {
         match self.done.last() {
-            Some(Piece::Old { from, len }) => Some((from + len) as usize),
-            Some(Piece::New(_)) | None => None,
+            Some(DeltaPiece::Old { from, len }) => Some((from + len) as usize),
+            Some(DeltaPiece::New(_)) | None => None,
         }
     }
 
     fn end_new(&mut self) {
         if !self.new.is_empty() {
-            self.done.push(Piece::New(self.new[..].into()));
+            self.done.push(DeltaPiece::New(self.new[..].into()));
             self.new.clear();
         }
     }
@@ -262,13 +262,13 @@ mod tests {
     #[test]
     fn a_short_delta_cannot_make_a_long_string() {
         let old = text(10_000);
-        let all = Piece::Old {
+        let all = DeltaPiece::Old {
             from: 0,
             len: 10_000,
         };
         assert_eq!(Delta(vec![all.clone()]).apply(&old), Some(old.clone()));
         assert_eq!(Delta(vec![all.clone(), all]).apply(&old), None);
-        let beyond = Piece::Old {
+        let beyond = DeltaPiece::Old {
             from: u64::MAX,
             len: 1,
         };

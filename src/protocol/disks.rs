@@ -11,7 +11,7 @@
 //! When too few copies are left in memory, the members recover from their stores:
 //! `members/restore.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
-//! [`Disks`] owns the rules, and calls them in order. It is driven by the membership, or by the
+//! [`Durability`] owns the rules, and calls them in order. It is driven by the membership, or by the
 //! driver of a solo node.
 //!
 //! | question | file |
@@ -41,55 +41,55 @@ mod tests;
 mod waves;
 
 use super::defect::{Defect, Planted};
-use super::outage::Loss;
+use super::outage::ReportedLoss;
 use super::types::{Epoch, Millis, NodeId};
 use super::view::View;
 use cuts::Checkpoints;
-use rounds::Rounds;
+use rounds::SyncRounds;
 use settling::Gc;
-use stop::Stop;
+use stop::FullShutdown;
 use sure::DurableWait;
 
 pub use cuts::GIVEN_UP_AFTER;
-pub use interface::{Checkpoint, Effect, Ending, Input, Standing, Written};
-pub use note::{Found, Manifest, MemberEntry, StoreInfo};
-pub use progress::Progress;
+pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, ShutdownMode};
+pub use note::{Manifest, MemberEntry, StoreInfo, StoreSummary};
+pub use progress::DiskProgress;
 pub use rewrite::Compaction;
 pub use roll::{Absence, RecoveryPlan};
-pub use waves::{CHAIN_MAX, DrainPhases, Step};
+pub use waves::{CHAIN_MAX, DrainPhases, DrainStep};
 
-/// The tick interval: the longest time between two calls of [`Disks::drive`] on a node with a
+/// The tick interval: the longest time between two calls of [`Durability::drive`] on a node with a
 /// store.
-pub const PACE: Millis = Millis(200);
+pub const TICK: Millis = Millis(200);
 
 /// One node's durability state: that of its own disk, and what it has heard of the other members'
 /// disks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Disks {
+pub struct Durability {
     /// None if this node has no store.
     checkpoints: Option<Checkpoints>,
-    rounds: Rounds,
+    rounds: SyncRounds,
     gc: Gc,
     durable: DurableWait,
-    stop: Stop,
+    shutdown: FullShutdown,
     /// Whether the last installed view waits for stores.
     waited: bool,
     /// The epoch of the view that recovered from the stores, until all disks have recorded it.
-    unknown: Option<Epoch>,
+    unrecorded_restore: Option<Epoch>,
     planted: Planted,
 }
 
-impl Disks {
+impl Durability {
     /// The state of a node that is in no cluster yet.
     pub fn new(store: Option<StoreInfo>, planted: Planted) -> Self {
         Self {
             checkpoints: store.map(Checkpoints::new),
-            rounds: Rounds::default(),
+            rounds: SyncRounds::default(),
             gc: Gc::default(),
             durable: DurableWait::default(),
-            stop: Stop::default(),
+            shutdown: FullShutdown::default(),
             waited: false,
-            unknown: None,
+            unrecorded_restore: None,
             planted,
         }
     }
@@ -103,7 +103,8 @@ impl Disks {
         self.gc = Gc::default();
         self.durable.install();
         if let Some(restored) = restored {
-            self.unknown = Some(restored.epoch).filter(|_| !self.planted.has(Defect::AnswersFirst));
+            self.unrecorded_restore =
+                Some(restored.epoch).filter(|_| !self.planted.has(Defect::AnswersFirst));
         }
         let Some(checkpoints) = &mut self.checkpoints else {
             return;
@@ -131,7 +132,7 @@ impl Disks {
     }
 
     /// Handles the progress that a member has sent in a ping of the installed view.
-    pub fn hear(&mut self, now: Millis, from: &NodeId, progress: Progress) {
+    pub fn hear(&mut self, now: Millis, from: &NodeId, progress: DiskProgress) {
         if self.rounds.hear(now, from, progress)
             && let Some(checkpoints) = &mut self.checkpoints
         {
@@ -141,7 +142,7 @@ impl Disks {
 
     /// Records these possible losses in later manifests, if this incarnation is writing
     /// checkpoints.
-    pub fn record_losses(&mut self, losses: &[Loss]) {
+    pub fn record_losses(&mut self, losses: &[ReportedLoss]) {
         if let Some(checkpoints) = self.checkpoints.as_mut().filter(|it| it.is_attached()) {
             losses.clone_into(&mut checkpoints.manifest_mut().losses);
         }
@@ -164,9 +165,9 @@ impl Disks {
             (Input::NotWritten, Some(checkpoints)) => checkpoints.on_not_written(),
             (Input::Read(_) | Input::Written(_) | Input::NotWritten, None) => {}
             (Input::Durable { since }, _) => self.durable.begin(since),
-            (Input::Stopping, _) => self.stop.begin(now),
-            (Input::Quiet, _) => self.stop.on_quiet(),
-            (Input::StopAll, _) => self.stop.order(),
+            (Input::Stopping, _) => self.shutdown.begin(now),
+            (Input::Drained, _) => self.shutdown.on_drained(),
+            (Input::FullShutdown, _) => self.shutdown.order(),
         }
     }
 
@@ -175,7 +176,7 @@ impl Disks {
     pub fn drive(&mut self, now: Millis, view: &View, out: &mut Vec<Effect>) -> Vec<NodeId> {
         let (rounds, planted) = (&mut self.rounds, self.planted);
         if let Some(checkpoints) = &mut self.checkpoints {
-            checkpoints.look_at_clock(now, out);
+            checkpoints.check_timeouts(now, out);
             self.gc.drive(view, checkpoints, rounds, planted, out);
         }
         let is_synced = self.gc.is_synced();
@@ -188,28 +189,28 @@ impl Disks {
             out,
         );
         if let Some(checkpoints) = &mut self.checkpoints
-            && checkpoints.order(now, rounds.is_hurried(), out)
+            && checkpoints.request_if_due(now, rounds.is_urgent(), out)
         {
-            rounds.on_ordered();
+            rounds.on_requested();
         }
         let is_given_up = self
             .checkpoints
             .as_ref()
             .is_some_and(Checkpoints::is_given_up);
-        self.stop
+        self.shutdown
             .drive(now, view, is_given_up, rounds, planted, out);
         if self
-            .unknown
-            .is_some_and(|epoch| self.all(now, |it| it.noted >= epoch))
+            .unrecorded_restore
+            .is_some_and(|epoch| self.all(now, |it| it.manifest_epoch >= epoch))
         {
-            self.unknown = None;
+            self.unrecorded_restore = None;
         }
         let own = self.own_progress(now);
-        self.rounds.take_untold(own)
+        self.rounds.take_unnotified(own)
     }
 
     /// The progress to put into a ping to that member. None if no member has a store.
-    pub fn progress_for(&mut self, now: Millis, to: &NodeId) -> Option<Progress> {
+    pub fn progress_for(&mut self, now: Millis, to: &NodeId) -> Option<DiskProgress> {
         let own = self.is_on().then(|| self.own_progress(now))?;
         Some(self.rounds.progress_for(to, own))
     }
@@ -218,7 +219,7 @@ impl Disks {
     /// the disk takes no checkpoints.
     pub fn flush(&mut self) -> Option<u64> {
         let checkpoints = self.checkpoints.as_mut().filter(|_| !self.waited)?;
-        (checkpoints.is_attached() && !checkpoints.is_given_up()).then(|| checkpoints.hurry())
+        (checkpoints.is_attached() && !checkpoints.is_given_up()).then(|| checkpoints.expedite())
     }
 
     /// Whether the checkpoint of that number is durable.
@@ -237,7 +238,7 @@ impl Disks {
         checkpoints.iter_mut().for_each(Checkpoints::detach);
         Self {
             checkpoints,
-            stop: self.stop.clone(),
+            shutdown: self.shutdown.clone(),
             ..Self::new(None, self.planted)
         }
     }
@@ -248,7 +249,7 @@ impl Disks {
 }
 
 // Queries for drivers and other rules.
-impl Disks {
+impl Durability {
     /// The summary of this node's store.
     pub fn store(&self) -> Option<&StoreInfo> {
         self.checkpoints.as_ref().map(Checkpoints::store)
@@ -261,12 +262,12 @@ impl Disks {
     /// No version that a client has seen may have a later epoch than that. If all disks are given
     /// up, the cluster answers anyway, and only the clock ensures it.
     pub fn holds_answers(&self) -> bool {
-        self.waited || self.unknown.is_some()
+        self.waited || self.unrecorded_restore.is_some()
     }
 
     /// Whether a full shutdown is under way, so that the view must not change.
-    pub fn stops_all(&self) -> bool {
-        self.stop.is_ordered()
+    pub fn is_full_shutdown(&self) -> bool {
+        self.shutdown.is_ordered()
     }
 
     /// Whether the disks have all copies of the installed `view`, so that a newcomer may replace
@@ -274,7 +275,7 @@ impl Disks {
     /// never happens.
     pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
         let own = self.attached_progress(now);
-        let (given_up, working): (Vec<&Progress>, _) = self
+        let (given_up, working): (Vec<&DiskProgress>, _) = self
             .rounds
             .disks()
             .chain(&own)
@@ -289,22 +290,22 @@ impl Disks {
 
     /// The status of each member's disk, including that of the node `me`. Empty if no member has a
     /// store.
-    pub fn standings(&self, now: Millis, me: &NodeId, epoch: Epoch) -> Vec<Standing> {
+    pub fn disk_statuses(&self, now: Millis, me: &NodeId, epoch: Epoch) -> Vec<DiskStatus> {
         let own = (me, self.attached_progress(now).map(|it| (it, now)));
         let all = self.rounds.members().chain([own]);
-        let standing = |(id, heard): (&NodeId, Option<(Progress, Millis)>)| Standing {
+        let status = |(id, heard): (&NodeId, Option<(DiskProgress, Millis)>)| DiskStatus {
             node: id.name.clone(),
             behind: heard.map(|(progress, at)| progress.behind + (now - at)),
             at: now,
             has_all: heard.is_some_and(|(progress, _)| progress.base == epoch),
             is_given_up: heard.is_some_and(|(progress, _)| progress.is_given_up),
         };
-        let mut standings: Vec<Standing> = all.map(standing).collect();
-        standings.sort_by(|a, b| a.node.cmp(&b.node));
-        if self.waited || standings.iter().all(|it| it.behind.is_none()) {
-            standings.clear();
+        let mut disk_statuses: Vec<DiskStatus> = all.map(status).collect();
+        disk_statuses.sort_by(|a, b| a.node.cmp(&b.node));
+        if self.waited || disk_statuses.iter().all(|it| it.behind.is_none()) {
+            disk_statuses.clear();
         }
-        standings
+        disk_statuses
     }
 
     fn is_on(&self) -> bool {
@@ -312,14 +313,14 @@ impl Disks {
     }
 
     /// Whether the condition holds for all disks of the view that are not given up.
-    fn all(&self, now: Millis, is_far: impl Fn(&Progress) -> bool) -> bool {
+    fn all(&self, now: Millis, is_far: impl Fn(&DiskProgress) -> bool) -> bool {
         let own = self.checkpoints.as_ref().map(|_| self.own_progress(now));
         let mut all = self.rounds.disks().chain(&own);
         all.all(|it| it.is_given_up || is_far(it))
     }
 
     /// The progress of this node's disk, if this incarnation is writing checkpoints.
-    fn attached_progress(&self, now: Millis) -> Option<Progress> {
+    fn attached_progress(&self, now: Millis) -> Option<DiskProgress> {
         let is_attached = self
             .checkpoints
             .as_ref()
@@ -327,15 +328,15 @@ impl Disks {
         is_attached.then(|| self.own_progress(now))
     }
 
-    fn own_progress(&self, now: Millis) -> Progress {
+    fn own_progress(&self, now: Millis) -> DiskProgress {
         let of_disk = self
             .checkpoints
             .as_ref()
             .map(|checkpoints| checkpoints.progress(now));
-        Progress {
-            is_stopping: self.stop.is_stopping(),
-            stops_all: self.stop.is_ordered(),
-            drain_phase: self.stop.drain_phase(),
+        DiskProgress {
+            is_stopping: self.shutdown.is_stopping(),
+            is_full_shutdown: self.shutdown.is_ordered(),
+            drain_phase: self.shutdown.drain_phase(),
             ..of_disk.unwrap_or_default()
         }
     }

@@ -66,16 +66,18 @@ mod wanted;
 
 pub use books::Origin;
 pub(crate) use census::SCANS_MAX;
-pub use effect::{Effect, Effects, Progress};
+pub use effect::{BarrierProgress, Effect, Effects};
 pub use intake::key_max;
 pub use machine::Engine;
 pub use messages::{
-    Answer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
+    CallAnswer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
 pub use proof::Proof;
 pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
-pub use slots::{CheckpointEnd, Holdings, PREFETCHED, Records, RecoveredRecords, SLOT_BYTES, Walk};
+pub use slots::{
+    CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,
+};
 pub(super) use store::bases::Bases;
 pub(super) use store::index::Index;
 pub(crate) use store::queue::Queue;

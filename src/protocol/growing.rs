@@ -18,7 +18,7 @@
 //! #[serde(default, skip_serializing_if = "growing::is_default")]
 //! zone: Option<String>,
 //! ```
-//! The new field comes last, but before a [`Later`]. While it is unused, the bytes equal those of
+//! The new field comes last, but before a [`UnknownFields`]. While it is unused, the bytes equal those of
 //! the previous release. Its default must serialize as a zero byte, which holds for numbers,
 //! booleans, options, strings and lists.
 //!
@@ -32,10 +32,10 @@ mod read;
 mod write;
 
 pub use error::Error;
-pub use later::Later;
+pub use later::UnknownFields;
 pub(super) use later::short;
-use read::Reader;
-use write::Writer;
+use read::CodecReader;
+use write::CodecWriter;
 pub use write::with_length;
 
 /// Serializes a value and appends it. The value has no length prefix, so it must end the input.
@@ -43,7 +43,7 @@ pub use write::with_length;
 /// # Errors
 /// The type contains something that the codec does not support: a map, a float or a signed number.
 pub fn write<T: Serialize + ?Sized>(value: &T, to: &mut Vec<u8>) -> Result<(), Error> {
-    value.serialize(&mut Writer::new(to))
+    value.serialize(&mut CodecWriter::new(to))
 }
 
 /// Deserializes a value from the whole input. Trailing bytes are fields of later releases.
@@ -51,14 +51,14 @@ pub fn write<T: Serialize + ?Sized>(value: &T, to: &mut Vec<u8>) -> Result<(), E
 /// # Errors
 /// The bytes are not a value of this type, or contain a variant that only later releases know.
 pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Error> {
-    T::deserialize(&mut Reader::new(bytes))
+    T::deserialize(&mut CodecReader::new(bytes))
 }
 
 /// Takes a length-prefixed value, as [`with_length`] writes it, off the front of `bytes`. None if
 /// it is truncated.
 #[inline]
-pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let mut reader = Reader::new(bytes);
+pub fn take_prefixed<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut reader = CodecReader::new(bytes);
     let own = reader.with_length().ok()?;
     *bytes = reader.remaining();
     Some(own)
@@ -66,8 +66,8 @@ pub fn next<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 
 /// Takes a varint off the front of `bytes`. None if it is truncated.
 #[inline]
-pub(super) fn number(bytes: &mut &[u8]) -> Option<u64> {
-    let mut reader = Reader::new(bytes);
+pub(super) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut reader = CodecReader::new(bytes);
     let number = reader.number().ok()?;
     *bytes = reader.remaining();
     Some(number)
@@ -92,7 +92,7 @@ pub struct NotKnown {
 impl NotKnown {
     /// Identifies a serialized message.
     pub(crate) fn of(msg: &[u8]) -> Self {
-        let mut reader = Reader::new(msg);
+        let mut reader = CodecReader::new(msg);
         let mut next = || reader.number().unwrap_or_default();
         let (kind, token) = (next(), next());
         Self { kind, token }
@@ -115,7 +115,7 @@ mod tests {
     struct Old {
         number: u64,
         #[serde(default)]
-        later: Later,
+        later: UnknownFields,
     }
 
     #[derive(Serialize, Deserialize, Clone, PartialEq, Debug, Default)]
@@ -126,7 +126,7 @@ mod tests {
         #[serde(default, skip_serializing_if = "is_default")]
         inner: Option<Old>,
         #[serde(default)]
-        later: Later,
+        later: UnknownFields,
     }
 
     #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_variant_is_told_from_bytes_that_make_no_sense() {
+    fn a_new_variant_is_distinguished_from_malformed_bytes() {
         let another = written(&NewKind::Another(7));
         assert_eq!(read::<OldKind>(&another), Err(Error::NotKnown));
         assert_eq!(NotKnown::of(&another), NotKnown { kind: 4, token: 7 });
@@ -232,11 +232,11 @@ mod tests {
                 assert_eq!(text, Ok(()));
                 bytes.push(9);
                 let mut remaining = &bytes[1..];
-                assert_eq!(next(&mut remaining), Some(&*vec![1; len]));
+                assert_eq!(take_prefixed(&mut remaining), Some(&*vec![1; len]));
                 assert_eq!(remaining, [9]);
             }
         }
-        assert_eq!(next(&mut &[3, 1, 1][..]), None);
+        assert_eq!(take_prefixed(&mut &[3, 1, 1][..]), None);
     }
 
     #[test]
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_form_is_an_error_and_not_read_as_something_else() {
+    fn an_unsupported_type_is_an_error_and_not_read_as_something_else() {
         let mut to = Vec::new();
         assert!(write(&-1, &mut to).is_err());
         assert!(write(&1.5, &mut to).is_err());

@@ -35,12 +35,12 @@ pub struct Lease {
     promise: Millis,
     voted: bool,
     /// The other members of the view.
-    peers: BTreeMap<NodeId, Peer>,
+    peers: BTreeMap<NodeId, PeerLease>,
     planted: Planted,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Peer {
+struct PeerLease {
     /// Until when the last pong of this member counts.
     held_until: Millis,
     /// Until when this node must not vote the member out.
@@ -90,9 +90,9 @@ impl Lease {
             earlier.max(now + grace)
         };
         let peers = view.ids().filter(|id| **id != self.me).map(|id| {
-            let peer = Peer {
+            let peer = PeerLease {
                 granted_until: granted(id),
-                ..Peer::default()
+                ..PeerLease::default()
             };
             (id.clone(), peer)
         });
@@ -119,7 +119,7 @@ impl Lease {
 
     /// Records a ping of the installed epoch whose pong is piggybacked on this node's next
     /// heartbeat.
-    pub fn owe(&mut self, from: &NodeId, sent: Millis) {
+    pub fn defer_pong(&mut self, from: &NodeId, sent: Millis) {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.owed = Some(sent);
         }
@@ -127,7 +127,7 @@ impl Lease {
 
     /// Takes the pong to piggyback on a heartbeat to `to`, and returns the send time of its ping.
     /// This also records the promise that the pong gives.
-    pub fn pay(&mut self, now: Millis, to: &NodeId) -> Option<Millis> {
+    pub fn take_deferred_pong(&mut self, now: Millis, to: &NodeId) -> Option<Millis> {
         let owed = self.peers.get_mut(to)?.owed.take()?;
         let may_pong = self.ponged(now, to) || self.planted.has(Defect::OwedWithoutPromise);
         may_pong.then_some(owed)
@@ -293,13 +293,24 @@ mod tests {
     #[test]
     fn a_pong_that_waited_promises_from_when_it_leaves() {
         let mut a = lease("abc");
-        a.owe(&id("b"), Millis(700));
-        assert_eq!(a.pay(Millis(900), &id("b")), Some(Millis(700)));
+        a.defer_pong(&id("b"), Millis(700));
+        assert_eq!(
+            a.take_deferred_pong(Millis(900), &id("b")),
+            Some(Millis(700))
+        );
         assert_eq!(a.granted_until(&id("b")), Millis(2_150));
-        assert_eq!(a.pay(Millis(901), &id("b")), None, "one pong for a ping");
-        a.owe(&id("b"), Millis(950));
+        assert_eq!(
+            a.take_deferred_pong(Millis(901), &id("b")),
+            None,
+            "one pong for a ping"
+        );
+        a.defer_pong(&id("b"), Millis(950));
         a.vote();
-        assert_eq!(a.pay(Millis(960), &id("b")), None, "a voter pongs nobody");
+        assert_eq!(
+            a.take_deferred_pong(Millis(960), &id("b")),
+            None,
+            "a voter pongs nobody"
+        );
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::memory::Usage;
-use super::types::Kind;
+use super::types::ActorKind;
 
 /// The load of one member.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub struct NodeLoad {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Activity {
     /// How many busy actors of each type it owns.
-    pub busy: Vec<(Kind, u64)>,
+    pub busy: Vec<(ActorKind, u64)>,
     /// Whether it serves with all copies in place, and is not asked to leave.
     pub is_available: bool,
     /// Whether it rebalances automatically, and has seen the same members for long enough.

@@ -41,9 +41,9 @@
 //! sends are refused.
 
 pub use super::types::{ClusterConfig, OnPossibleLoss};
-pub use interface::{Effect, Failure, Input, Memory, Neighbour, Status, Wait};
+pub use interface::{Effect, Failure, Input, MembershipRecord, Neighbour, Status, StoreWait};
 pub use machine::Members;
-pub use messages::{Hello, Msg, Pong, Refusal, Role};
+pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
 pub use terms::Timings;
 
 mod admission;

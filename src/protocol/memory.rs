@@ -18,7 +18,7 @@
 //! of all members add up to half of the room, since reports arrive late. A member that sends no
 //! report runs an older release, and sets no limit.
 //!
-//! [`Ledger`] owns the credits. `engine/room.rs` describes what a shard does about a full member.
+//! [`MemoryLedger`] owns the credits. `engine/room.rs` describes what a shard does about a full member.
 
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +46,7 @@ const HARD: u64 = 95;
 const ACTIVE_MIN: u64 = 3;
 
 /// With less headroom than this percentage, a member counts as full.
-const TIGHT: u64 = 1;
+const HEADROOM_MIN: u64 = 1;
 
 /// Hysteresis: a node that has refused copies accepts them again when this percentage is free. So
 /// it does not flap with each buffer.
@@ -104,13 +104,13 @@ impl Usage {
 
     /// Whether the member is under memory pressure: it passivates actors to save memory, or is
     /// about to.
-    pub fn is_short(&self) -> bool {
+    pub fn is_under_pressure(&self) -> bool {
         self.fixed().saturating_add(self.active) >= self.mark(PASSIVATE - ACTIVE_MIN)
     }
 
     /// Whether the member refuses the growth of states because of its own memory.
     pub fn is_full(&self) -> bool {
-        self.room(GROW) < self.mark(TIGHT)
+        self.room(GROW) < self.mark(HEADROOM_MIN)
     }
 
     /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its
@@ -173,7 +173,7 @@ pub enum NoRoom {
 
 /// The memory use and the credits of all members, as seen by one node.
 #[derive(Clone, Debug, Default)]
-pub struct Ledger {
+pub struct MemoryLedger {
     placement: Placement,
     backups: usize,
     own: Account,
@@ -197,7 +197,7 @@ struct Account {
     is_full: bool,
 }
 
-impl Ledger {
+impl MemoryLedger {
     /// Keeps the accounts of the active members of `view`.
     pub fn install(&mut self, me: &NodeId, view: &View) {
         let has_shrunk = self.peers.iter().any(|(id, _)| !view.is_active(id));
@@ -227,7 +227,11 @@ impl Ledger {
     /// Records a sample of this node, and decides its [`Usage::refuses_copies`].
     pub fn sample(&mut self, mut usage: Usage) {
         let before = self.own();
-        let needed = if before.refuses_copies { RESUME } else { TIGHT };
+        let needed = if before.refuses_copies {
+            RESUME
+        } else {
+            HEADROOM_MIN
+        };
         usage.refuses_copies = usage.copy_room() < usage.mark(needed);
         usage.sample = before.sample + 1;
         self.own.usage = Some(usage);
@@ -235,7 +239,7 @@ impl Ledger {
     }
 
     /// Records the report of a peer.
-    pub fn hear(&mut self, from: &NodeId, usage: Usage) {
+    pub fn on_report(&mut self, from: &NodeId, usage: Usage) {
         let is_new = |account: &Account| account.usage.is_none_or(|it| it.sample < usage.sample);
         let mut peers = self.peers.iter();
         // The first pings of a node may come before its first sample.
@@ -303,7 +307,8 @@ impl Ledger {
 
     /// Whether a member is near the hard limit, at which not even a dedup window may grow.
     pub fn is_exhausted(&self) -> bool {
-        self.usages().any(|it| it.hard_room() < it.mark(TIGHT))
+        self.usages()
+            .any(|it| it.hard_room() < it.mark(HEADROOM_MIN))
     }
 
     /// The limits for each shard of the node `me` until the next sample.
@@ -321,7 +326,7 @@ impl Ledger {
         // Half, since a copy also occupies a buffer.
         let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / SHARDS;
         Room {
-            short: those(|_, usage| usage.is_short()),
+            short: those(|_, usage| usage.is_under_pressure()),
             full: those(|account, _| account.is_full),
             refusing: those(|_, usage| usage.refuses_copies),
             for_copies: self.own.usage.map(|own| share(own.copy_room())),
@@ -372,7 +377,8 @@ impl Ledger {
     }
 
     fn would_be_full(&self, at: usize, member: &Usage) -> bool {
-        self.peers.len() > self.backups && self.failover_room(at, member) < member.mark(TIGHT)
+        self.peers.len() > self.backups
+            && self.failover_room(at, member) < member.mark(HEADROOM_MIN)
     }
 
     /// For each member, places a sample of its keys without it, and counts who takes them over.

@@ -179,7 +179,7 @@
 //!
 //! # Disks
 //!
-//! A node may write what it holds into a *folder*, behind its memory. [`disks::Disks`] has the rules of one folder; the membership
+//! A node may write what it holds into a *folder*, behind its memory. [`disks::Durability`] has the rules of one folder; the membership
 //! drives it.
 //!
 //! - **Changes** (`engine/slots/changes.rs`). A part marks what changes, and copies the latest version of it into the next cut.

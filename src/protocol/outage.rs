@@ -24,7 +24,7 @@ pub(super) const OUTAGES_MAX: usize = 4;
 pub(super) const RANKINGS_MAX: usize = 8;
 
 /// A possible loss: the epoch in which it was detected, and the members whose data may be missing.
-pub type Loss = (Epoch, Vec<NodeId>);
+pub type ReportedLoss = (Epoch, Vec<NodeId>);
 
 /// The members that are missing, and what is needed to find the keys that may have their latest version only there.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -49,25 +49,28 @@ use std::convert::Infallible;
 use super::defect::Defect;
 use super::disks::Checkpoint;
 use super::engine::{
-    self, Answer, CheckpointEnd, Engine, Msg, Ran, Records, RecoveredRecords, Request, Walk,
+    self, CallAnswer, CheckpointEnd, CompactionShare, Engine, Msg, Ran, RecordSink,
+    RecoveredRecords, Request,
 };
 use super::types::{Epoch, Key, NodeId};
 use super::view::View;
 use casts::{Casts, Unbacked};
-use early::Early;
+use early::EarlyFrames;
 use out::Out;
 use ringer::TimerDispatcher;
 use stateless::Stateless;
 use watchers::Watchers;
 
-pub use backup::{Backup, Change, Failure, LastWords, Retry};
+pub use backup::{Backup, FailureKind, FinalSnapshot, Retry, StateChange};
 pub use effect::{Cast, Deadline, Effect};
-pub use exchange::{Links, OpenLinks};
-pub use frame::{Arrived, Copies, FRAME_BYTES, FrameWriter, Head, Read, Taken};
+pub use exchange::{FrameLinks, OpenLinks};
+pub use frame::{
+    FRAME_BYTES, FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies, ShardFrame,
+};
 pub use input::{Input, Leased};
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
-pub use watchers::ASKED_AGAIN_MS;
+pub use watchers::WATCH_POLL_MS;
 
 /// One shard of the key space on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -76,15 +79,15 @@ pub struct Shard {
     settings: Settings,
     engine: Engine,
     out: Out,
-    early: Early,
+    early: EarlyFrames,
     casts: Casts,
     watchers: Watchers,
     timers: TimerDispatcher,
     stateless: Stateless,
     /// The epoch in which it is this shard's turn to send its possible poison messages.
-    turn: Option<Epoch>,
+    probation_turn: Option<Epoch>,
     /// The peers that were sent our view, or asked for theirs, since the last tick.
-    told: Vec<NodeId>,
+    view_exchanged_with: Vec<NodeId>,
     /// The records recovered from disk, for the next view.
     recovered: Option<Box<RecoveredRecords>>,
 }
@@ -95,13 +98,13 @@ impl Shard {
         Self {
             engine: settings.engine(me.clone(), view),
             out: Out::new(settings.bytes_max),
-            early: Early::default(),
+            early: EarlyFrames::default(),
             casts: Casts::default(),
             watchers: Watchers::default(),
             timers: TimerDispatcher::default(),
             stateless: Stateless::default(),
-            turn: None,
-            told: Vec::new(),
+            probation_turn: None,
+            view_exchanged_with: Vec::new(),
             recovered: None,
             me,
             settings,
@@ -165,15 +168,24 @@ impl Shard {
                 gen_,
                 ver,
             } => self.hold(leased, key, Unbacked::handler(gen_, ver, token)),
-            Input::LastWords { key, gen_, words } => {
-                self.engine.remember((&key, gen_), words.ver, words.data);
+            Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            } => {
+                self.engine
+                    .remember((&key, gen_), snapshot.ver, snapshot.data);
             }
             Input::Exited { key, gen_, again } => {
-                self.stateless.look_at(&key, &self.engine);
+                self.stateless.recheck(&key, &self.engine);
                 self.step(leased, engine::Input::Exited { key, gen_, again });
             }
             Input::Restart { key, gen_ } => self.step(leased, engine::Input::Restart { key, gen_ }),
-            Input::Passivate { key, gen_, words } => self.passivate(leased, key, gen_, words),
+            Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            } => self.passivate(leased, key, gen_, snapshot),
             Input::Move { key, gen_, to } => {
                 self.step(leased, engine::Input::Move { key, gen_, to })
             }
@@ -195,7 +207,7 @@ impl Shard {
             Input::Purged(epoch) => self.engine.record_purged(epoch),
             Input::Reset { me, view } => self.reset(me, view),
             Input::Synced(epoch) => {
-                self.turn = Some(epoch);
+                self.probation_turn = Some(epoch);
                 self.step(leased, engine::Input::Synced(epoch));
             }
             Input::Leased => {
@@ -204,7 +216,7 @@ impl Shard {
             }
             Input::Refuse => self.step(leased, engine::Input::Refuse),
             Input::Quiesce => self.step(leased, engine::Input::Quiesce),
-            Input::Mute => self.timers.mute(),
+            Input::StopTimers => self.timers.stop(),
 
             Input::Tick { now_ms } => self.tick(leased, now_ms),
             Input::Repair => self.step(leased, engine::Input::Repair),
@@ -218,10 +230,10 @@ impl Shard {
     /// # Errors
     /// Returns the error of the first message that cannot be deserialized. The messages before it
     /// may have taken effect.
-    pub fn take_in<'a, E>(
+    pub fn receive_frame<'a, E>(
         &mut self,
         lease: Leased,
-        frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+        frame: ShardFrame<'_, impl IntoIterator<Item = Result<FrameMessage<'a>, E>>>,
     ) -> Result<(), E> {
         if frame.cluster != self.engine.view().cluster {
             return self.early.keep(frame);
@@ -236,10 +248,10 @@ impl Shard {
             }
             self.casts.release_of(key, engine, leased, &mut out.effects);
             if let Some(notice) = self.watchers.notice_of(key, engine) {
-                notice.tell(&self.me, engine.view(), out);
+                notice.send(&self.me, engine.view(), out);
             }
         };
-        let read = receipt::take_in(&mut self.engine, &mut self.out, leased, frame, on_ack);
+        let read = receipt::receive_frame(&mut self.engine, &mut self.out, leased, frame, on_ack);
         self.follow_up();
         read
     }
@@ -255,9 +267,9 @@ impl Shard {
     /// and the frame's header. The later the driver asks, the larger the batch.
     pub fn next_frame(
         &mut self,
-        links: &mut impl Links,
+        links: &mut impl FrameLinks,
         frame: &mut impl FrameWriter,
-    ) -> Option<(&NodeId, Head)> {
+    ) -> Option<(&NodeId, FrameHead)> {
         self.out.exchange.next_frame(&self.engine, links, frame)
     }
 
@@ -271,7 +283,7 @@ impl Shard {
 
     /// Begins a checkpoint, unless it is meant for another incarnation of the node.
     /// [`Engine::is_checkpointing`] reports whether it began.
-    pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<Walk>) {
+    pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<CompactionShare>) {
         if checkpoint.incarnation == self.me.incarnation {
             let numbers = (checkpoint.number, checkpoint.released);
             self.engine
@@ -281,7 +293,7 @@ impl Shard {
 
     /// Copies a few records of the checkpoint in progress. Returns its outcome once no records are
     /// left.
-    pub fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
+    pub fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
         self.engine.copy_next(to)
     }
 
@@ -335,9 +347,9 @@ impl Shard {
             None => engine.ran(leased, (&key, gen_), ran, out),
         }
         if is_change && let Some(notice) = self.watchers.changed(&key, &self.engine) {
-            notice.tell(&self.me, self.engine.view(), &mut self.out);
+            notice.send(&self.me, self.engine.view(), &mut self.out);
         }
-        if is_direct_read && let Some(ver) = self.engine.settled_at(&key) {
+        if is_direct_read && let Some(ver) = self.engine.readable_version(&key) {
             self.out
                 .effects
                 .push_back(Effect::Readable { key, gen_, ver });
@@ -355,17 +367,20 @@ impl Shard {
         self.casts
             .release(&self.engine, leased, &mut self.out.effects);
         for notice in self.watchers.take_notices(&self.engine) {
-            notice.tell(&self.me, self.engine.view(), &mut self.out);
+            notice.send(&self.me, self.engine.view(), &mut self.out);
         }
     }
 
-    fn passivate(&mut self, leased: bool, key: Key, gen_: Epoch, words: Option<LastWords>) {
+    fn passivate(&mut self, leased: bool, key: Key, gen_: Epoch, snapshot: Option<FinalSnapshot>) {
         if self.keeps_active(&key) {
             return;
         }
         let is_moving = self.engine.is_moving(&key);
         // The engine rejects the final snapshot unless it has seen all outcomes of the actor.
-        if words.is_none_or(|words| self.engine.remember((&key, gen_), words.ver, words.data)) {
+        if snapshot.is_none_or(|snapshot| {
+            self.engine
+                .remember((&key, gen_), snapshot.ver, snapshot.data)
+        }) {
             self.step(
                 leased,
                 engine::Input::Passivate {
@@ -373,17 +388,17 @@ impl Shard {
                     gen_,
                 },
             );
-            self.stateless.look_at(&key, &self.engine);
+            self.stateless.recheck(&key, &self.engine);
         }
-        let tells = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
-        if tells && !self.engine.is_moving(&key) {
+        let notifies = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
+        if notifies && !self.engine.is_moving(&key) {
             let notice = self.watchers.moved(&key);
-            notice.tell(&self.me, self.engine.view(), &mut self.out);
+            notice.send(&self.me, self.engine.view(), &mut self.out);
         }
     }
 
     fn install(&mut self, lease: Leased, view: View, left: Vec<NodeId>) {
-        self.turn = None;
+        self.probation_turn = None;
         self.out.exchange.clear();
         self.engine.record_leavers(left);
         let leased = lease.is_in(&view);
@@ -397,33 +412,33 @@ impl Shard {
         self.out.exchange.keep_members(self.engine.view());
         self.release(lease.is_in(self.engine.view()));
         for frame in self.early.take() {
-            let Ok(()) = self.take_in::<Infallible>(lease, frame.arrived());
+            let Ok(()) = self.receive_frame::<Infallible>(lease, frame.arrived());
         }
     }
 
     /// Resets the shard for a new incarnation, and fails all pending requests of the old one.
     fn reset(&mut self, me: NodeId, view: View) {
-        let mut over = std::mem::replace(self, Self::new(me, view, self.settings));
-        self.out.effects = std::iter::from_fn(|| over.next_effect()).collect();
-        over.casts.abandon(&mut self.out.effects);
-        for (token, maybe) in over.engine.into_pending_tokens() {
+        let mut previous = std::mem::replace(self, Self::new(me, view, self.settings));
+        self.out.effects = std::iter::from_fn(|| previous.next_effect()).collect();
+        previous.casts.abandon(&mut self.out.effects);
+        for (token, maybe) in previous.engine.into_pending_tokens() {
             let answer = if maybe {
-                Answer::Unknown
+                CallAnswer::Unknown
             } else {
-                Answer::NotServing
+                CallAnswer::NotServing
             };
-            if !over.timers.answered(token) {
+            if !previous.timers.answered(token) {
                 self.out.effects.push_back(Effect::Answer { token, answer });
             }
         }
     }
 
     fn tick(&mut self, leased: bool, now_ms: u64) {
-        self.told.clear();
+        self.view_exchanged_with.clear();
         self.out.exchange.tick(&mut self.out.effects);
         self.out.hints.tick();
         self.watchers.tick();
-        for (token, key) in self.timers.take_overdue(self.settings.patience_ticks) {
+        for (token, key) in self.timers.take_overdue(self.settings.timeout_ticks) {
             self.step(leased, engine::Input::Cancel { key, token });
         }
         self.step(leased, engine::Input::Tick);
@@ -448,7 +463,7 @@ impl Shard {
     fn follow_up(&mut self) {
         self.interpret_all();
         if let Some(epoch) = self
-            .turn
+            .probation_turn
             .take_if(|_| !self.engine.has_requests_on_probation())
         {
             self.out.effects.push_back(Effect::TurnOver(epoch));
@@ -493,13 +508,15 @@ impl Shard {
                 Effect::Stop { key, gen_ }
             }
             Of::Changed(key) => Effect::Changed(key),
-            Of::ShowView(peer) | Of::WantView(peer) if self.told.contains(&peer) => return,
+            Of::ShowView(peer) | Of::WantView(peer) if self.view_exchanged_with.contains(&peer) => {
+                return;
+            }
             Of::ShowView(peer) => {
-                self.told.push(peer.clone());
+                self.view_exchanged_with.push(peer.clone());
                 Effect::ShowView(peer)
             }
             Of::WantView(peer) => {
-                self.told.push(peer.clone());
+                self.view_exchanged_with.push(peer.clone());
                 Effect::WantView(peer)
             }
             Of::Progress(epoch, progress) => Effect::Progress(epoch, progress),
@@ -561,7 +578,7 @@ impl Shard {
         self.out.exchange.tidy(|outbox| _ = outbox.was_expected());
         self.set_hint(key, None);
         self.stateless = Stateless::default();
-        self.turn = None;
-        self.told.clear();
+        self.probation_turn = None;
+        self.view_exchanged_with.clear();
     }
 }

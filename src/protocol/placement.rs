@@ -23,7 +23,7 @@ use smallvec::SmallVec;
 use super::defect::{Defect, Planted};
 use super::outage::Ranking;
 use super::site::{Distance, Site};
-use super::types::{Hosts, Key, Kind, NodeId};
+use super::types::{ActorKind, Hosts, Key, NodeId};
 use super::view::View;
 
 /// How many members [`Placement::first`] finds without an allocation.
@@ -33,7 +33,7 @@ const FIRST_INLINE: usize = 4;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Placement {
     /// The active members in the order of the view.
-    active: Vec<Place>,
+    active: Vec<RankedMember>,
     /// Whether all members report their site.
     has_sites: bool,
     /// Whether some members are closer to each other than others.
@@ -42,7 +42,7 @@ pub struct Placement {
 
 /// An active member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Place {
+struct RankedMember {
     /// The hash of the member's name.
     seed: u64,
     id: NodeId,
@@ -50,7 +50,7 @@ struct Place {
     site: Site,
 }
 
-impl Place {
+impl RankedMember {
     fn new(id: &NodeId, hosts: Hosts, site: Option<Site>) -> Self {
         Self {
             seed: xxhash_rust::xxh3::xxh3_64(id.name.as_str().as_bytes()),
@@ -66,7 +66,7 @@ impl Placement {
     pub fn of(view: &View) -> Self {
         let members = view.members.iter();
         let active = members.filter(|member| !view.leaving.contains(&member.id));
-        let active = active.map(|it| Place::new(&it.id, it.hosts.clone(), it.site));
+        let active = active.map(|it| RankedMember::new(&it.id, it.hosts.clone(), it.site));
         let has_sites = view.members.iter().all(|member| member.site.is_some());
         Self::new(active.collect(), has_sites)
     }
@@ -74,12 +74,12 @@ impl Placement {
     /// The placement of an earlier view. It does not know which member hosted which actor type.
     pub fn of_ranking(ranking: &Ranking) -> Self {
         let members = ranking.members.iter();
-        let active = members.map(|(id, site)| Place::new(id, Hosts::ALL, *site));
+        let active = members.map(|(id, site)| RankedMember::new(id, Hosts::ALL, *site));
         let has_sites = ranking.members.iter().all(|(_, site)| site.is_some());
         Self::new(active.collect(), has_sites)
     }
 
-    fn new(active: Vec<Place>, has_sites: bool) -> Self {
+    fn new(active: Vec<RankedMember>, has_sites: bool) -> Self {
         Self {
             is_uneven: has_sites && is_uneven(&active),
             has_sites,
@@ -128,7 +128,7 @@ impl Placement {
     /// The `count` members that rank first for the key with this hash. If all members are equally
     /// far apart, this takes one pass and no allocation: most callers want few members, and a new
     /// view asks for every key.
-    pub fn first(&self, hash: u64, count: usize) -> First<'_> {
+    pub fn first(&self, hash: u64, count: usize) -> TopRanked<'_> {
         if self.is_uneven {
             return self.farthest(hash, count);
         }
@@ -147,10 +147,10 @@ impl Placement {
     }
 
     /// Like [`first`](Self::first), for members that are not equally far apart.
-    fn farthest(&self, hash: u64, count: usize) -> First<'_> {
+    fn farthest(&self, hash: u64, count: usize) -> TopRanked<'_> {
         let left = self.scores(hash).map(|score| (Distance::Apart, score));
         let mut left: SmallVec<[(Distance, Score); 2 * FIRST_INLINE]> = left.collect();
-        let mut first = First::new();
+        let mut first = TopRanked::new();
         while first.len() < count
             && let Some(next) = (0..left.len()).max_by_key(|at| left[*at])
         {
@@ -200,12 +200,12 @@ impl Placement {
     }
 
     /// The member that has this score.
-    fn place_of(&self, score: Score) -> &Place {
+    fn place_of(&self, score: Score) -> &RankedMember {
         &self.active[(score & POSITION) as usize]
     }
 
     /// Whether `id` is an active member that hosts this actor type.
-    pub fn hosts(&self, id: &NodeId, kind: Kind) -> bool {
+    pub fn hosts(&self, id: &NodeId, kind: ActorKind) -> bool {
         let mut active = self.active.iter();
         active.any(|place| place.id == *id && place.hosts.has(kind))
     }
@@ -236,10 +236,10 @@ impl Placement {
     /// The [`keepers`](Self::keepers) of a key whose first `backups + 1` members are `first`.
     pub fn keepers_among<'a>(
         &self,
-        mut first: First<'a>,
+        mut first: TopRanked<'a>,
         owner: &NodeId,
         backups: usize,
-    ) -> First<'a> {
+    ) -> TopRanked<'a> {
         first.retain(|id| *id != owner);
         if first.len() > backups && !self.needs_last(&first, owner) {
             first.truncate(backups);
@@ -290,10 +290,10 @@ impl Placement {
 }
 
 /// The first members in a ranking.
-pub type First<'a> = SmallVec<[&'a NodeId; FIRST_INLINE]>;
+pub type TopRanked<'a> = SmallVec<[&'a NodeId; FIRST_INLINE]>;
 
 /// Whether some members are closer to each other than others.
-fn is_uneven(active: &[Place]) -> bool {
+fn is_uneven(active: &[RankedMember]) -> bool {
     let after = |at: usize| active[at + 1..].iter();
     let pairs = active.iter().enumerate();
     let mut distances =
@@ -375,7 +375,7 @@ mod tests {
     }
 
     fn keys() -> impl Iterator<Item = Key> {
-        (0..KEYS).map(|n| Key::new(Kind(7), format!("player{n}")))
+        (0..KEYS).map(|n| Key::new(ActorKind(7), format!("player{n}")))
     }
 
     /// How many keys have another home under `b` than under `a`.
@@ -390,7 +390,7 @@ mod tests {
 
         #[test]
         fn owner_and_keeper_never_share_a_node(nodes in 1..9_usize, backups in 1..4_usize, name in "[a-z]{1,8}") {
-            let (placement, key) = (placement(0..nodes, 1), Key::new(Kind(7), name));
+            let (placement, key) = (placement(0..nodes, 1), Key::new(ActorKind(7), name));
             for owner in placement.ranked(&key) {
                 let keepers: Vec<_> = placement.keepers(&key, owner, backups).collect();
                 prop_assert!(!keepers.contains(&owner));
@@ -404,7 +404,7 @@ mod tests {
             backups in 1..4_usize,
             name in "[a-z]{1,8}",
         ) {
-            let (placement, key) = (on_machines(&machines), Key::new(Kind(7), name));
+            let (placement, key) = (on_machines(&machines), Key::new(ActorKind(7), name));
             let home = placement.home(&key);
             for owner in placement.ranked(&key) {
                 let first = placement.keepers(&key, owner, backups).next();
@@ -418,7 +418,7 @@ mod tests {
             backups in 1..4_usize,
             name in "[a-z]{1,8}",
         ) {
-            let (placement, key) = (on_machines(&machines), Key::new(Kind(7), name));
+            let (placement, key) = (on_machines(&machines), Key::new(ActorKind(7), name));
             let nodes = machines.len();
             let top: Vec<_> = placement.top(&key, backups).collect();
             prop_assert_eq!(top.len(), (backups + 1).min(nodes));
@@ -450,7 +450,7 @@ mod tests {
             backups in 1..4_usize,
             name in "[a-z]{1,8}",
         ) {
-            let (placement, key) = (on_machines(&machines), Key::new(Kind(7), name));
+            let (placement, key) = (on_machines(&machines), Key::new(ActorKind(7), name));
             let all: Vec<&NodeId> = placement.active().collect();
             let all_sites = sites(&placement, &all);
             let owners = all.iter().map(|owner| {
@@ -466,7 +466,7 @@ mod tests {
                     prop_assert!(count(&sites, name) >= count(&all_sites, name).min(backups + 1));
                 }
                 // The loss of all nodes with a copy never counts as one that the backups cover.
-                prop_assert!(!super::super::site::stands(backups, &sites, &all_sites));
+                prop_assert!(!super::super::site::survives(backups, &sites, &all_sites));
             }
         }
 
@@ -476,7 +476,7 @@ mod tests {
             backups in 1..4_usize,
             name in "[a-z]{1,8}",
         ) {
-            let key = Key::new(Kind(7), name);
+            let key = Key::new(ActorKind(7), name);
             let (before, after) = (on_machines(&machines[..machines.len() - 1]), on_machines(&machines));
             let newcomer = NodeId::new(format!("n{}@host", machines.len() - 1), 1);
             for owner in before.active() {
@@ -489,14 +489,14 @@ mod tests {
 
         #[test]
         fn a_new_incarnation_of_a_node_has_the_rank_of_the_old_one(nodes in 1..9_usize, name in "[a-z]{1,8}") {
-            let (old, new, key) = (placement(0..nodes, 1), placement(0..nodes, 2), Key::new(Kind(7), name));
+            let (old, new, key) = (placement(0..nodes, 1), placement(0..nodes, 2), Key::new(ActorKind(7), name));
             let names = |p: &Placement| p.ranked(&key).map(|id| id.name.clone()).collect::<Vec<_>>();
             prop_assert_eq!(names(&old), names(&new));
         }
 
         #[test]
         fn a_loss_does_not_reorder_the_others(nodes in 2..9_usize, lost in 0..8_usize, name in "[a-z]{1,8}") {
-            let (whole, key) = (placement(0..nodes, 1), Key::new(Kind(7), name));
+            let (whole, key) = (placement(0..nodes, 1), Key::new(ActorKind(7), name));
             let lost = NodeId::new(format!("n{}@host", lost % nodes), 1);
             let mut survivors = whole.clone();
             survivors.active.retain(|place| place.id != lost);
@@ -539,7 +539,7 @@ mod tests {
         }
         for name in (0..100).map(|n| n.to_string()) {
             for (kind, hosts) in [("shop", 4), ("chat", 2), ("todo", 0)] {
-                let key = Key::new(Kind::of(kind), name.as_str());
+                let key = Key::new(ActorKind::of(kind), name.as_str());
                 let ranked = placement.ranked(&key);
                 let hosting: Vec<_> = ranked
                     .filter(|id| placement.hosts(id, key.kind()))
@@ -552,7 +552,7 @@ mod tests {
 
     #[test]
     fn nobody_keeps_anything_where_nobody_is() {
-        let (placement, key) = (placement(0..0, 1), Key::new(Kind(7), "x"));
+        let (placement, key) = (placement(0..0, 1), Key::new(ActorKind(7), "x"));
         assert!(placement.is_empty());
         assert_eq!(placement.home(&key), None);
         assert_eq!(placement.top(&key, 1).count(), 0);

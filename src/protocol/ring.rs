@@ -67,7 +67,7 @@ pub const DEDUP_WINDOW_LEN: usize = 32;
 
 /// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
 /// from an unlisted node counts as possibly executed.
-const FORGOTTEN_MAX: usize = 64;
+const EVICTED_NODES_MAX: usize = 64;
 
 /// How many bytes of short replies are kept. The limit exists because the window is backed up with
 /// every write.
@@ -89,19 +89,19 @@ pub(crate) fn is_long(reply: usize) -> bool {
 /// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
 /// the length of the reply, and the reply.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
-#[serde(try_from = "Written")]
+#[serde(try_from = "SerializedWindow")]
 pub struct DedupWindow {
     /// Oldest first.
     entries: Vec<u8>,
     /// None if no reply was evicted that may still be asked for. This must be the last field: it is
     /// large, and rarely changes.
-    past: Option<Box<Past>>,
+    evicted: Option<Box<EvictedIds>>,
 }
 
 /// The ids of requests whose replies were evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(from = "(Vec<RequestId>, OldIds)")]
-struct Past {
+struct EvictedIds {
     /// For each node, the latest id whose reply was evicted.
     of_nodes: Vec<RequestId>,
     of_clients: OldIds,
@@ -136,15 +136,15 @@ const _: () = assert!(SPAN_MAX < FORWARDED);
 /// it needs no length prefix, which would have to be moved into place with each write. Later
 /// releases add their data as fields of the snapshot.
 #[derive(Deserialize)]
-struct Written(Blob, Option<Box<Past>>);
+struct SerializedWindow(Blob, Option<Box<EvictedIds>>);
 
 /// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is truncated.
 #[inline]
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
-    growing::next(bytes)?;
-    let has_past = growing::number(bytes)? > 0;
-    if has_past {
-        let of_nodes = usize::try_from(growing::number(bytes)?).ok()?;
+    growing::take_prefixed(bytes)?;
+    let has_evicted = growing::take_varint(bytes)? > 0;
+    if has_evicted {
+        let of_nodes = usize::try_from(growing::take_varint(bytes)?).ok()?;
         *bytes = bytes.get(of_nodes.checked_mul(size_of::<RequestId>())?..)?;
         old_ids::skip(bytes)?;
     }
@@ -153,17 +153,17 @@ pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
 
 impl Serialize for DedupWindow {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (Raw(&self.entries), &self.past).serialize(to)
+        (Raw(&self.entries), &self.evicted).serialize(to)
     }
 }
 
-impl Serialize for Past {
+impl Serialize for EvictedIds {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         (&self.of_nodes, &self.of_clients).serialize(to)
     }
 }
 
-impl From<(Vec<RequestId>, OldIds)> for Past {
+impl From<(Vec<RequestId>, OldIds)> for EvictedIds {
     fn from((of_nodes, of_clients): (Vec<RequestId>, OldIds)) -> Self {
         Self {
             of_nodes,
@@ -172,11 +172,13 @@ impl From<(Vec<RequestId>, OldIds)> for Past {
     }
 }
 
-impl TryFrom<Written> for DedupWindow {
+impl TryFrom<SerializedWindow> for DedupWindow {
     type Error = &'static str;
 
     /// Accepts a window from a peer if all its entries are complete.
-    fn try_from(Written(entries, past): Written) -> Result<Self, &'static str> {
+    fn try_from(
+        SerializedWindow(entries, evicted): SerializedWindow,
+    ) -> Result<Self, &'static str> {
         let mut remaining = &*entries;
         while !remaining.is_empty() {
             remaining = first_of(remaining)
@@ -185,14 +187,14 @@ impl TryFrom<Written> for DedupWindow {
         }
         Ok(Self {
             entries: entries.to_vec(),
-            past,
+            evicted,
         })
     }
 }
 
 /// A remembered request.
 #[derive(Clone, Copy)]
-struct Entry<'a> {
+struct DedupEntry<'a> {
     /// The id from the client.
     once: Option<RequestId>,
     /// The id from a node.
@@ -202,7 +204,7 @@ struct Entry<'a> {
     reply: &'a [u8],
 }
 
-impl Entry<'_> {
+impl DedupEntry<'_> {
     /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
     /// first byte.
     fn has_failed(&self) -> bool {
@@ -221,7 +223,7 @@ impl Entry<'_> {
 }
 
 /// Splits off the first entry. `None` if there is no complete one.
-fn first_of(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
+fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
     let (id, remaining) = entries.split_first_chunk::<16>()?;
     let (span, mut remaining) = remaining.split_first_chunk::<2>()?;
     let (id, span) = (RequestId::from(*id), u16::from_le_bytes(*span));
@@ -241,7 +243,7 @@ fn first_of(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
         (length, remaining) = (u32::from_le_bytes(*long), after);
     }
     let (reply, remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
-    let entry = Entry {
+    let entry = DedupEntry {
         once,
         id,
         span,
@@ -252,7 +254,7 @@ fn first_of(entries: &[u8]) -> Option<(Entry<'_>, &[u8])> {
 
 /// The result of looking up a request in the dedup window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Known<'a> {
+pub enum DedupResult<'a> {
     /// The request was not executed yet, so it may be executed now.
     New,
     /// The request was executed, with this reply.
@@ -264,7 +266,7 @@ pub enum Known<'a> {
 
 impl DedupWindow {
     /// Looks up a request, to decide whether it may be executed.
-    pub fn judge(&self, ids: Ids, planted: Planted) -> Known<'_> {
+    pub fn lookup(&self, ids: Ids, planted: Planted) -> DedupResult<'_> {
         let mut is_over = false;
         for entry in self.entries() {
             let is_it = match ids.once {
@@ -272,50 +274,52 @@ impl DedupWindow {
                 None => entry.once.is_none() && ids.id.is_some() && entry.id == ids.id,
             };
             if is_it {
-                return Known::Replied(entry.reply);
+                return DedupResult::Replied(entry.reply);
             }
             is_over |= ids.id.is_some_and(|id| entry.is_after(id));
         }
         let is_old = || self.has_failed(ids).is_some() && !planted.has(Defect::IdForgottenEarly);
         let is_over = is_over && !planted.has(Defect::LateRequest);
         if is_over || self.may_have_forgotten(ids) || is_old() {
-            return Known::Forgotten;
+            return DedupResult::Forgotten;
         }
-        Known::New
+        DedupResult::New
     }
 
-    /// Whether a client's request failed, given that its reply is [evicted](Known::Forgotten). None
+    /// Whether a client's request failed, given that its reply is [evicted](DedupResult::Forgotten). None
     /// if it is unknown whether the request was executed.
     pub fn has_failed(&self, ids: Ids) -> Option<bool> {
-        self.past.as_ref()?.of_clients.has_failed(ids.once?)
+        self.evicted.as_ref()?.of_clients.has_failed(ids.once?)
     }
 
     /// Whether a request that is not in the window may have been executed.
     fn may_have_forgotten(&self, Ids { id, again, .. }: Ids) -> bool {
         // A node gives an id to each request that it forwards, unless it has handled the request before.
         let Some(id) = id else { return again };
-        let Some(past) = &self.past else { return false };
-        match past.latest_of_node(id) {
-            Some(at) => id.number() <= past.of_nodes[at].number(),
-            None => again && past.of_nodes.len() >= FORGOTTEN_MAX,
+        let Some(evicted) = &self.evicted else {
+            return false;
+        };
+        match evicted.latest_of_node(id) {
+            Some(at) => id.number() <= evicted.of_nodes[at].number(),
+            None => again && evicted.of_nodes.len() >= EVICTED_NODES_MAX,
         }
     }
 
     /// Advances the clock to this Unix time in milliseconds, and drops expired client ids. A window
     /// whose clock is never advanced drops them only when there are too many.
-    pub fn pass(&mut self, now: u64) {
-        if let Some(past) = &mut self.past {
-            past.of_clients.pass(now);
-            if past.of_nodes.is_empty() && past.of_clients.is_empty() {
-                self.past = None;
+    pub fn advance_clock(&mut self, now: u64) {
+        if let Some(evicted) = &mut self.evicted {
+            evicted.of_clients.advance_clock(now);
+            if evicted.of_nodes.is_empty() && evicted.of_clients.is_empty() {
+                self.evicted = None;
             }
         }
     }
 
     /// Whether the window has ids that can expire, so that its clock must be advanced.
-    pub fn is_aging(&self) -> bool {
-        let past = self.past.as_ref();
-        past.is_some_and(|past| !past.of_clients.is_empty())
+    pub fn has_expiring_ids(&self) -> bool {
+        let evicted = self.evicted.as_ref();
+        evicted.is_some_and(|evicted| !evicted.of_clients.is_empty())
     }
 
     /// Remembers the reply to a new request, if the request has an id. Evicts the replies that its
@@ -328,15 +332,16 @@ impl DedupWindow {
         if once.or(id).is_none() {
             return;
         }
-        let now = Entry {
+        let now = DedupEntry {
             once,
             id,
             span,
             reply,
         };
         // A client may retry under its own id, even if its node has received the reply.
-        let is_heard =
-            |entry: &Entry<'_>| entry.once.is_none() && entry.id.is_some_and(|id| now.is_after(id));
+        let is_acknowledged = |entry: &DedupEntry<'_>| {
+            entry.once.is_none() && entry.id.is_some_and(|id| now.is_after(id))
+        };
         // Short replies evict only short ones, and long replies only long ones.
         let of_like = |len: usize| match is_long(len) == is_long(reply.len()) {
             true => len,
@@ -346,28 +351,28 @@ impl DedupWindow {
             true => 0,
             false => DEDUP_BYTES_MAX - reply.len(),
         };
-        let (mut count, mut bytes, mut heard) = (0, 0, false);
+        let (mut count, mut bytes, mut has_acknowledged) = (0, 0, false);
         for entry in self.entries() {
-            if is_heard(&entry) {
-                heard = true;
+            if is_acknowledged(&entry) {
+                has_acknowledged = true;
             } else {
                 count += usize::from(entry.once.is_some() == once.is_some());
                 bytes += of_like(entry.reply.len());
             }
         }
-        if heard {
-            self.retain(|entry| !is_heard(&entry));
+        if has_acknowledged {
+            self.retain(|entry| !is_acknowledged(&entry));
         }
         // A loop, since a window from a peer may have more entries than it should.
         while count >= most
             && let Some(forgotten) =
-                self.forget_oldest(|entry| entry.once.is_some() == once.is_some())
+                self.evict_oldest(|entry| entry.once.is_some() == once.is_some())
         {
             count -= 1;
             bytes -= of_like(forgotten);
         }
         while bytes > room
-            && let Some(forgotten) = self.forget_oldest(|entry| of_like(entry.reply.len()) > 0)
+            && let Some(forgotten) = self.evict_oldest(|entry| of_like(entry.reply.len()) > 0)
         {
             bytes -= forgotten;
         }
@@ -375,18 +380,18 @@ impl DedupWindow {
     }
 
     /// Evicts the oldest reply of a sort, and records its ids. Returns the length of the reply.
-    fn forget_oldest(&mut self, is_of_sort: impl Fn(&Entry<'_>) -> bool) -> Option<usize> {
+    fn evict_oldest(&mut self, is_of_sort: impl Fn(&DedupEntry<'_>) -> bool) -> Option<usize> {
         let mut remaining = &self.entries[..];
         loop {
             let from = self.entries.len() - remaining.len();
             let (entry, younger) = first_of(remaining)?;
             if is_of_sort(&entry) {
-                let past = self.past.get_or_insert_default();
+                let evicted = self.evicted.get_or_insert_default();
                 if let Some(id) = entry.id {
-                    past.forget_node(id);
+                    evicted.forget_node(id);
                 }
                 if let Some(once) = entry.once {
-                    past.of_clients.push(once, entry.has_failed());
+                    evicted.of_clients.push(once, entry.has_failed());
                 }
                 let forgotten = entry.reply.len();
                 let to = self.entries.len() - younger.len();
@@ -397,7 +402,7 @@ impl DedupWindow {
         }
     }
 
-    fn push(&mut self, entry: Entry<'_>) {
+    fn push(&mut self, entry: DedupEntry<'_>) {
         let (first, second, span) = match (entry.once, entry.id) {
             (Some(once), None) => (once, None, OF_CLIENT),
             (Some(once), Some(id)) => (once, Some(id), FORWARDED),
@@ -429,10 +434,11 @@ impl DedupWindow {
             // A long reply replaces the other long ones.
             return self.weight_with(0) - self.long_bytes() + reply;
         }
-        let of_past =
-            |past: &Past| past.of_nodes.len() * size_of::<RequestId>() + past.of_clients.weight();
-        let past = self.past.as_deref().map_or(0, of_past);
-        past + self.entries.len() + reply + OVERHEAD
+        let of_evicted = |evicted: &EvictedIds| {
+            evicted.of_nodes.len() * size_of::<RequestId>() + evicted.of_clients.weight()
+        };
+        let evicted = self.evicted.as_deref().map_or(0, of_evicted);
+        evicted + self.entries.len() + reply + OVERHEAD
     }
 
     /// The total size of the long replies.
@@ -442,7 +448,7 @@ impl DedupWindow {
     }
 
     /// Keeps only the entries for which `keep` is true.
-    fn retain(&mut self, keep: impl Fn(Entry<'_>) -> bool) {
+    fn retain(&mut self, keep: impl Fn(DedupEntry<'_>) -> bool) {
         let (mut from, mut to) = (0, 0);
         while let Some((entry, remaining)) = first_of(&self.entries[from..]) {
             let next = self.entries.len() - remaining.len();
@@ -471,7 +477,7 @@ impl DedupWindow {
             .filter_map(|entry| Some((entry.once.or(entry.id)?, entry.reply)))
     }
 
-    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+    fn entries(&self) -> impl Iterator<Item = DedupEntry<'_>> {
         let mut remaining = &self.entries[..];
         std::iter::from_fn(move || {
             let (entry, younger) = first_of(remaining)?;
@@ -481,7 +487,7 @@ impl DedupWindow {
     }
 }
 
-impl Past {
+impl EvictedIds {
     /// The index of the latest evicted id from the same node.
     fn latest_of_node(&self, id: RequestId) -> Option<usize> {
         let mut latest = self.of_nodes.iter();
@@ -493,7 +499,7 @@ impl Past {
             Some(at) => self.of_nodes[at] = self.of_nodes[at].max(id),
             None => {
                 // A loop, since a window from a peer may have more entries than it should.
-                while self.of_nodes.len() >= FORGOTTEN_MAX {
+                while self.of_nodes.len() >= EVICTED_NODES_MAX {
                     self.of_nodes.remove(0);
                 }
                 self.of_nodes.push(id);

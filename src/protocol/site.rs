@@ -57,8 +57,8 @@ impl Site {
 /// An actor has at least `backups + 1` copies, spread over as many machines and zones as possible:
 /// see `placement.rs`. So it survives the loss of up to `backups` whole machines or whole zones, as
 /// long as one remains.
-pub fn stands(backups: usize, gone: &[Site], all: &[Site]) -> bool {
-    let stands = |domain: fn(&Site) -> Site| {
+pub fn survives(backups: usize, gone: &[Site], all: &[Site]) -> bool {
+    let survives = |domain: fn(&Site) -> Site| {
         let count = |sites: &[Site]| sites.iter().map(domain).collect::<BTreeSet<_>>().len();
         count(gone) <= backups && count(gone) < count(all)
     };
@@ -66,5 +66,5 @@ pub fn stands(backups: usize, gone: &[Site], all: &[Site]) -> bool {
         machine: 0,
         ..*site
     };
-    stands(|site| *site) || stands(zone)
+    survives(|site| *site) || survives(zone)
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
-use super::growing::{self, Later, is_default};
+use super::growing::{self, UnknownFields, is_default};
 use super::ring::{self, DEDUP_BYTES_MAX, DedupWindow};
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
@@ -16,34 +16,34 @@ pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * DEDUP_BYTES
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The state. This must be the first field, for [`is_tombstone`] and [`due`].
-    pub content: Content<Blob>,
+    pub content: SnapshotContent<Blob>,
     /// The dedup window: the latest requests that the state includes, with their replies. Most of a
     /// large window stays unchanged, and a patch omits the common suffix.
     pub dedup: DedupWindow,
     /// The named timers, the next one first. A node of release 0.2.2 preserves them, but does not
     /// fire them.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub named: Vec<Timer>,
+    pub named: Vec<StoredTimer>,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
-    pub later: Later,
+    pub later: UnknownFields,
 }
 
 /// The state of an actor, as the layer above serializes it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub enum Content<B> {
+pub enum SnapshotContent<B> {
     /// No call has succeeded since the actor was created or deleted.
     #[default]
     Nothing,
     /// The state.
     State(B),
     /// The unnamed timer, and the state.
-    Timed(Timer, B),
+    Timed(StoredTimer, B),
 }
 
 /// A call that an actor has scheduled for itself: see `engine/timers.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Timer {
+pub struct StoredTimer {
     /// The due time, as Unix time in milliseconds. This must be the first field, for [`due`].
     pub due: u64,
     /// The requested delay in milliseconds, or `u64::MAX` if a point in time was requested. This
@@ -66,10 +66,10 @@ pub struct Timer {
     pub first_since: u64,
     /// Unknown fields of later releases.
     #[serde(default)]
-    pub later: Later,
+    pub later: UnknownFields,
 }
 
-impl Timer {
+impl StoredTimer {
     /// A timer that fires at the time `due`, with a requested delay of `after` milliseconds.
     pub fn new(due: u64, after: u64, call: Blob) -> Self {
         Self {
@@ -86,7 +86,7 @@ impl Timer {
     }
 }
 
-impl<B> Content<B> {
+impl<B> SnapshotContent<B> {
     /// The state, if there is one.
     pub fn state(&self) -> Option<&B> {
         match self {
@@ -106,8 +106,9 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
 pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
     let (variant, mut remaining) = snapshot.split_first()?;
     match variant {
-        1 => growing::next(&mut remaining),
-        2 => growing::next(&mut remaining).and_then(|_timer| growing::next(&mut remaining)),
+        1 => growing::take_prefixed(&mut remaining),
+        2 => growing::take_prefixed(&mut remaining)
+            .and_then(|_timer| growing::take_prefixed(&mut remaining)),
         _ => None,
     }
 }
@@ -123,7 +124,7 @@ pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
 }
 
 /// The first timer of a serialized [`Snapshot`].
-pub fn first_timer(snapshot: &[u8]) -> Option<Timer> {
+pub fn first_timer(snapshot: &[u8]) -> Option<StoredTimer> {
     growing::read(first(snapshot)?.1).ok()
 }
 
@@ -131,7 +132,7 @@ pub fn first_timer(snapshot: &[u8]) -> Option<Timer> {
 #[inline]
 fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
     let take = |bytes: &mut &'a [u8]| {
-        let timer = growing::next(bytes)?;
+        let timer = growing::take_prefixed(bytes)?;
         Some((growing::read(timer).ok()?, timer))
     };
     let (variant, mut remaining) = snapshot.split_first()?;
@@ -149,23 +150,23 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
 
 /// Skips a serialized state and dedup window. Returns the named timers, if there are any.
 fn named_after(mut remaining: &[u8]) -> Option<&[u8]> {
-    growing::next(&mut remaining)?;
+    growing::take_prefixed(&mut remaining)?;
     ring::skip(&mut remaining)?;
-    (growing::number(&mut remaining)? > 0).then_some(remaining)
+    (growing::take_varint(&mut remaining)? > 0).then_some(remaining)
 }
 
 /// A [`Snapshot`] that borrows its contents, for serialization.
 #[derive(Debug, Serialize)]
 pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::content`].
-    pub content: Content<Raw<'a>>,
+    pub content: SnapshotContent<Raw<'a>>,
     /// As in [`Snapshot::dedup`].
     pub dedup: &'a DedupWindow,
     /// As in [`Snapshot::named`].
     #[serde(skip_serializing_if = "is_default")]
-    pub named: &'a [&'a Timer],
+    pub named: &'a [&'a StoredTimer],
     /// As in [`Snapshot::later`].
-    pub later: &'a Later,
+    pub later: &'a UnknownFields,
 }
 
 impl SnapshotRef<'_> {
@@ -195,9 +196,9 @@ mod tests {
         let encode = |len| {
             let state = vec![7; len];
             let (content, dedup, later) = (
-                Content::State(Raw(&state)),
+                SnapshotContent::State(Raw(&state)),
                 &DedupWindow::default(),
-                &Later::default(),
+                &UnknownFields::default(),
             );
             SnapshotRef {
                 content,
@@ -220,17 +221,21 @@ mod tests {
         };
         dedup.remember(ids, b"reply", DEDUP_WINDOW_LEN);
         let (state, call) = (&b"state"[..], &b"call"[..]);
-        let timer = Timer::new(1 << 40, 7, call.into());
+        let timer = StoredTimer::new(1 << 40, 7, call.into());
         for (content, is_empty, when) in [
-            (Content::Nothing, true, None),
-            (Content::State(Raw(state)), false, None),
-            (Content::Timed(timer, Raw(state)), false, Some(1 << 40)),
+            (SnapshotContent::Nothing, true, None),
+            (SnapshotContent::State(Raw(state)), false, None),
+            (
+                SnapshotContent::Timed(timer, Raw(state)),
+                false,
+                Some(1 << 40),
+            ),
         ] {
             let snapshot = SnapshotRef {
                 content,
                 dedup: &dedup,
                 named: &[],
-                later: &Later::default(),
+                later: &UnknownFields::default(),
             };
             let mut bytes = Vec::new();
             growing::write(&snapshot, &mut bytes).expect("it serializes");
@@ -246,24 +251,24 @@ mod tests {
 
     #[test]
     fn the_next_timer_is_found_behind_any_dedup_window() {
-        let timer = |due| Timer::new(due, due + 1, Blob::from(b"call"));
+        let timer = |due| StoredTimer::new(due, due + 1, Blob::from(b"call"));
         let mut dedup = DedupWindow::default();
         for n in 0..300 {
             let state = Blob::from(vec![7; n as usize]);
             for (content, named, next) in [
-                (Content::State(state.clone()), vec![], None),
+                (SnapshotContent::State(state.clone()), vec![], None),
                 (
-                    Content::State(state.clone()),
+                    SnapshotContent::State(state.clone()),
                     vec![timer(500), timer(700)],
                     Some(500),
                 ),
                 (
-                    Content::Timed(timer(600), state.clone()),
+                    SnapshotContent::Timed(timer(600), state.clone()),
                     vec![timer(500)],
                     Some(500),
                 ),
                 (
-                    Content::Timed(timer(400), state),
+                    SnapshotContent::Timed(timer(400), state),
                     vec![timer(500)],
                     Some(400),
                 ),
@@ -272,7 +277,7 @@ mod tests {
                     content,
                     dedup: dedup.clone(),
                     named,
-                    later: Later::default(),
+                    later: UnknownFields::default(),
                 };
                 let mut bytes = Vec::new();
                 growing::write(&snapshot, &mut bytes).expect("it serializes");
@@ -284,7 +289,7 @@ mod tests {
                 ..Ids::default()
             };
             dedup.remember(ids, b"reply", 3);
-            dedup.pass(1 << 40);
+            dedup.advance_clock(1 << 40);
         }
     }
 }

@@ -12,7 +12,7 @@ use siphasher::sip::SipHasher13;
 use smol_str::SmolStr;
 
 use super::defect::{Defect, Planted};
-use super::growing::{self, Later};
+use super::growing::{self, UnknownFields};
 use super::site::Site;
 
 /// The longest name or address of a node, in bytes, that is accepted from a peer. Real ones are shorter.
@@ -225,7 +225,7 @@ pub struct Member {
     pub store: Option<StoreId>,
     /// The actor types that it hosts, and that no member may write to disk.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub off_disk: Vec<Kind>,
+    pub off_disk: Vec<ActorKind>,
     /// Whether it has a store, and supports [outages](super::outage). Releases up to 0.2.7 do not.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub knows_outages: bool,
@@ -235,7 +235,7 @@ pub struct Member {
     pub reports_load: bool,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "growing::short")]
-    pub later: Later,
+    pub later: UnknownFields,
 }
 
 impl Member {
@@ -252,7 +252,7 @@ impl Member {
             off_disk: Vec::new(),
             knows_outages: false,
             reports_load: false,
-            later: Later::default(),
+            later: UnknownFields::default(),
         }
     }
 }
@@ -276,8 +276,8 @@ impl Hosts {
     }
 
     /// Whether the actor type `kind` is among them.
-    pub fn has(&self, kind: Kind) -> bool {
-        let has = |names: &Arc<[SmolStr]>| names.iter().any(|name| Kind::of(name) == kind);
+    pub fn has(&self, kind: ActorKind) -> bool {
+        let has = |names: &Arc<[SmolStr]>| names.iter().any(|name| ActorKind::of(name) == kind);
         self.0.as_ref().is_none_or(has)
     }
 
@@ -349,11 +349,11 @@ impl Epoch {
     }
 
     /// The epoch of the first view after a loss. `self` is the latest epoch that any live node
-    /// knows of. Two nodes that continue with different values of `dice` almost certainly get
+    /// knows of. Two nodes that continue with different values of `random` almost certainly get
     /// different epochs.
     #[must_use]
-    pub fn after_loss(self, dice: u64) -> Self {
-        Self(self.0 + LOSS_STEP + dice % LOSS_STEP)
+    pub fn after_loss(self, random: u64) -> Self {
+        Self(self.0 + LOSS_STEP + random % LOSS_STEP)
     }
 
     /// The epoch of a view that the incarnation `by` restores from disk in a cold start.
@@ -364,8 +364,8 @@ impl Epoch {
     /// clock overtakes the jump of [`after_loss`](Self::after_loss) within four minutes, and stays
     /// below the epoch limit for four hundred years.
     #[must_use]
-    pub fn after_stop(self, dice: u64, by: &NodeId) -> Self {
-        self.after_loss(dice).max(Self(by.incarnation / 100))
+    pub fn after_stop(self, random: u64, by: &NodeId) -> Self {
+        self.after_loss(random).max(Self(by.incarnation / 100))
     }
 
     /// Whether a loss lies between the view of the epoch `before` and the view of this epoch.
@@ -416,21 +416,21 @@ impl std::ops::Sub for Millis {
 // Encoded as 4 bytes, since a hash takes 5 as a varint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(from = "[u8; 4]", into = "[u8; 4]")]
-pub struct Kind(pub u32);
+pub struct ActorKind(pub u32);
 
-impl From<[u8; 4]> for Kind {
+impl From<[u8; 4]> for ActorKind {
     fn from(bytes: [u8; 4]) -> Self {
         Self(u32::from_le_bytes(bytes))
     }
 }
 
-impl From<Kind> for [u8; 4] {
-    fn from(kind: Kind) -> Self {
+impl From<ActorKind> for [u8; 4] {
+    fn from(kind: ActorKind) -> Self {
         kind.0.to_le_bytes()
     }
 }
 
-impl Kind {
+impl ActorKind {
     /// The kind of the actor type called `name`, the same on every node.
     pub fn of(name: &str) -> Self {
         // The low half of the hash is enough: there are few actor types.
@@ -446,7 +446,7 @@ pub const KEY_BYTES_MAX: usize = 255;
 /// A key caches its hash, since each request looks it up several times. It stores short names
 /// inline, since keys are cloned often.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "(Kind, SmolStr)", into = "(Kind, SmolStr)")]
+#[serde(try_from = "(ActorKind, SmolStr)", into = "(ActorKind, SmolStr)")]
 pub struct Key {
     hash: u64,
     name: Unhashed,
@@ -457,7 +457,7 @@ pub struct Key {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Unhashed {
     name: SmolStr,
-    kind: Kind,
+    kind: ActorKind,
 }
 
 impl Unhashed {
@@ -468,7 +468,7 @@ impl Unhashed {
     }
 
     /// The actor type.
-    pub(crate) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> ActorKind {
         self.kind
     }
 
@@ -493,7 +493,7 @@ fn is_plain(name: &[u8]) -> bool {
 
 impl Key {
     /// The key of the actor `name` of the actor type `kind`.
-    pub fn new(kind: Kind, name: impl Into<SmolStr>) -> Self {
+    pub fn new(kind: ActorKind, name: impl Into<SmolStr>) -> Self {
         let name = name.into();
         let hash = KeyRef::new(kind, &name).hash;
         let name = Unhashed { name, kind };
@@ -536,7 +536,7 @@ impl Key {
     }
 
     /// The actor type.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> ActorKind {
         self.name.kind
     }
 
@@ -568,7 +568,7 @@ impl Ord for Key {
 #[derive(Clone, Copy, Debug)]
 pub struct KeyRef<'a> {
     hash: u64,
-    kind: Kind,
+    kind: ActorKind,
     /// The bytes of a valid string. Only [`KeyRef::name`] converts them back.
     name: &'a [u8],
 }
@@ -576,18 +576,18 @@ pub struct KeyRef<'a> {
 impl<'a> KeyRef<'a> {
     /// The key of the actor `name` of the actor type `kind`. The name is not
     /// [validated](Key::check).
-    pub fn new(kind: Kind, name: &'a str) -> Self {
+    pub fn new(kind: ActorKind, name: &'a str) -> Self {
         Self::of(kind, name.as_bytes())
     }
 
     /// Like [`KeyRef::new`], for bytes from a peer. `None` if they are not a valid actor name.
-    pub(crate) fn read(kind: Kind, name: &'a [u8]) -> Option<Self> {
+    pub(crate) fn read(kind: ActorKind, name: &'a [u8]) -> Option<Self> {
         let is_name = |name: &[u8]| str::from_utf8(name).is_ok_and(|name| Key::check(name).is_ok());
         let is_short = (1..=KEY_BYTES_MAX).contains(&name.len());
         (is_short && is_plain(name) || is_name(name)).then(|| Self::of(kind, name))
     }
 
-    fn of(kind: Kind, name: &'a [u8]) -> Self {
+    fn of(kind: ActorKind, name: &'a [u8]) -> Self {
         // SipHash resists hash flooding: unlike for faster hashes, there is no known way to find
         // many names with the same hash.
         let hash = SipHasher13::new_with_keys(kind.0.into(), 0).hash(name);
@@ -609,7 +609,7 @@ impl<'a> KeyRef<'a> {
     }
 
     /// The actor type.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> ActorKind {
         self.kind
     }
 
@@ -701,17 +701,17 @@ impl std::hash::Hasher for KeyHasher {
     }
 }
 
-impl TryFrom<(Kind, SmolStr)> for Key {
+impl TryFrom<(ActorKind, SmolStr)> for Key {
     type Error = &'static str;
 
     /// Validates a key from a peer by the same rules as one from a client.
-    fn try_from((kind, name): (Kind, SmolStr)) -> Result<Self, &'static str> {
+    fn try_from((kind, name): (ActorKind, SmolStr)) -> Result<Self, &'static str> {
         Self::check(&name)?;
         Ok(Self::new(kind, name))
     }
 }
 
-impl From<Key> for (Kind, SmolStr) {
+impl From<Key> for (ActorKind, SmolStr) {
     fn from(key: Key) -> Self {
         (key.name.kind, key.name.name)
     }
@@ -754,15 +754,18 @@ mod tests {
         let longest = "x".repeat(KEY_BYTES_MAX);
         for name in ["a", " ~", "player 7@h", "\u{e9}\u{1f600}", &longest] {
             assert_eq!(Key::check(name), Ok(()), "{name:?}");
-            let read = KeyRef::read(Kind(7), name.as_bytes());
-            assert_eq!(read.map(|key| key.to_key()), Some(Key::new(Kind(7), name)));
+            let read = KeyRef::read(ActorKind(7), name.as_bytes());
+            assert_eq!(
+                read.map(|key| key.to_key()),
+                Some(Key::new(ActorKind(7), name))
+            );
         }
         let too_long = format!("{longest}x");
         for name in ["", &too_long, "a\n", "\0", "\u{7f}b", "\u{e9}\t", "b\u{85}"] {
             assert!(Key::check(name).is_err(), "{name:?}");
-            assert!(KeyRef::read(Kind(7), name.as_bytes()).is_none());
+            assert!(KeyRef::read(ActorKind(7), name.as_bytes()).is_none());
         }
-        assert!(KeyRef::read(Kind(7), b"a\xff").is_none());
+        assert!(KeyRef::read(ActorKind(7), b"a\xff").is_none());
     }
 
     #[test]
@@ -779,14 +782,14 @@ mod tests {
     #[test]
     fn a_key_is_the_same_wherever_its_hash_comes_from() {
         let key = Key::new(
-            Kind(7),
+            ActorKind(7),
             "a name that is longer than what is in the key itself",
         );
         let (hash, name) = (key.hash(), key.clone().into_unhashed());
         assert_eq!(hash & !Key::HASH_BITS, 0);
         assert_eq!(name.with(hash), key);
         assert_eq!(key.borrowed().to_key(), key);
-        let other = Key::new(Kind(8), key.name());
+        let other = Key::new(ActorKind(8), key.name());
         assert!(key.borrowed().is(&key) && name.is(key.borrowed()));
         assert!(!other.borrowed().is(&key) && !name.is(other.borrowed()));
         assert_ne!(other.hash(), hash);

@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::growing::{self, Later};
-use super::outage::{Absent, Loss, Outage, Ranking};
+use super::growing::{self, UnknownFields};
+use super::outage::{Absent, Outage, Ranking, ReportedLoss};
 use super::site::Site;
 use super::types::{ClusterConfig, ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId};
 
@@ -30,7 +30,7 @@ pub struct View {
     /// Fields that later releases add. All members must have the same view, so a node passes them
     /// on unchanged.
     #[serde(default, deserialize_with = "growing::short")]
-    pub later: Later,
+    pub later: UnknownFields,
 }
 
 /// A view's record of lost members, and of the stores of its members: see `members/restore.rs`.
@@ -44,7 +44,7 @@ pub struct Recovery {
     pub lost_at: Epoch,
     /// The possible losses that no operator has accepted, oldest first. They count only in a view that [tracks them](View::tracks_losses).
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub losses: Vec<Loss>,
+    pub losses: Vec<ReportedLoss>,
     /// The outages of those losses whose stores may still return.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub outages: Vec<Outage>,
@@ -53,7 +53,7 @@ pub struct Recovery {
     pub vanished: Vec<(NodeId, Option<Site>)>,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "growing::short")]
-    pub later: Later,
+    pub later: UnknownFields,
 }
 
 /// How a view was restored from the stores.
@@ -94,7 +94,7 @@ impl View {
             members: vec![me],
             leaving: Vec::new(),
             recovery: None,
-            later: Later::default(),
+            later: UnknownFields::default(),
         }
     }
 
@@ -229,7 +229,7 @@ impl View {
     }
 
     /// See [`Recovery::losses`].
-    pub fn losses(&self) -> &[Loss] {
+    pub fn losses(&self) -> &[ReportedLoss] {
         self.recovery.as_ref().map_or(&[], |it| &it.losses)
     }
 
@@ -270,7 +270,7 @@ impl View {
     }
 
     /// Adds a possible loss, unless the view has it already.
-    pub fn report_loss(&mut self, loss: Loss) {
+    pub fn report_loss(&mut self, loss: ReportedLoss) {
         let losses = &mut self.recovery.get_or_insert_default().losses;
         if !losses.contains(&loss) {
             losses.push(loss);

@@ -31,7 +31,7 @@ use crate::sync::lock;
 /// not overloaded.
 const READY_MAX: Duration = Duration::from_secs(60);
 /// The interval for polling the nodes.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The timeout for a killed node to stop. Only a handler that blocks its thread needs longer, and
 /// it then outlives its node.
 const END_MAX: Duration = Duration::from_secs(5);
@@ -127,7 +127,7 @@ impl Cluster {
     pub async fn ready(&self) -> Result<(), BoxError> {
         let ready = async {
             while !self.is_ready() {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         if timeout(READY_MAX, ready).await.is_ok() {
@@ -197,7 +197,7 @@ impl Cluster {
     /// [`kill`](Self::kill), and their [disks](NodeBuilder::disk) keep only what was fsynced.
     /// [`power_on`](Self::power_on) restarts them.
     pub async fn power_off(&self) {
-        let processes: Vec<Process> = {
+        let processes: Vec<NodeThread> = {
             let mut incarnations = lock(&self.incarnations);
             incarnations
                 .iter()
@@ -207,8 +207,9 @@ impl Cluster {
                 .filter_map(|incarnation| incarnation.process.take());
             processes.collect()
         };
-        let end =
-            |mut processes: Vec<Process>| processes.iter_mut().for_each(|it| it.keep_alive = None);
+        let end = |mut processes: Vec<NodeThread>| {
+            processes.iter_mut().for_each(|it| it.keep_alive = None)
+        };
         // This fails only if the test's runtime is shutting down.
         let _ = tokio::task::spawn_blocking(move || end(processes)).await;
     }
@@ -262,10 +263,10 @@ impl Cluster {
         );
     }
 
-    fn begin(&self, node: usize) -> Begun {
-        let place = self.files.config(node);
-        let builder = (self.builder)(place.clone()).in_test(&place, &self.partitions);
-        Process::begin(builder)
+    fn begin(&self, node: usize) -> StartingNode {
+        let config = self.files.config(node);
+        let builder = (self.builder)(config.clone()).in_test(&config, &self.partitions);
+        NodeThread::begin(builder)
     }
 
     fn running(&self) -> Vec<Node> {
@@ -314,24 +315,24 @@ impl Drop for Cluster {
 struct TestNode {
     node: Node,
     /// None when the node was killed.
-    process: Option<Process>,
+    process: Option<NodeThread>,
 }
 
 /// A thread that simulates the process of a node. Dropping this kills the node, and waits until it
 /// has stopped.
-struct Process {
+struct NodeThread {
     /// The process runs until this is dropped.
     keep_alive: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// A process whose node has not started yet.
-struct Begun {
-    process: Process,
+struct StartingNode {
+    process: NodeThread,
     node: oneshot::Receiver<Result<Node, BoxError>>,
 }
 
-impl Begun {
+impl StartingNode {
     async fn started(self) -> Result<TestNode, BoxError> {
         let node = self.node.await;
         let node =
@@ -341,20 +342,20 @@ impl Begun {
     }
 }
 
-impl Process {
-    fn begin(builder: NodeBuilder) -> Begun {
+impl NodeThread {
+    fn begin(builder: NodeBuilder) -> StartingNode {
         let (started, node) = oneshot::channel();
         let (keep_alive, ends) = oneshot::channel();
         let thread = thread::spawn(move || run(builder, started, ends));
         let (keep_alive, thread) = (Some(keep_alive), Some(thread));
-        Begun {
+        StartingNode {
             process: Self { keep_alive, thread },
             node,
         }
     }
 }
 
-impl Drop for Process {
+impl Drop for NodeThread {
     fn drop(&mut self) {
         self.keep_alive = None;
         if let Some(thread) = self.thread.take() {

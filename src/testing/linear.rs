@@ -15,7 +15,7 @@ pub(super) const CALLS_MAX: usize = 64;
 
 /// A call, as its client saw it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Call {
+pub(super) struct ObservedCall {
     pub(super) call: Blob,
     pub(super) begun: u64,
     /// The reply, and when it arrived. None if the outcome is unknown.
@@ -28,14 +28,14 @@ pub(super) struct Call {
 /// # Errors
 /// The history is not linearizable. Returns the calls that the best attempt explained.
 pub(super) fn check(
-    calls: &[Call],
-    apply: &mut impl FnMut(&Blob, &Call) -> (Blob, Blob),
+    calls: &[ObservedCall],
+    apply: &mut impl FnMut(&Blob, &ObservedCall) -> (Blob, Blob),
 ) -> Result<(), Vec<usize>> {
     assert!(
         calls.len() <= CALLS_MAX,
         "a set of calls has {CALLS_MAX} bits"
     );
-    let bits = |wanted: &dyn Fn(&Call) -> bool| -> u64 {
+    let bits = |wanted: &dyn Fn(&ObservedCall) -> bool| -> u64 {
         let wanted = calls.iter().enumerate().filter(|(_, call)| wanted(call));
         wanted.map(|(at, _)| 1 << at).sum()
     };
@@ -74,13 +74,13 @@ mod tests {
     use super::*;
 
     /// A counter to which each call adds a number. The reply is the sum.
-    fn add(state: &Blob, call: &Call) -> (Blob, Blob) {
+    fn add(state: &Blob, call: &ObservedCall) -> (Blob, Blob) {
         let sum = state.first().unwrap_or(&0) + call.call[0];
         (Blob::from(&[sum]), Blob::from(&[sum]))
     }
 
-    fn call(n: u8, begun: u64, answer: Option<(u64, u8)>) -> Call {
-        Call {
+    fn call(n: u8, begun: u64, answer: Option<(u64, u8)>) -> ObservedCall {
+        ObservedCall {
             call: Blob::from(&[n]),
             begun,
             answer: answer.map(|(at, sum)| (at, Blob::from(&[sum]))),

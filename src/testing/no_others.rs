@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::call::{Asked, Calls, Version};
+use crate::call::{CallTransport, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::engine::Request;
 use crate::protocol::types::KeyRef;
@@ -15,7 +15,7 @@ pub(super) struct NoOthers {
     pub(super) now_ms: u64,
 }
 
-impl Calls for NoOthers {
+impl CallTransport for NoOthers {
     /// True, so that callers do not retry.
     fn is_leaving(&self) -> bool {
         true
@@ -38,7 +38,12 @@ impl Calls for NoOthers {
         Box::pin(async { Ok(()) })
     }
 
-    fn ask(&self, _: KeyRef<'_>, _: Request, _: Option<Duration>) -> Result<Asked, CallError> {
+    fn ask(
+        &self,
+        _: KeyRef<'_>,
+        _: Request,
+        _: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
         Err(CallError::NotHosted)
     }
 

@@ -12,24 +12,26 @@ use futures_util::future::join_all;
 use crate::actors::instance::Instance;
 use crate::actors::part::ThisNode;
 use crate::actors::server::{ActiveServer, Hosting, Served};
-use crate::call::{self, CallFailure, Calls};
+use crate::call::{self, CallFailure, CallTransport};
 use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::types::{Epoch, Key, Kind, NodeName, RequestId};
+use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
 
-use super::linear::{self, Call};
+use super::linear::{self, ObservedCall};
 use super::no_others::NoOthers;
-use super::world::{BEGIN_MS, Port, STEPS_MAX, Types, World, YIELDS_MAX, shown, this_node, value};
+use super::world::{
+    BEGIN_MS, STEPS_MAX, SimTypes, World, WorldPort, YIELDS_MAX, shown, this_node, value,
+};
 
 /// The number of calls in a run. It is smaller than the dedup window, so that no retry comes too
 /// late.
 const CALLS: usize = 28;
 const CLIENTS: usize = 4;
 /// How long a client waits for a reply before it retries on another node.
-const PATIENCE: Duration = Duration::from_millis(400);
+const TRY_TIMEOUT: Duration = Duration::from_millis(400);
 /// How often a client tries one call.
 const TRIES_MAX: usize = 100;
 
@@ -82,7 +84,7 @@ pub fn simulate<G: GenServer>(
         ) {
             Ok(None) => has_succeeded = true,
             Ok(reason) => failure = reason,
-            Err(story) => panic!("{story}"),
+            Err(trace) => panic!("{trace}"),
         }
     }
     if !has_succeeded && let Some(reason) = failure {
@@ -100,18 +102,18 @@ fn run<G: GenServer>(
     is_whole: bool,
 ) -> Result<Option<String>, String> {
     let hosting = Arc::new(Hosting::new(server));
-    let (mut types, shared) = (Types::default(), Arc::clone(&hosting));
+    let (mut types, shared) = (SimTypes::default(), Arc::clone(&hosting));
     types.add(move || Arc::clone(&shared));
     let mut world = World::new(seed, types, true, planted);
-    let clients = Clients {
+    let clients = Workload {
         port: world.port(),
         calls: world.calls(),
-        key: Key::new(Kind::of(G::NAME), "simulated"),
+        key: Key::new(ActorKind::of(G::NAME), "simulated"),
         history: RefCell::default(),
         outcomes: RefCell::default(),
     };
-    let write = |_| encoding::collect(|to| encoding::append(&call(clients.port.random()), to));
-    let calls: Result<Vec<Blob>, _> = (0..CALLS).map(write).collect();
+    let serialize = |_| encoding::collect(|to| encoding::append(&call(clients.port.random()), to));
+    let calls: Result<Vec<Blob>, _> = (0..CALLS).map(serialize).collect();
     let calls = calls.expect("the call can be serialized");
     let test = join_all((0..CLIENTS).map(|_| clients.make(&calls))).map(|_| Ok(()));
     let ran = world.run(Box::pin(test), STEPS_MAX);
@@ -126,15 +128,15 @@ fn run<G: GenServer>(
 }
 
 /// The state that the clients of a run share.
-struct Clients {
-    port: Arc<Port>,
-    calls: Arc<dyn Calls>,
+struct Workload {
+    port: Arc<WorldPort>,
+    calls: Arc<dyn CallTransport>,
     key: Key,
-    history: RefCell<Vec<Call>>,
+    history: RefCell<Vec<ObservedCall>>,
     outcomes: RefCell<Vec<Blob>>,
 }
 
-impl Clients {
+impl Workload {
     /// One client: makes the next of these calls until none is left.
     async fn make(&self, calls: &[Blob]) {
         loop {
@@ -147,14 +149,14 @@ impl Clients {
                 made_ms: begun,
                 ..call::of_encoded(RequestId(at as u128 + 1), &call)
             };
-            self.history.borrow_mut().push(Call {
+            self.history.borrow_mut().push(ObservedCall {
                 call,
                 begun,
                 answer,
             });
             if let Some(outcome) = self.outcome(request).await {
                 self.history.borrow_mut()[at].answer =
-                    Some((self.port.now_ms(), essence(&outcome)));
+                    Some((self.port.now_ms(), comparable(&outcome)));
                 self.outcomes.borrow_mut().push(outcome);
             }
             self.calls
@@ -168,12 +170,13 @@ impl Clients {
         for tried in 0..TRIES_MAX {
             let asked = self
                 .calls
-                .ask(self.key.borrowed(), request.clone(), Some(PATIENCE));
+                .ask(self.key.borrowed(), request.clone(), Some(TRY_TIMEOUT));
             if let Ok(outcome) = asked.ok()?.outcome().await {
                 // A transient failure does not enter the dedup window, so the actor may still
                 // execute an earlier try.
-                let is_passing = matches!(call::failure(&outcome), Some(CallFailure::Passing(_)));
-                return (tried == 0 || !is_passing).then_some(outcome);
+                let is_transient =
+                    matches!(call::failure(&outcome), Some(CallFailure::Transient(_)));
+                return (tried == 0 || !is_transient).then_some(outcome);
             }
         }
         None
@@ -184,22 +187,24 @@ impl Clients {
 fn check<G: GenServer>(
     hosting: &Arc<Hosting<G>>,
     key: &Key,
-    history: &[Call],
+    history: &[ObservedCall],
 ) -> Result<(), String> {
     let node = this_node(
         NodeName::new("simulated"),
         Arc::new(NoOthers { now_ms: BEGIN_MS }),
     );
     let instance = Instance::new(key.clone(), Epoch(1), 0);
-    let mut apply = |state: &Blob, call: &Call| {
+    let mut apply = |state: &Blob, call: &ObservedCall| {
         let mut server = ActiveServer::new(Arc::clone(hosting), state.clone(), 0);
         let request = Request {
             made_ms: call.begun,
             ..call::without_id(&call.call)
         };
         match finish(&mut server, &instance, &node, &request).ran {
-            Ran::Done { reply, data } => (data.unwrap_or_else(|| state.clone()), essence(&reply)),
-            Ran::Read { .. } | Ran::Unknown => unreachable!("it is no retry, and has no id"),
+            Ran::Done { reply, data } => {
+                (data.unwrap_or_else(|| state.clone()), comparable(&reply))
+            }
+            Ran::Unchanged { .. } | Ran::Unknown => unreachable!("it is no retry, and has no id"),
         }
     };
     linear::check(history, &mut apply).map_err(|explained| {
@@ -234,7 +239,7 @@ fn finish<G: GenServer>(
 
 /// Normalizes an outcome for comparison. A crash is reduced to its reason, because its report also
 /// names the node.
-fn essence(outcome: &Blob) -> Blob {
+fn comparable(outcome: &Blob) -> Blob {
     match call::failure(outcome) {
         Some(CallFailure::Crashed(crash)) => Blob::from(crash.reason.as_bytes()),
         _ => outcome.clone(),

@@ -14,14 +14,16 @@ use tokio::sync::oneshot;
 
 use crate::actors::contain::contained;
 use crate::actors::server::Hosting;
-use crate::call::Calls;
+use crate::call::CallTransport;
 use crate::clock;
 use crate::error::CallError;
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
 
-use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World, needs_runtime};
+use super::world::{
+    NO_RUNTIME, STEPS_MAX, SimJob, SimTypes, World, WorldCommand, WorldPort, needs_runtime,
+};
 
 /// Deterministic simulation testing: runs a test of your actors in a simulated cluster, once for
 /// each seed. The actors call each other, cast and set timers, while nodes fail and are
@@ -62,7 +64,7 @@ use super::world::{Job, NO_RUNTIME, Order, Port, STEPS_MAX, Types, World, needs_
 #[derive(Clone)]
 #[must_use = "a simulation does nothing until it is run"]
 pub struct Simulation {
-    types: Types,
+    types: SimTypes,
     steps_max: u64,
 }
 
@@ -70,7 +72,7 @@ impl Simulation {
     /// A simulation without actor types.
     pub fn new() -> Self {
         Self {
-            types: Types::default(),
+            types: SimTypes::default(),
             steps_max: STEPS_MAX,
         }
     }
@@ -150,9 +152,9 @@ impl Default for Simulation {
 /// A test's handle to one run of a [`Simulation`]. A clone belongs to the same run.
 #[derive(Clone)]
 pub struct Sim {
-    port: Arc<Port>,
-    calls: Arc<dyn Calls>,
-    spawned: Weak<RefCell<Vec<Job<'static>>>>,
+    port: Arc<WorldPort>,
+    calls: Arc<dyn CallTransport>,
+    spawned: Weak<RefCell<Vec<SimJob<'static>>>>,
 }
 
 impl Sim {
@@ -205,19 +207,19 @@ impl Sim {
     /// timers that are due later, [sleep](Self::sleep) first.
     pub async fn settle(&self) {
         let (done, settled) = oneshot::channel();
-        self.port.order(Order::Settle(done));
+        self.port.command(WorldCommand::Settle(done));
         let _ = settled.await;
     }
 
     /// Injects faults again after [`settle`](Self::settle). So a test can do its setup without
     /// faults.
     pub fn resume_faults(&self) {
-        self.port.order(Order::ResumeFaults);
+        self.port.command(WorldCommand::ResumeFaults);
     }
 
     /// Adds a line to the trace that a failure prints.
     pub fn note(&self, line: impl fmt::Display) {
-        self.port.order(Order::Trace(line.to_string()));
+        self.port.command(WorldCommand::Trace(line.to_string()));
     }
 }
 
@@ -251,7 +253,7 @@ impl fmt::Debug for Sim {
 }
 
 /// Turns a panic or an error of the user's code into the reason for the run's failure.
-fn job<'a>(code: impl Future<Output = Result<(), BoxError>> + 'a) -> Job<'a> {
+fn job<'a>(code: impl Future<Output = Result<(), BoxError>> + 'a) -> SimJob<'a> {
     Box::pin(async {
         Err(match contained(None, pin!(code)).await {
             Ok(Ok(())) => return Ok(()),

@@ -28,20 +28,20 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
-use crate::call::Calls;
+use crate::call::CallTransport;
 use crate::panics::caught;
 use crate::protocol::defect::Planted;
 use crate::protocol::part::TICK_MS;
 use crate::protocol::types::FixedTables;
 
-use agenda::Agenda;
-use driver::{Driver, Stop};
-use port::Way;
+use agenda::EventQueue;
+use driver::{RunAbort, SimDriver};
+use port::SimCalls;
 use tasks::Tasks;
 
 pub(super) use agenda::BEGIN_MS;
-pub(super) use port::{Order, Port};
-pub(super) use servers::{Types, needs_runtime, this_node};
+pub(super) use port::{WorldCommand, WorldPort};
+pub(super) use servers::{SimTypes, needs_runtime, this_node};
 pub(super) use story::{shown, value};
 
 /// The default limit on the steps of a run.
@@ -65,17 +65,17 @@ pub(super) const NO_RUNTIME: &str = "A simulation has no tokio runtime and no I/
     put a fake in place of the I/O, or test with 'testing::Cluster'.";
 
 /// The test, or one of its tasks. An error says why the run failed.
-pub(super) type Job<'a> = LocalBoxFuture<'a, Result<(), String>>;
+pub(super) type SimJob<'a> = LocalBoxFuture<'a, Result<(), String>>;
 
 /// One run.
 pub(super) struct World {
-    port: Arc<Port>,
-    driver: Driver,
+    port: Arc<WorldPort>,
+    driver: SimDriver,
     /// The tasks that the test has spawned since it was last polled.
-    spawned: Rc<RefCell<Vec<Job<'static>>>>,
-    sleepers: Agenda<oneshot::Sender<()>>,
+    spawned: Rc<RefCell<Vec<SimJob<'static>>>>,
+    sleepers: EventQueue<oneshot::Sender<()>>,
     /// The callers that wait for quiescence, by deadline.
-    settlers: Agenda<oneshot::Sender<()>>,
+    settlers: EventQueue<oneshot::Sender<()>>,
     /// The earliest time of the next tick.
     tick_ms: u64,
     _tables: FixedTables,
@@ -83,35 +83,40 @@ pub(super) struct World {
 
 impl World {
     /// `is_single_server`: an actor cannot call others, and its timers do not fire.
-    pub(super) fn new(seed: u64, types: Types, is_single_server: bool, planted: Planted) -> Self {
-        let port = Port::new(seed);
+    pub(super) fn new(
+        seed: u64,
+        types: SimTypes,
+        is_single_server: bool,
+        planted: Planted,
+    ) -> Self {
+        let port = WorldPort::new(seed);
         Self {
             _tables: FixedTables::begin(),
-            driver: Driver::new(&port, types, is_single_server, planted),
+            driver: SimDriver::new(&port, types, is_single_server, planted),
             spawned: Rc::default(),
-            sleepers: Agenda::new(),
-            settlers: Agenda::new(),
+            sleepers: EventQueue::new(),
+            settlers: EventQueue::new(),
             tick_ms: port.later(1..TICK_MS),
             port,
         }
     }
 
-    pub(super) fn port(&self) -> Arc<Port> {
+    pub(super) fn port(&self) -> Arc<WorldPort> {
         Arc::clone(&self.port)
     }
 
     /// The interface through which the test calls actors.
-    pub(super) fn calls(&self) -> Arc<dyn Calls> {
-        Arc::new(Way::new(&self.port, None))
+    pub(super) fn calls(&self) -> Arc<dyn CallTransport> {
+        Arc::new(SimCalls::new(&self.port, None))
     }
 
     /// The queue for the test's new tasks.
-    pub(super) fn spawned(&self) -> Weak<RefCell<Vec<Job<'static>>>> {
+    pub(super) fn spawned(&self) -> Weak<RefCell<Vec<SimJob<'static>>>> {
         Rc::downgrade(&self.spawned)
     }
 
     /// Runs until the test ends. An error says why the run failed.
-    pub(super) fn run(&mut self, test: Job<'_>, steps_max: u64) -> Result<(), String> {
+    pub(super) fn run(&mut self, test: SimJob<'_>, steps_max: u64) -> Result<(), String> {
         let result = caught(|| self.take_steps(test, steps_max));
         self.port.close();
         result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
@@ -120,15 +125,15 @@ impl World {
     /// Whether the run ended before its test because of a quarantined request, which is not the
     /// application's fault.
     pub(super) fn ended_early(&self) -> bool {
-        matches!(self.driver.stop, Some(Stop::Quarantined))
+        matches!(self.driver.stop, Some(RunAbort::Quarantined))
     }
 
     /// The message for a failed run: its seed, the reason, and the full or the short trace.
     pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
-        self.driver.story.report(reason, is_whole)
+        self.driver.trace.report(reason, is_whole)
     }
 
-    fn take_steps(&mut self, test: Job<'_>, steps_max: u64) -> Result<(), String> {
+    fn take_steps(&mut self, test: SimJob<'_>, steps_max: u64) -> Result<(), String> {
         let mut tasks = Tasks::new();
         let test = tasks.spawn(test);
         let mut yields = 0;
@@ -143,7 +148,7 @@ impl World {
                 }
                 for task in tasks.take_woken() {
                     let result = tasks.poll(task);
-                    self.take_orders();
+                    self.take_commands();
                     if let Some(result) = result.filter(|it| task == test || it.is_err()) {
                         return self.verdict().unwrap_or(result);
                     }
@@ -174,18 +179,18 @@ impl World {
 
     /// The result of a run that cannot continue.
     fn verdict(&self) -> Option<Result<(), String>> {
-        let name = |key| self.driver.story.name(key);
+        let name = |key| self.driver.trace.name(key);
         Some(Err(match self.driver.stop.as_ref()? {
-            Stop::Quarantined => return Some(Ok(())),
-            Stop::Waits(key) => format!(
+            RunAbort::Quarantined => return Some(Ok(())),
+            RunAbort::Waits(key) => format!(
                 "the handler waits for something other than an actor, in {}.\n{NO_RUNTIME}",
                 name(key)
             ),
-            Stop::NotRegistered(key) => format!(
+            RunAbort::NotRegistered(key) => format!(
                 "the type of {} is unknown; add it with 'Simulation::register'",
                 name(key)
             ),
-            Stop::Broken(reason) => {
+            RunAbort::Broken(reason) => {
                 format!("a defect of statekeeper, not of your actor: {reason}")
             }
         }))
@@ -199,7 +204,7 @@ impl World {
         for _ in 0..YIELDS_MAX {
             for task in self.driver.servers.handlers.take_woken() {
                 let handled = self.driver.servers.poll(task);
-                self.take_orders();
+                self.take_commands();
                 if let Some(handled) = handled {
                     self.driver.report(handled);
                 }
@@ -212,43 +217,43 @@ impl World {
             }
         }
         if let Some(key) = self.driver.servers.stuck() {
-            self.driver.stop = Some(Stop::Waits(key.clone()));
+            self.driver.stop = Some(RunAbort::Waits(key.clone()));
         }
     }
 
-    fn take_orders(&mut self) {
+    fn take_commands(&mut self) {
         let driver = &mut self.driver;
-        while let Some(order) = self.port.next_order() {
-            match order {
-                Order::Call {
+        while let Some(command) = self.port.next_command() {
+            match command {
+                WorldCommand::Call {
                     from,
                     key,
                     request,
-                    patience_ms,
+                    timeout_ms,
                     reply,
-                } => driver.call(from, key, request, patience_ms, reply),
-                Order::AwaitBackup {
+                } => driver.call(from, key, request, timeout_ms, reply),
+                WorldCommand::AwaitBackup {
                     from,
                     version,
-                    patience_ms,
+                    timeout_ms,
                     reply,
-                } => driver.await_backup(from, version, patience_ms, reply),
-                Order::Follow(key, follower) => {
+                } => driver.await_backup(from, version, timeout_ms, reply),
+                WorldCommand::Follow(key, follower) => {
                     driver.followers.add(key.clone(), follower);
                     driver.ask_version(key);
                 }
-                Order::SleepUntil(at_ms, sleeper) => _ = self.sleepers.add(at_ms, sleeper),
-                Order::Settle(settler) => {
+                WorldCommand::SleepUntil(at_ms, sleeper) => _ = self.sleepers.add(at_ms, sleeper),
+                WorldCommand::Settle(settler) => {
                     if std::mem::take(&mut driver.faults.are_on) {
-                        driver.story.tell("the faults end".to_owned());
+                        driver.trace.record("the faults end".to_owned());
                     }
                     self.settlers.add(self.port.now_ms() + SETTLE_MS, settler);
                 }
-                Order::ResumeFaults => {
+                WorldCommand::ResumeFaults => {
                     driver.faults.are_on = true;
-                    driver.story.tell("the faults begin".to_owned());
+                    driver.trace.record("the faults begin".to_owned());
                 }
-                Order::Trace(text) => driver.story.tell(text),
+                WorldCommand::Trace(text) => driver.trace.record(text),
             }
         }
     }
@@ -282,7 +287,7 @@ impl World {
         } else if let Some(sleeper) = self.sleepers.take(other_ms) {
             let _ = sleeper.send(());
         } else {
-            self.driver.go_on();
+            self.driver.process_next();
         }
         true
     }

@@ -22,7 +22,7 @@ const VALUE_BYTES_MAX: usize = 256;
 const ELLIPSIS: char = '…';
 
 /// The fields of one span. The subscriber keeps them with the span.
-pub(super) struct Fields {
+pub(super) struct SpanFields {
     /// Whether a handler runs in the span.
     is_call: bool,
     /// The spans that arrived with that handler's call.
@@ -31,7 +31,7 @@ pub(super) struct Fields {
     values: Vec<(&'static str, String)>,
 }
 
-impl Fields {
+impl SpanFields {
     pub(super) fn of(span: &Metadata<'_>) -> Self {
         Self {
             is_call: span.target() == CALL_TARGET,
@@ -54,7 +54,7 @@ impl Fields {
     }
 }
 
-impl Visit for Fields {
+impl Visit for SpanFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         let within = |bytes_max| Bounded::collect(bytes_max, |to| write!(to, "{value:?}"));
         if self.is_call && field.name() == "caller" {
@@ -77,7 +77,7 @@ where
         let mut separator = "";
         for span in spans.from_root() {
             // A filter may hide spans from our layer.
-            if let Some(fields) = span.extensions().get::<Fields>() {
+            if let Some(fields) = span.extensions().get::<SpanFields>() {
                 to.write_str(separator)?;
                 fields.write(span.name(), to)?;
                 separator = ":";

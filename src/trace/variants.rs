@@ -12,14 +12,14 @@ pub(super) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
     let name = encoding::variant_name(call)?;
     let mut variants: &[&str] = &[];
     // This always fails.
-    let _ = C::deserialize(Probe(&mut variants));
+    let _ = C::deserialize(VariantProbe(&mut variants));
     variants.iter().copied().find(|variant| *variant == name)
 }
 
 /// A deserializer without a value, which records the variant names that an enum passes to it.
-struct Probe<'a>(&'a mut &'static [&'static str]);
+struct VariantProbe<'a>(&'a mut &'static [&'static str]);
 
-impl<'de> Deserializer<'de> for Probe<'_> {
+impl<'de> Deserializer<'de> for VariantProbe<'_> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {

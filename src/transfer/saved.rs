@@ -8,7 +8,7 @@ use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
 use crate::protocol::snapshot::{self, Snapshot};
-use crate::protocol::types::{Key, Kind};
+use crate::protocol::types::{ActorKind, Key};
 
 /// One exported actor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -20,12 +20,12 @@ pub struct Saved {
     /// The version that it had. An import ignores this.
     pub version: Version,
     /// Its state and timers.
-    pub content: Content,
+    pub content: SavedContent,
 }
 
 /// The state and the timers of an exported actor. The ids of its requests are not exported.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Content {
+pub struct SavedContent {
     /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
     pub state_version: u32,
     /// The state, in MessagePack.
@@ -53,13 +53,13 @@ impl Saved {
         key: &Key,
         version: Version,
         backup: &[u8],
-        types: &BTreeMap<Kind, &str>,
+        types: &BTreeMap<ActorKind, &str>,
     ) -> Result<Self, String> {
         let server = match types.get(&key.kind()) {
             Some(name) => (*name).to_owned(),
             None => format!("#{:08x}", key.kind().0),
         };
-        let content = Content::of_backup(backup)
+        let content = SavedContent::of_backup(backup)
             .map_err(|reason| format!("the backup of {server} '{}' cannot be read: {reason}; export with the latest release", key.name()))?;
         Ok(Self {
             server,
@@ -70,16 +70,16 @@ impl Saved {
     }
 }
 
-impl Content {
+impl SavedContent {
     /// Decodes the backup of an actor that has a state.
     pub(crate) fn of_backup(backup: &[u8]) -> Result<Self, String> {
         let Snapshot { content, named, .. } = Snapshot::decode(backup)?;
         let (unnamed, state) = match content {
-            snapshot::Content::Nothing => return Err("it has no state".to_owned()),
-            snapshot::Content::State(state) => (None, state),
-            snapshot::Content::Timed(timer, state) => (Some(timer), state),
+            snapshot::SnapshotContent::Nothing => return Err("it has no state".to_owned()),
+            snapshot::SnapshotContent::State(state) => (None, state),
+            snapshot::SnapshotContent::Timed(timer, state) => (Some(timer), state),
         };
-        let saved = |timer: snapshot::Timer| SavedTimer {
+        let saved = |timer: snapshot::StoredTimer| SavedTimer {
             name: timer.name.to_string(),
             due_ms: timer.time(),
             every_ms: timer.every,
@@ -96,7 +96,7 @@ impl Content {
     }
 
     /// The approximate size in bytes.
-    pub fn weight(&self) -> usize {
+    pub fn approx_bytes(&self) -> usize {
         let of_timers = self
             .timers
             .iter()

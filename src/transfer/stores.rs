@@ -15,24 +15,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::call::Version;
-use crate::disk::{self, Entry};
+use crate::disk::{self, StoreEntry};
 use crate::protocol::disks::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_tombstone;
-use crate::protocol::types::{Key, KeyRef, Kind, NodeId, StoreId};
+use crate::protocol::types::{ActorKind, Key, KeyRef, NodeId, StoreId};
 
 use super::saved::Saved;
 
 /// The stores of one cluster after the first pass.
 #[derive(Debug)]
 pub struct Merge {
-    stores: Vec<Store>,
-    newest: BTreeMap<Key, Candidate>,
+    stores: Vec<StoppedStore>,
+    newest: BTreeMap<Key, ActorCopy>,
 }
 
 /// One directory of records.
 #[derive(Debug)]
-pub struct Store {
+pub struct StoppedStore {
     /// Where it is.
     pub dir: PathBuf,
     /// How many keys it has a record of, tombstones included.
@@ -48,7 +48,7 @@ pub struct Store {
 
 /// A copy of an actor, and where it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Candidate {
+struct ActorCopy {
     version: Version,
     is_tombstone: bool,
     store: usize,
@@ -84,12 +84,12 @@ impl Merge {
     }
 
     /// The stores, in the order of their paths.
-    pub fn stores(&self) -> &[Store] {
+    pub fn stores(&self) -> &[StoppedStore] {
         &self.stores
     }
 
     /// The stores that were not purged since the last tombstone GC. They may revive deleted actors.
-    pub fn outdated(&self) -> impl Iterator<Item = &Store> {
+    pub fn outdated(&self) -> impl Iterator<Item = &StoppedStore> {
         let gc_epoch = self.stores.iter().map(|it| it.manifest.gc_epoch).max();
         let stores = self.stores.iter();
         stores.filter(move |it| it.records > 0 && Some(it.manifest.purged) < gc_epoch)
@@ -127,7 +127,9 @@ impl Merge {
     /// The first error of `take`, or a store cannot be read as in the first pass.
     pub fn export(&self, mut take: impl FnMut(Saved) -> Result<(), String>) -> Result<(), String> {
         let names = self.stores.iter().flat_map(|it| &it.manifest.types);
-        let types = names.map(|name| (Kind::of(name), name.as_str())).collect();
+        let types = names
+            .map(|name| (ActorKind::of(name), name.as_str()))
+            .collect();
         let off_disk = &self.latest().off_disk;
         let mut left = self.newest.len();
         for (index, store) in self.stores.iter().enumerate() {
@@ -159,7 +161,7 @@ impl Merge {
                 None => own.remove(&key),
             };
         })?;
-        self.stores.push(Store {
+        self.stores.push(StoppedStore {
             records: own.len(),
             written_ms: contents.written_ms,
             is_damaged: contents.found.is_damaged,
@@ -227,20 +229,20 @@ impl Merge {
 fn read_copies(
     dir: &Path,
     store: usize,
-    mut take: impl FnMut(Key, Option<(Candidate, &[u8])>),
+    mut take: impl FnMut(Key, Option<(ActorCopy, &[u8])>),
 ) -> Result<disk::Contents, disk::Error> {
     let mut position = 0;
     disk::read_store(dir, |entry| {
         position += 1;
         let (kind, name, copy) = match *entry {
-            Entry::Record {
+            StoreEntry::Record {
                 kind,
                 name,
                 gen_,
                 ver,
                 data,
             } => {
-                let copy = Candidate {
+                let copy = ActorCopy {
                     version: Version {
                         generation: gen_.0,
                         number: ver,
@@ -251,8 +253,8 @@ fn read_copies(
                 };
                 (kind, name, Some((copy, data)))
             }
-            Entry::Removal { kind, name } => (kind, name, None),
-            Entry::Manifest(_) => return,
+            StoreEntry::Removal { kind, name } => (kind, name, None),
+            StoreEntry::Manifest(_) => return,
         };
         // A removal without a valid key is a checksum.
         if let Some(key) = KeyRef::read(kind, name) {
@@ -267,7 +269,7 @@ fn advice(error: disk::Error) -> String {
             "a running node uses {}; stop it first, or type 'export' in its shell",
             dir.display()
         ),
-        disk::Error::Later { .. } => format!("{error}; export with that release"),
+        disk::Error::NewerFormat { .. } => format!("{error}; export with that release"),
         _ => format!("{error}; check the path and its permissions, or name only the other stores"),
     }
 }

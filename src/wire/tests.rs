@@ -11,30 +11,30 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::protocol::blob::Blob;
-use crate::protocol::part::Copies;
+use crate::protocol::part::KeptCopies;
 
 const CLUSTER: ClusterId = ClusterId(7);
 
-fn head() -> Head {
-    let copies = Copies::Kept {
+fn head() -> FrameHead {
+    let copies = KeptCopies::Kept {
         except: vec![3, 300],
     };
-    Head {
+    FrameHead {
         epoch: Epoch(3),
         number: 2,
-        taken: Some(Taken { number: 9, copies }),
+        ack: Some(FrameAck { number: 9, copies }),
     }
 }
 
 fn key(name: &str) -> Key {
-    Key::new(Kind::of("player"), name)
+    Key::new(ActorKind::of("player"), name)
 }
 
-fn whole(read: Read<'_>) -> Msg {
+fn whole(read: FrameMessage<'_>) -> Msg {
     match read {
-        Read::Copy(key, copied) => copied.to_msg(key.to_key()),
-        Read::Other(msg) => msg,
-        Read::NotKnown { what, .. } => Msg::NotKnown(what),
+        FrameMessage::Copy(key, copied) => copied.to_msg(key.to_key()),
+        FrameMessage::Other(msg) => msg,
+        FrameMessage::NotKnown { what, .. } => Msg::NotKnown(what),
     }
 }
 
@@ -45,7 +45,7 @@ fn messages() -> Vec<Msg> {
 
 #[test]
 fn a_frame_reads_back_as_it_was_written() {
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     messages().iter().for_each(|msg| frame.push(msg));
     let bytes = frame.finish(CLUSTER, head());
     let (cluster, read, messages_read) = read_frame(&bytes).expect("a frame");
@@ -61,9 +61,9 @@ fn a_frame_reads_back_as_it_was_written() {
 
 #[test]
 fn a_finished_frame_is_empty_and_keeps_a_little_room() {
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     for bytes in [10, 2 * FRAME_ROOM_MAX] {
-        let (mut state, mut once) = (Vec::new(), Frame::default());
+        let (mut state, mut once) = (Vec::new(), FrameBuffer::default());
         state.resize(bytes, 7);
         for frame in [&mut frame, &mut once] {
             frame.copy(&key("b"), copied(false, &state));
@@ -76,7 +76,7 @@ fn a_finished_frame_is_empty_and_keeps_a_little_room() {
 
 #[test]
 fn a_truncated_frame_yields_its_complete_messages_and_then_one_error() {
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     messages().iter().for_each(|msg| frame.push(msg));
     let bytes = frame.finish(CLUSTER, head());
     for end in 0..bytes.len() {
@@ -105,7 +105,7 @@ fn another_version_is_named() {
 #[test]
 fn a_claimed_length_reserves_nothing() {
     // A Put whose state claims to be 2^63 bytes long.
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     frame.push(&Msg::Put {
         key: key("b"),
         gen_: Epoch(1),
@@ -135,7 +135,7 @@ fn copied(is_hold: bool, data: &[u8]) -> Copied<'_> {
 
 #[test]
 fn a_copy_is_written_without_a_message_as_it_is_with_one() {
-    let (mut with, mut without) = (Frame::default(), Frame::default());
+    let (mut with, mut without) = (FrameBuffer::default(), FrameBuffer::default());
     for is_hold in [false, true] {
         let copied = copied(is_hold, b"state");
         without.copy(&key("b"), copied);
@@ -149,7 +149,7 @@ fn a_copy_is_written_without_a_message_as_it_is_with_one() {
 
 #[test]
 fn a_put_of_a_name_that_no_actor_has_is_malformed() {
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     frame.copy(&key("a\nb"), copied(false, b""));
     let bytes = frame.finish(CLUSTER, head());
     let (.., mut read) = read_frame(&bytes).expect("the header is whole");
@@ -158,7 +158,7 @@ fn a_put_of_a_name_that_no_actor_has_is_malformed() {
 
 #[test]
 fn a_reward_of_a_name_of_16_bytes_costs_at_most_48_bytes() {
-    let mut frame = Frame::default();
+    let mut frame = FrameBuffer::default();
     let snapshot = [0, 0, 8, 1, 2, 3, 4, 5, 6, 7, 8];
     frame.copy(&key("player0123456789"), copied(false, &snapshot));
     assert!(frame.body.len() <= 48, "{}", frame.body.len());
@@ -183,7 +183,7 @@ proptest! {
     fn a_frame_that_was_touched_never_panics_nor_says_more_than_it_holds(
         changes in proptest::collection::vec((any::<usize>(), any::<u8>(), 0_u8..3), 1..8),
     ) {
-        let mut frame = Frame::default();
+        let mut frame = FrameBuffer::default();
         messages().iter().for_each(|msg| frame.push(msg));
         let mut bytes = frame.finish(CLUSTER, head());
         for (at, with, how) in changes {

@@ -34,15 +34,15 @@ impl Release {
     }
 
     /// Serializes the release for the handshake.
-    pub(crate) fn said(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let name = &self.name.as_bytes()[..self.name.len().min(NAME_MAX)];
         [&[self.oldest, self.newest, name.len() as u8], name].concat()
     }
 
     /// Deserializes the other side's release, and returns the bytes after it. None if no node would
     /// send these bytes.
-    pub(crate) fn read(said: &[u8]) -> Option<(Self, &[u8])> {
-        let ([oldest, newest, len], remaining) = said.split_first_chunk()?;
+    pub(crate) fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let ([oldest, newest, len], remaining) = bytes.split_first_chunk()?;
         let (name, remaining) = remaining.split_at_checked(usize::from(*len))?;
         // Logs and shells show the name.
         let is_shown =
@@ -63,12 +63,12 @@ impl Release {
     ///
     /// # Errors
     /// There is no common version.
-    pub(crate) fn agree(&self, theirs: &Self) -> Result<u8, TooFarApart> {
+    pub(crate) fn agree(&self, theirs: &Self) -> Result<u8, IncompatibleRelease> {
         let newest = self.newest.min(theirs.newest);
         if newest >= self.oldest.max(theirs.oldest) {
             return Ok(newest);
         }
-        Err(TooFarApart {
+        Err(IncompatibleRelease {
             ours: self.name.clone(),
             theirs: theirs.name.clone(),
             older: match self.newest < theirs.oldest {
@@ -85,7 +85,7 @@ impl Release {
     "it runs release {theirs}, and this node {ours}, which is too far apart to be in one cluster: first upgrade {older} to a release \
      between the two"
 )]
-pub(crate) struct TooFarApart {
+pub(crate) struct IncompatibleRelease {
     ours: String,
     /// The release of the other side.
     pub(crate) theirs: String,
@@ -130,13 +130,13 @@ mod tests {
     /// Never change these bytes: nodes of all releases read them.
     #[test]
     fn what_a_node_says_first_has_one_form_for_ever() {
-        let said = b"\x0c\x0e\x050.4.0";
+        let bytes = b"\x0c\x0e\x050.4.0";
         let release = release("0.4.0", 12, 14);
-        assert_eq!(release.said(), said);
-        let more = [&said[..], b"more"].concat();
+        assert_eq!(release.to_bytes(), bytes);
+        let more = [&bytes[..], b"more"].concat();
         assert_eq!(Release::read(&more), Some((release, &b"more"[..])));
         for strange in [
-            &said[..7],
+            &bytes[..7],
             b"",
             b"\x0e\x0c\x010",
             b"\x0c\x0e\x01\n",
@@ -149,7 +149,10 @@ mod tests {
     #[test]
     fn our_own_release_is_understood() {
         let ours = Release::ours();
-        assert_eq!(Release::read(&ours.said()), Some((ours.clone(), &b""[..])));
+        assert_eq!(
+            Release::read(&ours.to_bytes()),
+            Some((ours.clone(), &b""[..]))
+        );
         assert_eq!(ours.agree(&ours), Ok(VERSION));
     }
 }

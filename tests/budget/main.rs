@@ -81,10 +81,10 @@ const LISTEN: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    support::main(play, judge)
+    support::main(run_role, judge)
 }
 
-async fn play(role: String) -> Res<()> {
+async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["node", name] => node::run(name).await,
         ["parts", rewards] => parts::run(rewards.parse()?),

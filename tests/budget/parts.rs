@@ -4,12 +4,12 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Msg, Ran};
+use statekeeper::protocol::engine::{CallAnswer, Msg, Ran};
 use statekeeper::protocol::growing;
 use statekeeper::protocol::part::{
-    Arrived, Effect, Input, Leased, OpenLinks, Settings, Shard, requests,
+    Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, requests,
 };
-use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId};
+use statekeeper::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
 use statekeeper::protocol::view::View;
 
 use crate::support::Res;
@@ -51,7 +51,7 @@ pub(crate) fn run(rewards: u64) -> Res<()> {
         points: 0,
         answered: 0,
     };
-    let kind = Kind::of("player");
+    let kind = ActorKind::of("player");
     let keys: Vec<Key> = (0..usize::try_from(PLAYERS)?)
         .map(|number| Key::new(kind, name("player", number)))
         .collect();
@@ -93,13 +93,13 @@ impl Pair {
             growing::write(msg, &mut bytes)?;
             *msg = growing::read(&bytes)?;
         }
-        let frame = Arrived {
+        let frame = ShardFrame {
             from: &self.ids[from],
             cluster: ClusterId(1),
             head,
             messages: messages.iter().map(|msg| Ok(msg.into())),
         };
-        self.shards[to].take_in::<Infallible>(self.lease, frame)?;
+        self.shards[to].receive_frame::<Infallible>(self.lease, frame)?;
         self.carry_out(to)?;
         Ok(true)
     }
@@ -127,7 +127,7 @@ impl Pair {
                     );
                 }
                 Effect::Answer {
-                    answer: Answer::Reply(_),
+                    answer: CallAnswer::Reply(_),
                     ..
                 } => self.answered += 1,
                 other => return Err(format!("unexpected: {other:?}").into()),

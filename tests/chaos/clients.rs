@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use super::fleet::Fleet;
 use super::history::{Call, Outcome};
 use super::process::Reply;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 use crate::support::load;
 use crate::support::node::lock;
 
@@ -89,20 +89,20 @@ pub(crate) struct Clients<'a> {
     named: AtomicU64,
     ids: AtomicU64,
     calls: Mutex<Vec<Call>>,
-    wrong: Mutex<Vec<Wrong>>,
+    wrong: Mutex<Vec<WrongReply>>,
     stop: AtomicBool,
 }
 
 /// A reply that must never be given, and the interval of its call.
 #[derive(Clone, Debug)]
-pub(crate) struct Wrong {
+pub(crate) struct WrongReply {
     pub(crate) from: Duration,
     pub(crate) until: Duration,
     pub(crate) what: String,
 }
 
 /// The attempts of a call that were still unanswered when its client moved on.
-struct Tail {
+struct LateReplies {
     /// The index of the call in the history.
     call: usize,
     ticket: Option<u64>,
@@ -134,14 +134,14 @@ impl<'a> Clients<'a> {
         lock(&self.calls).clone()
     }
 
-    pub(crate) fn wrong(&self) -> Vec<Wrong> {
+    pub(crate) fn wrong(&self) -> Vec<WrongReply> {
         lock(&self.wrong).clone()
     }
 
     /// Picks some of the players in use.
-    pub(crate) fn some_players(&self, dice: &mut Dice, count: usize) -> Vec<String> {
+    pub(crate) fn some_players(&self, rng: &mut Rng, count: usize) -> Vec<String> {
         let players = lock(&self.players);
-        (0..count).filter_map(|_| dice.pick(&players)).collect()
+        (0..count).filter_map(|_| rng.pick(&players)).collect()
     }
 
     /// Records that the cluster has been healthy for a while, so no copy of an earlier call is in
@@ -153,31 +153,31 @@ impl<'a> Clients<'a> {
     }
 
     /// Makes calls until the clients are stopped.
-    pub(crate) fn run(&self, client: usize, mut dice: Dice) {
-        let mut tails: Vec<Tail> = Vec::new();
+    pub(crate) fn run(&self, client: usize, mut rng: Rng) {
+        let mut tails: Vec<LateReplies> = Vec::new();
         while !self.stop.load(Ordering::Relaxed) {
-            tails.retain_mut(|tail| !self.look(tail));
-            let player = self.player(&mut dice);
+            tails.retain_mut(|tail| !self.collect_late_replies(tail));
+            let player = self.player(&mut rng);
             let begun = lock(&self.tickets).begin(&player);
             if let Some(ticket) = begun {
-                let reward = dice.percent(65).then_some(ticket);
-                tails.push(self.call(client, player, reward, &mut dice));
+                let reward = rng.percent(65).then_some(ticket);
+                tails.push(self.call(client, player, reward, &mut rng));
             }
-            thread::sleep(Duration::from_millis(dice.between(1, 12)));
+            thread::sleep(Duration::from_millis(rng.between(1, 12)));
         }
         let deadline = Instant::now() + LATE_MAX;
         while !tails.is_empty() && Instant::now() < deadline {
-            tails.retain_mut(|tail| !self.look(tail));
+            tails.retain_mut(|tail| !self.collect_late_replies(tail));
             thread::sleep(Duration::from_millis(20));
         }
     }
 
-    fn player(&self, dice: &mut Dice) -> String {
+    fn player(&self, rng: &mut Rng) -> String {
         let mut players = lock(&self.players);
         // Skew the load: some players are busier than others.
-        let at = (dice.between(0, 100) * dice.between(0, 100)) as usize * PLAYERS / 10_000;
+        let at = (rng.between(0, 100) * rng.between(0, 100)) as usize * PLAYERS / 10_000;
         // The busiest players are never replaced.
-        if at >= LASTING && dice.percent(2) {
+        if at >= LASTING && rng.percent(2) {
             players[at] = format!("p{}", self.named.fetch_add(1, Ordering::Relaxed));
         }
         players[at].clone()
@@ -185,11 +185,17 @@ impl<'a> Clients<'a> {
 
     /// Makes one call: a reward if it has a ticket, otherwise a read. Retries until the call is
     /// answered or times out.
-    fn call(&self, client: usize, player: String, ticket: Option<u64>, dice: &mut Dice) -> Tail {
+    fn call(
+        &self,
+        client: usize,
+        player: String,
+        ticket: Option<u64>,
+        rng: &mut Rng,
+    ) -> LateReplies {
         let (to, replies) = channel();
         let id = ticket.map(|_| self.ids.fetch_add(1, Ordering::Relaxed) + 1);
         // Sums of such amounts are distinct, and one amount is never mistaken for the sum of two.
-        let amount = ticket.map_or(0, |_| dice.between(1 << 39, 1 << 40) as i64);
+        let amount = ticket.map_or(0, |_| rng.between(1 << 39, 1 << 40) as i64);
         let line = match id {
             Some(id) => format!("reward_player {player} {amount} --id {id}"),
             None => format!("reward_player {player} 0"),
@@ -211,27 +217,27 @@ impl<'a> Clients<'a> {
         let mut due = 0;
         let mut certain = true;
         // Some clients give up while their request is still in flight.
-        let patience = match dice.between(0, 3) {
-            0 => dice.between(100, 1_500),
-            _ => dice.between(3_000, 12_000),
+        let timeout_ms = match rng.between(0, 3) {
+            0 => rng.between(100, 1_500),
+            _ => rng.between(3_000, 12_000),
         };
-        let give_up = Instant::now() + Duration::from_millis(patience);
+        let give_up = Instant::now() + Duration::from_millis(timeout_ms);
         while Instant::now() < give_up && !matches!(call.outcome, Outcome::Total(_)) {
-            if self.ask(&mut call, &line, &to, dice) {
+            if self.ask(&mut call, &line, &to, rng) {
                 due += 1;
                 // Sometimes retry early, so that two nodes have the same request at the same time.
-                let patience = match dice.between(0, 4) {
-                    0 => dice.between(5, 100),
-                    1 => dice.between(100, 500),
-                    _ => dice.between(500, 3_000),
+                let timeout_ms = match rng.between(0, 4) {
+                    0 => rng.between(5, 100),
+                    1 => rng.between(100, 500),
+                    _ => rng.between(500, 3_000),
                 };
-                let until = Instant::now() + Duration::from_millis(patience);
-                let (heard, told) = self.listen(&mut call, &replies, until);
+                let until = Instant::now() + Duration::from_millis(timeout_ms);
+                let (heard, reported) = self.listen(&mut call, &replies, until);
                 due -= heard;
-                certain &= told;
+                certain &= reported;
             }
             if !matches!(call.outcome, Outcome::Total(_)) {
-                thread::sleep(Duration::from_millis(dice.between(5, 60)));
+                thread::sleep(Duration::from_millis(rng.between(5, 60)));
             }
         }
         call.returned = self.fleet.now();
@@ -240,13 +246,12 @@ impl<'a> Clients<'a> {
         }
         // Some clients retry although they got a reply.
         let answered = matches!(call.outcome, Outcome::Total(_));
-        if answered && ticket.is_some() && dice.percent(8) && self.ask(&mut call, &line, &to, dice)
-        {
+        if answered && ticket.is_some() && rng.percent(8) && self.ask(&mut call, &line, &to, rng) {
             due += 1;
         }
         let mut calls = lock(&self.calls);
         calls.push(call);
-        Tail {
+        LateReplies {
             call: calls.len() - 1,
             ticket,
             replies,
@@ -256,12 +261,12 @@ impl<'a> Clients<'a> {
     }
 
     /// Sends the request to a random node. Returns false if no node runs.
-    fn ask(&self, call: &mut Call, line: &str, to: &Sender<Reply>, dice: &mut Dice) -> bool {
+    fn ask(&self, call: &mut Call, line: &str, to: &Sender<Reply>, rng: &mut Rng) -> bool {
         let mut nodes = self.fleet.nodes();
         if let (Some((last, _)), true) = (call.tries.last(), nodes.len() > 1) {
             nodes.retain(|node| node.name() != last);
         }
-        let Some(node) = dice.pick(&nodes) else {
+        let Some(node) = rng.pick(&nodes) else {
             return false;
         };
         if call.id.is_none() {
@@ -283,7 +288,7 @@ impl<'a> Clients<'a> {
                 Ok(reply) => {
                     let last = reply.tag + 1 == call.tries.len();
                     heard += 1;
-                    certain &= self.take(call, reply);
+                    certain &= self.record_reply(call, reply);
                     if last || matches!(call.outcome, Outcome::Total(_)) {
                         return (heard, certain);
                     }
@@ -296,7 +301,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Records one reply. Returns whether its outcome is definite.
-    fn take(&self, call: &mut Call, Reply { tag, lines }: Reply) -> bool {
+    fn record_reply(&self, call: &mut Call, Reply { tag, lines }: Reply) -> bool {
         let text = lines.map_or_else(|| "ended".to_owned(), |lines| lines.join(" / "));
         text.clone_into(&mut call.tries[tag].1);
         if text == "ended" {
@@ -317,7 +322,7 @@ impl<'a> Clients<'a> {
             (load::Outcome::Unknown(_), _) => return false,
             (load::Outcome::Wrong(_), _) => format!("no answer to that: {call}"),
         };
-        lock(&self.wrong).push(Wrong {
+        lock(&self.wrong).push(WrongReply {
             from: call.invoked,
             until: self.fleet.now(),
             what,
@@ -326,7 +331,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Records the late replies of a call. Returns true once all have arrived.
-    fn look(&self, tail: &mut Tail) -> bool {
+    fn collect_late_replies(&self, tail: &mut LateReplies) -> bool {
         let mut calls = lock(&self.calls);
         let call = &mut calls[tail.call];
         while tail.due > 0 {
@@ -334,7 +339,7 @@ impl<'a> Clients<'a> {
                 Ok(reply) => {
                     tail.due -= 1;
                     let before = call.outcome.clone();
-                    tail.answered &= self.take(call, reply);
+                    tail.answered &= self.record_reply(call, reply);
                     // The client had given up. It learns the outcome only now, so the call returns
                     // now.
                     if call.outcome != before {

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::fleet::Fleet;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// Longer than the failure detector's timeout (`--suspicion`): a node that is silent so long is
 /// evicted.
@@ -118,9 +118,9 @@ impl Fault {
     }
 
     /// Injects the fault and undoes it. Afterwards all nodes run, and the network is intact.
-    pub(crate) fn apply(self, fleet: &Fleet, dice: &mut Dice) -> Result<(), String> {
+    pub(crate) fn apply(self, fleet: &Fleet, rng: &mut Rng) -> Result<(), String> {
         let mut names = fleet.running();
-        shuffle(&mut names, dice);
+        shuffle(&mut names, rng);
         let (one, remaining) = names.split_first().ok_or("no node runs")?;
         let two = remaining.first().ok_or("one node runs")?;
         let remaining = sorted(remaining);
@@ -131,7 +131,7 @@ impl Fault {
             Self::Kill => {
                 fleet.kill(one);
                 fleet.wait_members(&remaining)?;
-                pause(dice, (0, 1_000));
+                pause(rng, (0, 1_000));
                 fleet.start(one);
             }
             Self::Restart => {
@@ -140,61 +140,61 @@ impl Fault {
             }
             Self::FreezeShort => {
                 fleet.freeze(one);
-                pause(dice, SHORT_MS);
+                pause(rng, SHORT_MS);
             }
             Self::FreezeLong => {
                 fleet.freeze(one);
                 fleet.wait_members(&remaining)?;
-                pause(dice, (0, 3_000));
+                pause(rng, (0, 3_000));
             }
             Self::UnplugShort => {
                 fleet.unplug(one);
-                pause(dice, SHORT_MS);
+                pause(rng, SHORT_MS);
             }
             Self::UnplugLong => {
                 fleet.unplug(one);
                 fleet.wait_members(&remaining)?;
-                pause(dice, (0, 3_000));
+                pause(rng, (0, 3_000));
             }
             Self::Between => {
                 fleet.split(&[vec![one.clone()], vec![two.clone()]]);
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::OneWay => {
                 fleet.silence(one, two);
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::Spreading => {
                 fleet.split(&[vec![one.clone()], vec![two.clone()]]);
-                pause(dice, SPREAD_MS);
+                pause(rng, SPREAD_MS);
                 remaining.iter().for_each(|other| fleet.silence(other, one));
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::Mute => {
                 remaining.iter().for_each(|other| fleet.silence(one, other));
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::Deaf => {
                 remaining.iter().for_each(|other| fleet.silence(other, one));
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::Split => {
                 let (few, many) = names.split_at(half);
                 fleet.record_event(format!("{few:?} / {many:?}"));
                 fleet.split(&[few.to_vec(), many.to_vec()]);
                 fleet.wait_members(&sorted(many))?;
-                pause(dice, (0, 2_000));
+                pause(rng, (0, 2_000));
             }
             Self::Shatter => {
                 let groups: Vec<Vec<String>> =
                     names.chunks(names.len() / 2).map(<[_]>::to_vec).collect();
                 fleet.record_event(format!("{groups:?}"));
                 fleet.split(&groups);
-                pause(dice, LONG_MS);
+                pause(rng, LONG_MS);
             }
             Self::Leave => {
                 fleet.leave(one)?;
-                pause(dice, (0, 500));
+                pause(rng, (0, 500));
                 fleet.start(one);
                 fleet.connect(one)?;
             }
@@ -206,7 +206,7 @@ impl Fault {
                     fleet.wait_serving()?;
                 }
             }
-            Self::Join => match dice.pick(&fleet.idle()) {
+            Self::Join => match rng.pick(&fleet.idle()) {
                 Some(new) => {
                     fleet.start(&new);
                     fleet.connect(&new)?;
@@ -214,12 +214,12 @@ impl Fault {
                 None => fleet.leave(one)?,
             },
             Self::KillAtJoin => {
-                if let Some(new) = dice.pick(&fleet.idle()) {
+                if let Some(new) = rng.pick(&fleet.idle()) {
                     fleet.start(&new);
                     fleet.connect(&new)?;
                 }
                 fleet.kill(one);
-                pause(dice, (0, 3_000));
+                pause(rng, (0, 3_000));
                 fleet.start(one);
             }
             Self::KillActors => names.iter().for_each(|name| fleet.kill_actors(name)),
@@ -232,7 +232,7 @@ impl Fault {
             }
             Self::FreezeAndKill => {
                 fleet.freeze(one);
-                pause(dice, (0, 2_500));
+                pause(rng, (0, 2_500));
                 fleet.kill(two);
                 fleet.wait_members(&others)?;
                 fleet.start(two);
@@ -244,13 +244,13 @@ impl Fault {
     }
 }
 
-fn pause(dice: &mut Dice, (from, to): (u64, u64)) {
-    thread::sleep(Duration::from_millis(dice.between(from, to)));
+fn pause(rng: &mut Rng, (from, to): (u64, u64)) {
+    thread::sleep(Duration::from_millis(rng.between(from, to)));
 }
 
-fn shuffle(names: &mut [String], dice: &mut Dice) {
+fn shuffle(names: &mut [String], rng: &mut Rng) {
     for at in (1..names.len()).rev() {
-        names.swap(at, dice.between(0, at as u64 + 1) as usize);
+        names.swap(at, rng.between(0, at as u64 + 1) as usize);
     }
 }
 

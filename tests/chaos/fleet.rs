@@ -17,9 +17,9 @@ use crate::support::node::{Spec, View, lock};
 use crate::support::sandbox::Sandbox;
 
 /// The timeout of a quick query to a node's shell.
-const GLANCE: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a request waits at a node for a failover.
 const CALL_TIMEOUT_MS: &str = "4000";
 /// The library's default port, on which nodes expect each other.
@@ -35,7 +35,7 @@ pub(crate) struct Plan {
     /// Backups of each player.
     pub(crate) backups: usize,
     /// How long the cluster may take to recover, on a busy machine.
-    pub(crate) patience: Duration,
+    pub(crate) recovery_timeout: Duration,
     /// A deliberate defect.
     pub(crate) defect: Option<String>,
 }
@@ -84,7 +84,7 @@ impl Fleet {
         // If the first node were not listening yet, the others would form a cluster without it.
         let first = self.node(&names[0])?;
         self.within("the first node runs", || {
-            first.view_within(GLANCE).is_some()
+            first.view_within(QUERY_TIMEOUT).is_some()
         })?;
         for name in &names[1..] {
             self.connect(name)?;
@@ -176,7 +176,7 @@ impl Fleet {
             // The others may have discovered the node meanwhile.
             joined
                 || node
-                    .view_within(GLANCE)
+                    .view_within(QUERY_TIMEOUT)
                     .is_some_and(|v| v.members.len() > 1)
         })
         .map_err(|failure| format!("{failure}: {said}"))
@@ -266,10 +266,12 @@ impl Fleet {
     /// Kills the actors of some players on that node.
     pub(crate) fn kill_actors(&self, name: &str) {
         let Ok(node) = self.node(name) else { return };
-        let players = node.ask_within("local_players", GLANCE).unwrap_or_default();
+        let players = node
+            .ask_within("local_players", QUERY_TIMEOUT)
+            .unwrap_or_default();
         for line in players.iter().take(6) {
             if let Some((player, _)) = line.split_once(' ') {
-                node.ask_within(&format!("kill {player}"), GLANCE);
+                node.ask_within(&format!("kill {player}"), QUERY_TIMEOUT);
             }
         }
     }
@@ -288,7 +290,7 @@ impl Fleet {
                 let views: Vec<(String, Option<View>)> = names
                     .iter()
                     .filter_map(|name| self.node(name).ok())
-                    .map(|node| (node.name().to_owned(), node.view_within(GLANCE)))
+                    .map(|node| (node.name().to_owned(), node.view_within(QUERY_TIMEOUT)))
                     .collect();
                 last = format!("{views:?}");
                 let serves = |view: &View| view.members == names && view.state == "serving";
@@ -303,13 +305,13 @@ impl Fleet {
 
     /// Waits until `condition` holds. On a timeout, the error names `what`.
     fn within(&self, what: &str, mut condition: impl FnMut() -> bool) -> Result<(), String> {
-        let patience = self.plan.patience;
-        let deadline = Instant::now() + patience;
+        let recovery_timeout = self.plan.recovery_timeout;
+        let deadline = Instant::now() + recovery_timeout;
         while !condition() {
             if Instant::now() > deadline {
-                return Err(format!("not within {patience:?}: {what}"));
+                return Err(format!("not within {recovery_timeout:?}: {what}"));
             }
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }

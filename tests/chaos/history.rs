@@ -92,7 +92,11 @@ fn judge_player(player: &str, mut calls: Vec<&Call>, losses: &[Loss]) -> Option<
     let mut unknown: Vec<Unknown> = calls.iter().filter_map(|call| unknown(call)).collect();
     let mut contradiction = linear::check(&answered, &unknown, &[]).err()?;
     if !losses.is_empty() {
-        unknown.extend(losses.iter().flat_map(|loss| again(&calls, loss)));
+        unknown.extend(
+            losses
+                .iter()
+                .flat_map(|loss| possible_duplicates(&calls, loss)),
+        );
         let lost: Vec<Lost> = losses
             .iter()
             .map(|loss| Lost {
@@ -159,7 +163,7 @@ fn unknown(call: &Call) -> Option<Unknown> {
 
 /// A lost player also loses its dedup window, so a copy of a call that was still in flight can be
 /// executed again.
-fn again(calls: &[&Call], loss: &Loss) -> Vec<Unknown> {
+fn possible_duplicates(calls: &[&Call], loss: &Loss) -> Vec<Unknown> {
     let open = calls
         .iter()
         .filter(|call| call.amount > 0 && call.invoked <= loss.until && call.settled >= loss.from);

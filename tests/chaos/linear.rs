@@ -207,7 +207,7 @@ impl<'a> Search<'a> {
                 best.ordered = self.order.len();
                 (best.total, best.stuck) = (self.total, stuck);
             }
-            let Some(call) = self.step_back() else {
+            let Some(call) = self.backtrack() else {
                 return Err(best);
             };
             at = match call {
@@ -292,7 +292,7 @@ impl<'a> Search<'a> {
         while let Some(before) = others.pop() {
             let (total, latest) = (self.total, self.latest);
             self.toggle(&before, true);
-            self.set ^= mark(0, call);
+            self.set ^= zobrist_key(0, call);
             if self.seen.insert((self.set, self.answered[call].total)) {
                 self.total = self.answered[call].total;
                 self.latest = latest.max(self.answered[call].invoked);
@@ -306,7 +306,7 @@ impl<'a> Search<'a> {
                 });
                 return true;
             }
-            self.set ^= mark(0, call);
+            self.set ^= zobrist_key(0, call);
             self.toggle(&before, false);
         }
         false
@@ -314,10 +314,10 @@ impl<'a> Search<'a> {
 
     /// Backtracks from the last call. Returns None if there is no such call, `Some(None)` if
     /// another alternative for it fits, and otherwise the call.
-    fn step_back(&mut self) -> Option<Option<usize>> {
+    fn backtrack(&mut self) -> Option<Option<usize>> {
         let step = self.order.pop()?;
         self.put_back(step.call);
-        self.set ^= mark(0, step.call);
+        self.set ^= zobrist_key(0, step.call);
         self.toggle(&step.before, false);
         (self.total, self.latest) = (step.total, step.latest);
         Some((!self.advance(step.call, step.others)).then_some(step.call))
@@ -326,11 +326,11 @@ impl<'a> Search<'a> {
     fn toggle(&mut self, before: &Before, on: bool) {
         for i in &before.applied {
             self.applied[*i] = on;
-            self.set ^= mark(1, *i);
+            self.set ^= zobrist_key(1, *i);
         }
         if let Some(number) = before.lost {
             self.happened[number] = on;
-            self.set ^= mark(2, number);
+            self.set ^= zobrist_key(2, number);
         }
     }
 
@@ -383,7 +383,7 @@ pub(crate) fn subset(sum: i64, numbers: &[(i64, usize)], tries: &mut u32) -> Opt
 
 /// A fixed pseudo-random number for each thing that can take effect. The hash of a set is the xor
 /// of its numbers (Zobrist hashing).
-fn mark(kind: u64, i: usize) -> u128 {
+fn zobrist_key(kind: u64, i: usize) -> u128 {
     let mix = |mut x: u64| {
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

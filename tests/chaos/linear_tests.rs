@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::linear::{Answered, Lost, Unknown, check};
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 fn reward(amount: i64, total: i64, invoked: u64, returned: u64) -> Answered {
     Answered {
@@ -109,11 +109,11 @@ fn a_loss_that_was_said_excuses_what_it_can_explain() {
 
 /// A history of concurrent calls with distinct amounts. Every tenth outcome is unknown.
 fn long(calls: u64) -> (Vec<Answered>, Vec<Unknown>) {
-    let mut dice = Dice::new(calls);
+    let mut rng = Rng::new(calls);
     let mut total = 0;
     let (mut answered, mut lost) = (Vec::new(), Vec::new());
     for i in 0..calls {
-        let amount = dice.between(1 << 39, 1 << 40) as i64;
+        let amount = rng.between(1 << 39, 1 << 40) as i64;
         let (invoked, returned) = (10 * i, 10 * i + 95);
         if i % 10 == 3 {
             total += if i % 20 == 3 { amount } else { 0 };

@@ -62,14 +62,14 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
             nodes,
             spares: 1,
             backups,
-            patience: Duration::from_secs(90),
+            recovery_timeout: Duration::from_secs(90),
             defect: None,
         },
         clients: 12,
         length: Duration::from_secs(seconds),
         faults,
         may_lose,
-        impatient: false,
+        fail_fast: false,
     }
 }
 
@@ -78,14 +78,14 @@ impl Setup {
     fn plant(mut self, defect: &str) -> Self {
         self.plan.defect = Some(defect.to_owned());
         // A defective cluster may never recover.
-        self.plan.patience = Duration::from_secs(10);
-        self.impatient = true;
+        self.plan.recovery_timeout = Duration::from_secs(10);
+        self.fail_fast = true;
         self
     }
 }
 
 /// The report of a run. None if network namespaces are unavailable.
-fn machines(ran: Result<Report, String>) -> Option<Report> {
+fn report_or_skip(ran: Result<Report, String>) -> Option<Report> {
     ran.inspect_err(|reason| skipped("network namespaces, which need root", reason))
         .ok()
 }
@@ -121,7 +121,7 @@ fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
         if let Ok(defect) = std::env::var("CHAOS_DEFECT") {
             setup = setup.plant(&defect);
         }
-        let Some(report) = machines(setup.run()) else {
+        let Some(report) = report_or_skip(setup.run()) else {
             return;
         };
         say(&format!("\n{report}"));
@@ -142,14 +142,14 @@ mod planted {
     const SEEDS: u64 = 6;
 
     #[track_caller]
-    fn is_found(defect: &str, nodes: usize, faults: &[Fault]) {
+    fn assert_detected(defect: &str, nodes: usize, faults: &[Fault]) {
         let start = Instant::now();
         let mut last = None;
         for seed in 1..=SEEDS {
             let mut setup = setup("three", seed, SECONDS).plant(defect);
             setup.plan.nodes = nodes;
             setup.faults = faults.to_vec();
-            let Some(report) = machines(setup.run()) else {
+            let Some(report) = report_or_skip(setup.run()) else {
                 return;
             };
             if let Some(found) = report.findings.iter().find(|finding| is_proof(finding)) {
@@ -189,28 +189,28 @@ mod planted {
             Fault::FreezeShort,
             Fault::Shatter,
         ];
-        if let Some(report) = machines(setup.run()) {
+        if let Some(report) = report_or_skip(setup.run()) {
             assert!(report.findings.is_empty(), "{report}");
         }
     }
 
     #[test]
     fn answers_before_the_backup_are_found() {
-        is_found("ReplyBeforeAck", 3, &[Fault::UnplugLong]);
+        assert_detected("ReplyBeforeAck", 3, &[Fault::UnplugLong]);
     }
 
     #[test]
     fn retries_that_are_carried_out_again_are_found() {
-        is_found("NoDedup", 3, &[Fault::FreezeShort]);
+        assert_detected("NoDedup", 3, &[Fault::FreezeShort]);
     }
 
     #[test]
     fn a_sync_that_waits_for_no_copy_is_found() {
-        is_found("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::UnplugLong]);
+        assert_detected("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::UnplugLong]);
     }
 
     #[test]
     fn two_halves_that_both_go_on_are_found() {
-        is_found("Half", 4, &[Fault::Shatter]);
+        assert_detected("Half", 4, &[Fault::Shatter]);
     }
 }

@@ -13,9 +13,9 @@ use std::time::Duration;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::node::{Spec, View, lock};
-use crate::support::sandbox::{Killed, Sandbox};
+use crate::support::sandbox::{KillOnDrop, Sandbox};
 
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ struct Open {
 pub(crate) struct Process {
     pub(crate) spec: Spec,
     pid: u32,
-    child: Mutex<Killed>,
+    child: Mutex<KillOnDrop>,
     stdin: Mutex<Option<ChildStdin>>,
     waiting: Waiting,
 }
@@ -71,7 +71,7 @@ impl Process {
             spec,
             pid: child.id(),
             stdin: Mutex::new(child.stdin.take()),
-            child: Mutex::new(Killed(child)),
+            child: Mutex::new(KillOnDrop(child)),
             waiting,
         }
     }
@@ -112,19 +112,19 @@ impl Process {
     }
 
     /// Sends a request, and waits for the lines of the reply, with a timeout.
-    pub(crate) fn ask_within(&self, line: &str, patience: Duration) -> Option<Vec<String>> {
+    pub(crate) fn ask_within(&self, line: &str, timeout: Duration) -> Option<Vec<String>> {
         let (to, replies) = channel();
         self.send(line, 0, &to);
-        replies.recv_timeout(patience).ok()?.lines
+        replies.recv_timeout(timeout).ok()?.lines
     }
 
     /// Sends a request, and waits for the lines of the reply. None if the process has exited.
     pub(crate) fn ask(&self, line: &str) -> Option<Vec<String>> {
-        self.ask_within(line, PATIENCE)
+        self.ask_within(line, WAIT_TIMEOUT)
     }
 
-    pub(crate) fn view_within(&self, patience: Duration) -> Option<View> {
-        self.ask_within("view", patience)
+    pub(crate) fn view_within(&self, timeout: Duration) -> Option<View> {
+        self.ask_within("view", timeout)
             .map(|lines| View::of(&lines))
     }
 

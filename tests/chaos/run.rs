@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::clients::{Clients, Wrong};
+use super::clients::{Clients, WrongReply};
 use super::faults::Fault;
 use super::fleet::{Fleet, Plan};
 use super::history::{self, Call, Loss, Outcome};
-use super::witness::Witness;
-use crate::support::dice::Dice;
+use super::witness::Observer;
+use crate::support::dice::Rng;
 
 /// The pause between two faults, in milliseconds: time for calls on a healthy cluster.
 const FAULT_PAUSE_MS: (u64, u64) = (600, 1_500);
@@ -39,7 +39,7 @@ pub(crate) struct Setup {
     /// More nodes may be lost at once than the backups cover, provided that the nodes report it.
     pub(crate) may_lose: bool,
     /// Check the history after every fault, and stop at the first contradiction.
-    pub(crate) impatient: bool,
+    pub(crate) fail_fast: bool,
 }
 
 /// The result of a run.
@@ -47,7 +47,7 @@ pub(crate) struct Report {
     setup: Setup,
     events: Vec<(Duration, String)>,
     calls: Vec<Call>,
-    sights: (usize, usize),
+    observations: (usize, usize),
     losses: Vec<Loss>,
     /// The violations. Empty if the run passed.
     pub(crate) findings: Vec<String>,
@@ -63,39 +63,39 @@ impl Setup {
     pub(crate) fn run(self) -> Result<Report, String> {
         let fleet = Fleet::new(&self.plan)?;
         let clients = Clients::new(&fleet);
-        let mut witness = Witness::default();
+        let mut observer = Observer::default();
         let mut losses = Vec::new();
-        let mut dice = Dice::new(self.seed);
+        let mut rng = Rng::new(self.seed);
         let mut findings = Vec::new();
         if let Err(failure) = fleet.boot() {
             findings.push(failure);
         } else {
             let stop = AtomicBool::new(false);
-            let (fleet, clients, witness, stop) = (&fleet, &clients, &mut witness, &stop);
+            let (fleet, clients, observer, stop) = (&fleet, &clients, &mut observer, &stop);
             thread::scope(|scope| {
                 // Stop the clients also if a fault cannot be injected, because the scope waits for
                 // them.
-                let _ending = Ending(clients, stop);
+                let _stop_on_drop = StopOnDrop(clients, stop);
                 for client in 0..self.clients {
-                    let dice = Dice::new(dice.next_u64());
-                    scope.spawn(move || clients.run(client, dice));
+                    let rng = Rng::new(rng.next_u64());
+                    scope.spawn(move || clients.run(client, rng));
                 }
-                let dice_of_witness = Dice::new(dice.next_u64());
-                scope.spawn(move || witness.watch(fleet, clients, dice_of_witness, stop));
-                let failed = self.disturb(fleet, clients, &mut dice, &mut losses);
+                let observer_rng = Rng::new(rng.next_u64());
+                scope.spawn(move || observer.watch(fleet, clients, observer_rng, stop));
+                let failed = self.inject_faults(fleet, clients, &mut rng, &mut losses);
                 findings.extend(failed.err());
             });
         }
-        witness.look_for_losses(&fleet);
-        witness.read_logs(&fleet);
+        observer.look_for_losses(&fleet);
+        observer.read_logs(&fleet);
         let mut calls = clients.calls();
         if findings.is_empty() {
             findings.extend(last_reads(&fleet, &mut calls, losses.is_empty()).err());
         }
         findings.extend(judge(&calls, &losses, &clients.wrong()));
-        findings.append(&mut witness.findings);
+        findings.append(&mut observer.findings);
         if !self.may_lose {
-            let said = witness
+            let said = observer
                 .losses
                 .iter()
                 .map(|said| format!("no more was lost than the backups can bear, and yet: {said}"));
@@ -103,7 +103,7 @@ impl Setup {
         }
         let events = fleet.events();
         let mut report = Report {
-            sights: (witness.seen, witness.placed),
+            observations: (observer.seen, observer.placed),
             kept: None,
             setup: self,
             events,
@@ -119,32 +119,32 @@ impl Setup {
 
     /// Injects one fault at a time. Each is undone, and the cluster has recovered, before the next
     /// one.
-    fn disturb(
+    fn inject_faults(
         &self,
         fleet: &Fleet,
         clients: &Clients<'_>,
-        dice: &mut Dice,
+        rng: &mut Rng,
         losses: &mut Vec<Loss>,
     ) -> Result<(), String> {
-        pause_between_faults(dice);
+        pause_between_faults(rng);
         // All kinds in a random order, then again.
         let mut due: Vec<Fault> = Vec::new();
         while fleet.now() < self.length {
             if due.is_empty() {
                 due.clone_from(&self.faults);
             }
-            let fault = due.swap_remove(dice.between(0, due.len() as u64) as usize);
+            let fault = due.swap_remove(rng.between(0, due.len() as u64) as usize);
             let (from, reported) = (fleet.now(), reported_losses(fleet));
-            let done = fault.apply(fleet, dice);
+            let done = fault.apply(fleet, rng);
             let until = fleet.now();
-            pause_between_faults(dice);
+            pause_between_faults(rng);
             let may_lose = fault.costs(fleet.running().len()) > self.plan.backups;
             if may_lose && reported_losses(fleet) > reported {
                 losses.push(Loss { from, until });
             }
             done?;
             clients.settled();
-            if self.impatient && judge(&clients.calls(), losses, &clients.wrong()).is_some() {
+            if self.fail_fast && judge(&clients.calls(), losses, &clients.wrong()).is_some() {
                 break;
             }
         }
@@ -153,9 +153,9 @@ impl Setup {
 }
 
 /// Stops the clients and the observer when dropped.
-struct Ending<'a>(&'a Clients<'a>, &'a AtomicBool);
+struct StopOnDrop<'a>(&'a Clients<'a>, &'a AtomicBool);
 
-impl Drop for Ending<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.stop();
         self.1.store(true, Ordering::Relaxed);
@@ -200,16 +200,16 @@ fn reported_losses(fleet: &Fleet) -> usize {
     fleet.logs().map(count).sum()
 }
 
-fn pause_between_faults(dice: &mut Dice) {
+fn pause_between_faults(rng: &mut Rng) {
     thread::sleep(Duration::from_millis(
-        dice.between(FAULT_PAUSE_MS.0, FAULT_PAUSE_MS.1),
+        rng.between(FAULT_PAUSE_MS.0, FAULT_PAUSE_MS.1),
     ));
 }
 
 /// Returns the first contradiction.
-fn judge(calls: &[Call], losses: &[Loss], wrong: &[Wrong]) -> Option<String> {
+fn judge(calls: &[Call], losses: &[Loss], wrong: &[WrongReply]) -> Option<String> {
     // A lost player may also have lost its dedup window.
-    let excused = |wrong: &&Wrong| {
+    let excused = |wrong: &&WrongReply| {
         let meets = |loss: &Loss| wrong.from <= loss.until && loss.from <= wrong.until;
         !losses.iter().any(meets)
     };
@@ -289,7 +289,7 @@ impl fmt::Display for Report {
             longest.unwrap_or_default(),
             stall.unwrap_or_default(),
         )?;
-        let (seen, placed) = self.sights;
+        let (seen, placed) = self.observations;
         writeln!(
             f,
             "  {seen} players seen at their nodes, {placed} with their keepers; {} losses reported",

@@ -10,13 +10,13 @@ use std::time::Duration;
 use super::clients::Clients;
 use super::fleet::Fleet;
 use super::process::Process;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 use crate::support::node::{View, short};
 
 /// The pause between two polling rounds.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The timeout of a query, in case the node is frozen.
-const GLANCE: Duration = Duration::from_millis(400);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(400);
 /// How many players are located in a round.
 const SOUGHT: usize = 3;
 /// How many findings are kept. The first one usually suffices.
@@ -24,7 +24,7 @@ const FINDINGS_MAX: usize = 20;
 
 /// The observations of one run.
 #[derive(Default)]
-pub(crate) struct Witness {
+pub(crate) struct Observer {
     /// The owner of each player, by cluster and epoch.
     owners: BTreeMap<(String, u64, String), (String, u32)>,
     /// How often a player was seen on its owner. `placed` counts how often it was located with its
@@ -37,13 +37,13 @@ pub(crate) struct Witness {
     pub(crate) findings: Vec<String>,
 }
 
-impl Witness {
+impl Observer {
     /// Polls the nodes until `stop` is set.
     pub(crate) fn watch(
         &mut self,
         fleet: &Fleet,
         clients: &Clients<'_>,
-        mut dice: Dice,
+        mut rng: Rng,
         stop: &AtomicBool,
     ) {
         while !stop.load(Ordering::Relaxed) {
@@ -52,7 +52,7 @@ impl Witness {
                     continue;
                 }
                 self.owners_on(fleet, &node);
-                for player in clients.some_players(&mut dice, SOUGHT) {
+                for player in clients.some_players(&mut rng, SOUGHT) {
                     self.place_of(fleet, &node, &player);
                 }
             }
@@ -72,7 +72,7 @@ impl Witness {
         let Some(before) = self.view_of(node) else {
             return;
         };
-        let players = node.ask_within("local_players", GLANCE);
+        let players = node.ask_within("local_players", QUERY_TIMEOUT);
         let (Some(players), Some(after)) = (players, self.view_of(node)) else {
             return;
         };
@@ -100,7 +100,7 @@ impl Witness {
 
     /// Checks that a player's owner is not one of its keepers, and that no keeper is named twice.
     fn place_of(&mut self, fleet: &Fleet, node: &Arc<Process>, player: &str) {
-        let lines = node.ask_within(&format!("whereis {player}"), GLANCE);
+        let lines = node.ask_within(&format!("whereis {player}"), QUERY_TIMEOUT);
         let line = lines.unwrap_or_default().join(" ");
         let ["node", owner, "keeper", keepers, "version", _] =
             line.split(' ').collect::<Vec<_>>()[..]
@@ -122,7 +122,7 @@ impl Witness {
     }
 
     fn view_of(&mut self, node: &Process) -> Option<View> {
-        let lines = node.ask_within("view", GLANCE)?;
+        let lines = node.ask_within("view", QUERY_TIMEOUT)?;
         let losses = lines.iter().filter(|it| it.starts_with("POSSIBLE LOSS"));
         self.losses.extend(losses.cloned());
         Some(View::of(&lines))

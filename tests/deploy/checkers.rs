@@ -89,7 +89,7 @@ fn each_platform_lets_a_node_drain_and_leave_before_it_kills() {
 }
 
 #[test]
-fn the_program_knows_every_option_and_variable_of_the_files() {
+fn the_binary_knows_every_option_and_variable_of_the_files() {
     let sandbox = Sandbox::new();
     let unit = UNIT
         .lines()

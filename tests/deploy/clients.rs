@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::Platform;
 use crate::support::load::{Outcome, outcome_of};
-use crate::support::sandbox::Killed;
+use crate::support::sandbox::KillOnDrop;
 use crate::support::wait_until;
 
 /// How many clients there are.
@@ -45,9 +45,9 @@ impl<'a> Clients<'a> {
                 let clients = &clients;
                 scope.spawn(move || clients.count(number));
             }
-            clients.get_on();
+            clients.await_progress();
             disturb(&clients);
-            clients.get_on();
+            clients.await_progress();
         });
         for node in platform.names() {
             let mut shell = Shell::open(platform, &node).expect("it runs");
@@ -60,7 +60,7 @@ impl<'a> Clients<'a> {
     }
 
     /// Waits until each client has made progress.
-    pub(super) fn get_on(&self) {
+    pub(super) fn await_progress(&self) {
         let rewards = || self.rewards.each_ref().map(|it| it.load(Ordering::Relaxed));
         let before = rewards();
         wait_until("each client makes progress", || {
@@ -130,7 +130,7 @@ struct Shell {
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
     asked: u64,
-    _process: Killed,
+    _process: KillOnDrop,
 }
 
 impl Shell {
@@ -139,7 +139,7 @@ impl Shell {
         let mut command = platform.beside(node, &["--remsh", "app", "--concurrent"])?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let process = command.stderr(Stdio::null()).spawn().expect("a shell");
-        let mut process = Killed(process);
+        let mut process = KillOnDrop(process);
         Some(Self {
             stdin: process.0.stdin.take()?,
             stdout: BufReader::new(process.0.stdout.take()?),

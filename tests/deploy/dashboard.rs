@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, door, with_door};
+use crate::support::http::{Request, http_addr, with_http};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_for;
 
@@ -46,14 +46,14 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
 /// that it does not use.
 fn metrics_of_a_node() -> String {
     let cluster = Cluster::empty(Sandbox::lenient());
-    let spec = |name| with_door(&cluster.sandbox, cluster.spec(name));
+    let spec = |name| with_http(&cluster.sandbox, cluster.spec(name));
     let nodes = cluster.add_all(["a", "b"].map(spec));
     assert_eq!(nodes[0].ask("connect b"), "true");
     cluster.wait_serving();
     assert_eq!(nodes[0].reward("player1", 1), "1");
     nodes[0].lines("wait_safe");
     wait_for("the node has measured its state", || {
-        let response = Request::new("GET /metrics").send(door(&cluster.sandbox, "a"));
+        let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, "a"));
         let metrics = response.and_then(|mut it| it.text()).expect("the metrics");
         metrics.contains("largest_state_bytes{").then_some(metrics)
     })

@@ -15,7 +15,7 @@ use nix::unistd::Pid;
 
 use crate::support::namespaces::{Namespaces, enter};
 use crate::support::node::lock;
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
 use crate::support::{wait_for, wait_until};
 
 /// The script that makes a directory the root of a machine.
@@ -43,7 +43,7 @@ struct Machine {
     /// The host's pid of the machine's first process.
     first: u32,
     /// The process that started the first one, and that ends after it.
-    parent: Killed,
+    parent: KillOnDrop,
 }
 
 impl Machines {
@@ -97,7 +97,7 @@ impl Machines {
         parent.args([name, PROGRAM]).arg(self.sandbox.path("log"));
         parent.args(command).stdin(Stdio::null());
         parent.stdout(Stdio::null()).stderr(log.expect("a log"));
-        let parent = Killed(parent.spawn().expect("it starts"));
+        let parent = KillOnDrop(parent.spawn().expect("it starts"));
         let children = format!("/proc/{0}/task/{0}/children", parent.0.id());
         let first = wait_for("the first process", || {
             fs::read_to_string(&children).ok()?.trim().parse().ok()

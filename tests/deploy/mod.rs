@@ -50,7 +50,7 @@ trait Platform: Sync {
 
 /// Simulates a year of operations: a rolling restart, a lost machine, and scaling up and down. No
 /// acknowledged reward is lost, and none counts twice.
-fn live_through(platform: &dyn Platform) {
+fn simulate_a_year(platform: &dyn Platform) {
     (0..3).for_each(|_| platform.start());
     all_serve(platform);
     Clients::run(platform, |clients| {
@@ -58,17 +58,17 @@ fn live_through(platform: &dyn Platform) {
             platform.stop(&node);
             platform.start();
             all_are_safe(platform);
-            clients.get_on();
+            clients.await_progress();
         }
 
         platform.lose(&platform.names()[0]);
-        clients.get_on();
+        clients.await_progress();
         platform.start();
         all_serve(platform);
 
         (0..2).for_each(|_| platform.start());
         all_serve(platform);
-        clients.get_on();
+        clients.await_progress();
 
         for node in &platform.names()[3..] {
             platform.stop(node);
@@ -83,7 +83,7 @@ fn stop_whole_and_start_again(platform: &dyn Platform) {
     let start = |clients: &Clients<'_>| {
         (0..3).for_each(|_| platform.start());
         all_are_safe(platform);
-        clients.get_on();
+        clients.await_progress();
     };
     Clients::run(platform, |clients| {
         thread::scope(|scope| {
@@ -151,7 +151,7 @@ fn answer(platform: &dyn Platform, node: &str, line: &str) -> String {
 }
 
 /// Starts three nodes, and takes them through each kind of full shutdown and a power loss.
-fn survive_each_stop_of_all(platform: &dyn Platform) {
+fn survive_each_full_shutdown(platform: &dyn Platform) {
     (0..3).for_each(|_| platform.start());
     all_serve(platform);
     stop_whole_and_start_again(platform);
@@ -159,25 +159,25 @@ fn survive_each_stop_of_all(platform: &dyn Platform) {
 }
 
 #[test]
-fn machines_with_systemd_have_their_players_after_a_stop_of_all() {
+fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
     match systemd::Systemd::new("") {
-        Ok(machines) => survive_each_stop_of_all(&machines),
+        Ok(machines) => survive_each_full_shutdown(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
     }
 }
 
 #[test]
-fn containers_have_their_players_after_a_stop_of_all() {
+fn containers_have_their_players_after_a_full_shutdown() {
     match containers::Containers::new() {
-        Ok(containers) => survive_each_stop_of_all(&containers),
+        Ok(containers) => survive_each_full_shutdown(&containers),
         Err(reason) => skipped("containers, which need root", &reason),
     }
 }
 
 #[test]
-fn pods_have_their_players_after_a_stop_of_all() {
+fn pods_have_their_players_after_a_full_shutdown() {
     match pods::Pods::new() {
-        Ok(pods) => survive_each_stop_of_all(&pods),
+        Ok(pods) => survive_each_full_shutdown(&pods),
         Err(reason) => skipped("pods, which need root", &reason),
     }
 }
@@ -206,7 +206,7 @@ fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
 #[test]
 fn machines_with_systemd_go_through_a_year_without_a_loss() {
     match systemd::Systemd::new("") {
-        Ok(machines) => live_through(&machines),
+        Ok(machines) => simulate_a_year(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
     }
 }
@@ -233,7 +233,7 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
 #[test]
 fn containers_behind_one_name_go_through_a_year_without_a_loss() {
     match containers::Containers::new() {
-        Ok(containers) => live_through(&containers),
+        Ok(containers) => simulate_a_year(&containers),
         Err(reason) => skipped("containers, which need root", &reason),
     }
 }
@@ -279,7 +279,7 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
 #[test]
 fn pods_go_through_a_year_without_a_loss() {
     match pods::Pods::new() {
-        Ok(pods) => live_through(&pods),
+        Ok(pods) => simulate_a_year(&pods),
         Err(reason) => skipped("pods, which need root", &reason),
     }
 }

@@ -17,7 +17,7 @@ struct Probes {
     alive: Vec<String>,
     ready: Vec<String>,
     /// The URL at which clients on other machines reach the HTTP API.
-    door: String,
+    api_url: String,
 }
 
 /// Checks that the first node, which the platform has started, is alive but becomes ready only when
@@ -33,7 +33,7 @@ fn first_node_is_alive_before_it_is_ready(platform: &dyn Platform, probes: &Prob
     assert!(passes(platform, first, &probes.alive));
 
     let other = &platform.names()[1];
-    let mut request = curl(&format!("{}/metrics", probes.door));
+    let mut request = curl(&format!("{}/metrics", probes.api_url));
     assert!(!passes(platform, other, &request));
     request.extend(["--oauth2-bearer", TOKEN].map(str::to_owned));
     assert!(passes(platform, other, &request));
@@ -76,7 +76,7 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     let probes = Probes {
         alive: curl(&files::probe_url("livenessProbe", address)),
         ready: curl(&files::probe_url("readinessProbe", address)),
-        door: format!("http://app-0.game:{}", files::clients_port()),
+        api_url: format!("http://app-0.game:{}", files::clients_port()),
     };
     first_node_is_alive_before_it_is_ready(&pods, &probes);
 }
@@ -95,7 +95,7 @@ fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compos
     let probes = Probes {
         alive: of_busybox(files::health_check()),
         ready: of_busybox(files::composed_health_check()),
-        door: "http://game:21580".to_owned(),
+        api_url: "http://game:21580".to_owned(),
     };
     first_node_is_alive_before_it_is_ready(&containers, &probes);
 }
@@ -117,7 +117,7 @@ fn a_machine_that_waits_for_others_is_alive_but_not_ready() {
     let probes = Probes {
         alive: shown("/healthz"),
         ready: shown("/readyz"),
-        door: "http://host1:21580".to_owned(),
+        api_url: "http://host1:21580".to_owned(),
     };
     first_node_is_alive_before_it_is_ready(&machines, &probes);
 }

@@ -12,7 +12,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     let node = cluster.node(0);
     add_to_all::<Counter>(&cluster.node(3), 1, 1).await?;
     add_to_all::<Cache>(&cluster.node(3), 1, 1).await?;
-    node.wait_safe(PATIENCE).await?;
+    node.wait_safe(WAIT_TIMEOUT).await?;
     let missing = [3, 4].map(|it| cluster.node(it).name().clone());
     (0..3).for_each(|one| (3..5).for_each(|other| cluster.cut(one, other)));
     until("two are missing", async || {
@@ -64,7 +64,7 @@ async fn a_node_cannot_both_refuse_a_loss_and_give_disks_up() {
     let mut config = Config::new("a@h");
     config.on_possible_loss = OnPossibleLoss::Refuse;
     let refused = with_disk(config)
-        .give_up_after(PATIENCE)
+        .give_up_after(WAIT_TIMEOUT)
         .start()
         .await
         .map(drop);

@@ -29,7 +29,7 @@ use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server
 use tempfile::tempdir;
 
 use super::{Res, files_in, records_in, server, solo, three_with_data, until};
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 
 const PLAYERS: u64 = 12;
 
@@ -229,9 +229,9 @@ async fn record() -> Res {
     first_run(&cluster.node(0)).await?;
     // The others make more copies while this node is away, and remove them when it is back.
     cluster.node(2).leave().await?;
-    cluster.node(0).wait_safe(PATIENCE).await?;
+    cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
     cluster.restart(2).await?;
-    cluster.node(2).wait_safe(PATIENCE).await?;
+    cluster.node(2).wait_safe(WAIT_TIMEOUT).await?;
     for _ in 0..10 {
         player(&cluster.node(0), 0).sure().call(Call::Show).await?;
     }

@@ -16,7 +16,7 @@ use super::{
     Counter, Res, add, add_to_all, flush, power_cycle, records_in, server, three_with_data, until,
     with_disk,
 };
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 
 /// The smallest value that `disk_max` accepts.
 const LIMIT: u64 = 1 << 20;
@@ -141,7 +141,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -
         cluster.ready().await?;
     }
     let node = cluster.node(0);
-    node.wait_safe(PATIENCE).await?;
+    node.wait_safe(WAIT_TIMEOUT).await?;
     flush(&node).await?;
     power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(1), 0, 1).await

@@ -14,7 +14,7 @@ use super::{
     Counter, Res, SERVERS, add, add_to_all, flush, records_in, server, three_with_data, with_disk,
 };
 use crate::support::sandbox::Sandbox;
-use crate::support::{PATIENCE, own, wait_until};
+use crate::support::{WAIT_TIMEOUT, own, wait_until};
 
 pub(super) fn config(name: &str, data: &Path) -> Config {
     Config {
@@ -120,7 +120,7 @@ async fn stop_all_stops_a_solo_node_and_loses_nothing() -> Res {
     let data = tempdir()?;
     let node = start("solo", data.path()).await?;
     add_to_all::<Counter>(&node, 1, 1).await?;
-    node.wait_safe(PATIENCE).await?;
+    node.wait_safe(WAIT_TIMEOUT).await?;
     node.stop_all().await?;
     run("solo", data.path(), 2).await
 }

@@ -10,7 +10,7 @@ use super::{
     Call, Counter, Res, add, add_to_all, is_node, power_cycle, records_in, server, three_with_data,
     until, with_disk,
 };
-use crate::support::PATIENCE;
+use crate::support::WAIT_TIMEOUT;
 
 #[tokio::test]
 async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
@@ -30,7 +30,7 @@ async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Re
     let (cluster, data) = three_with_data(with_disk).await?;
     let removed = ["", "/records", "/records/0000000001.records"];
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
-    cluster.node(0).wait_safe(PATIENCE).await?;
+    cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
     for (node, what) in removed.iter().enumerate() {
         let path = data.join(format!("node{node}.disk{what}"));
         std::fs::rename(path, data.join(format!("removed{node}")))?;
@@ -103,7 +103,7 @@ async fn nodes_that_leave_one_after_the_other_lose_nothing() -> Res {
 async fn a_node_that_leaves_for_good_sets_its_records_aside() -> Res {
     let (cluster, data) = three_with_data(with_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
-    cluster.node(2).wait_safe(PATIENCE).await?;
+    cluster.node(2).wait_safe(WAIT_TIMEOUT).await?;
     let store_dir = data.join("node2.disk");
     assert!(!records_in(&store_dir).is_empty());
     cluster.node(2).leave_for_good().await?;
@@ -118,7 +118,7 @@ async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
     for (node, total) in (0..3).zip(1..) {
         add_to_all::<Counter>(&cluster.node(node), 1, total).await?;
         cluster.restart(node).await?;
-        cluster.node(node).wait_safe(PATIENCE).await?;
+        cluster.node(node).wait_safe(WAIT_TIMEOUT).await?;
     }
     power_cycle(&cluster).await?;
     add_to_all::<Counter>(&cluster.node(0), 0, 3).await
@@ -128,29 +128,29 @@ async fn after_wait_safe_the_copies_of_a_restarted_node_are_on_disk() -> Res {
 async fn wait_safe_says_for_whom_a_node_waits() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
-    node.wait_safe(PATIENCE).await?;
+    node.wait_safe(WAIT_TIMEOUT).await?;
     cluster.cut(0, 1);
     cluster.cut(0, 2);
     until("the node names the others", async || {
-        let told = node.wait_safe(Duration::from_millis(1)).await;
-        matches!(told, Err(DiskError::NotSafe(why)) if why.contains("node1") && why.contains("node2"))
+        let reported = node.wait_safe(Duration::from_millis(1)).await;
+        matches!(reported, Err(DiskError::NotSafe(why)) if why.contains("node1") && why.contains("node2"))
     })
     .await;
     cluster.heal();
-    Ok(node.wait_safe(PATIENCE).await?)
+    Ok(node.wait_safe(WAIT_TIMEOUT).await?)
 }
 
 #[tokio::test]
 async fn without_disks_wait_safe_waits_for_the_memories_alone() -> Res {
     let cluster = Cluster::start(2, |config| Node::builder(config).register(Counter)).await?;
-    Ok(cluster.node(0).wait_safe(PATIENCE).await?)
+    Ok(cluster.node(0).wait_safe(WAIT_TIMEOUT).await?)
 }
 
 #[tokio::test]
 async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(1);
-    node.wait_safe(PATIENCE).await?;
+    node.wait_safe(WAIT_TIMEOUT).await?;
     let disks = node.disks();
     assert!(disks.iter().map(|it| &it.node).eq(&node.view().members));
     for disk in disks {
@@ -164,9 +164,9 @@ async fn a_node_shows_all_disks_and_the_size_of_its_own() -> Res {
 async fn after_wait_safe_a_power_loss_takes_no_earlier_change() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     for total in 1..=3 {
-        cluster.node(0).wait_safe(PATIENCE).await?;
+        cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
         add_to_all::<Counter>(&cluster.node(0), 1, total).await?;
-        cluster.node(1).wait_safe(PATIENCE).await?;
+        cluster.node(1).wait_safe(WAIT_TIMEOUT).await?;
         cluster.power_off().await;
         cluster.power_on().await?;
     }

@@ -11,7 +11,7 @@ use crate::support::erlang::{Epmd, has};
 use crate::support::sandbox::run;
 
 #[test]
-fn terms_become_the_calls_of_a_server_and_its_answers_terms() {
+fn erlang_terms_become_the_calls_of_an_actor_and_its_replies_become_erlang_terms() {
     with_shell(|_, _, shell| {
         shell.check(&[
             (r#"Call({<<"ann">>, {add_item, <<"tea">>, 2}})"#, "2"),
@@ -100,13 +100,13 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
     let scene = Scene::open(epmd.port);
     let cluster = Cluster::start(3, |config| Node::builder(config).register(Cart));
     let cluster = scene.runtime.block_on(cluster).expect("a cluster");
-    let door = Erlang::new(&cluster.node(0))
+    let listener = Erlang::new(&cluster.node(0))
         .expose::<Cart>()
         .epmd_port(epmd.port);
-    let door = door.cookie_file(scene.sandbox.path("home/.erlang.cookie"));
-    let door = scene
+    let listener = listener.cookie_file(scene.sandbox.path("home/.erlang.cookie"));
+    let listener = scene
         .runtime
-        .block_on(door.open())
+        .block_on(listener.open())
         .expect("an Erlang listener");
     let far = cluster.node(1).server::<Cart>("far");
     let made = far.call(|to| Call::AddItem("a".to_owned(), 1, to));
@@ -119,7 +119,7 @@ fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
         cluster.node(0).name()
     );
     // The hosts of this cluster are addresses at which our epmd does not listen.
-    let port = door.addr().port().to_string();
+    let port = listener.addr().port().to_string();
     let options = ["-dist_listen", "false", "-erl_epmd_port", &port];
     let mut shell = scene.shell(&epmd, "shell@127.0.0.1", &options);
     assert_eq!(shell.ask(&notes), "[true,true]");
@@ -159,7 +159,7 @@ fn several_shells_with_many_callers_get_an_exact_total() {
 }
 
 #[test]
-fn elixir_calls_a_server_by_type_key_and_call() {
+fn elixir_calls_an_actor_by_type_key_and_call() {
     let Some(epmd) = Epmd::start().filter(|_| has("elixir")) else {
         return;
     };

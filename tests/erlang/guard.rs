@@ -10,7 +10,7 @@ use statekeeper::erlang::{Door, Exception};
 
 use super::{COOKIE, Cart, Scene, with_shell};
 use crate::support::erlang::write_cookie;
-use crate::support::{PATIENCE, wait_for};
+use crate::support::{WAIT_TIMEOUT, wait_for};
 
 /// The first packet of a node called `a@b`.
 const HELLO: &[u8] = b"N\0\0\0\x0d\x07\xdf\x7f\xbd\0\0\0\x09\0\x03a@b";
@@ -28,12 +28,14 @@ struct Peer(TcpStream);
 impl Peer {
     fn connect(scene: &Scene) -> Self {
         let addr = scene
-            .door
+            .listener
             .as_ref()
             .map(Door::addr)
             .expect("an Erlang listener");
         let stream = TcpStream::connect(addr).expect("the listener accepts");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        stream
+            .set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("a timeout");
         Self(stream)
     }
 
@@ -116,10 +118,10 @@ fn a_shell_with_another_cookie_is_told_at_once() {
 }
 
 #[test]
-fn a_door_does_not_open_with_a_bad_cookie_file_or_a_name_that_is_taken() {
+fn a_listener_does_not_open_with_a_bad_cookie_file_or_a_name_that_is_taken() {
     let (scene, _silent) = without_epmd();
-    let refusal = |door: statekeeper::erlang::Erlang| {
-        let opened = scene.runtime.block_on(door.open());
+    let refusal = |listener: statekeeper::erlang::Erlang| {
+        let opened = scene.runtime.block_on(listener.open());
         opened.expect_err("it is refused").to_string()
     };
     let file = scene.sandbox.path("cookie");
@@ -132,9 +134,9 @@ fn a_door_does_not_open_with_a_bad_cookie_file_or_a_name_that_is_taken() {
     assert!(with_file().contains("chmod"));
     assert!(refusal(scene.builder(0).cookie_file("/dev/zero")).contains("not a file"));
     for name in ["cart", "net_kernel", &"a".repeat(256)] {
-        let door = scene.builder(0).expose::<Cart>();
-        let door = door.module(name, async |_, _, _| Err(Exception::undefined()));
-        assert!(refusal(door).contains(name));
+        let listener = scene.builder(0).expose::<Cart>();
+        let listener = listener.module(name, async |_, _, _| Err(Exception::undefined()));
+        assert!(refusal(listener).contains(name));
     }
 }
 

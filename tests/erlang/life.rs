@@ -7,7 +7,7 @@ use crate::support::erlang::Epmd;
 use crate::support::wait_until;
 
 #[test]
-fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_door() {
+fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_listener() {
     with_shell(|epmd, scene, shell| {
         shell.check(&[
             ("{net_kernel:connect_node(N), nodes(), nodes(hidden) =:= [N], global:sync()}", "{true,[],true,ok}"),
@@ -17,14 +17,17 @@ fn monitors_and_links_of_a_name_outlast_a_crash_and_end_with_the_door() {
             ("gen_server:call(Pid, {a, {add_item, a, 1}}, infinity)", "1"),
             ("process_info(self(), messages)", "{messages,[]}"),
         ]);
-        scene.door = None;
+        scene.listener = None;
         let ends = "[receive {'EXIT', Pid, A} -> A end, receive {'DOWN', M, _, _, B} -> B end, receive {C, N} -> C end]";
         assert_eq!(shell.ask(ends), "[noconnection,noconnection,nodedown]");
         wait_until("epmd forgets the name", || !epmd.knows("shop"));
 
         // The next incarnation of the same name has different pids.
-        let door = scene.builder(epmd.port).expose::<Cart>().open();
-        let _door = scene.runtime.block_on(door).expect("an Erlang listener");
+        let listener = scene.builder(epmd.port).expose::<Cart>().open();
+        let _listener = scene
+            .runtime
+            .block_on(listener)
+            .expect("an Erlang listener");
         shell.check(&[
             ("Call({a, {add_item, a, 1}})", "2"),
             (
@@ -56,7 +59,7 @@ fn a_spawned_function_is_a_process_that_links_and_monitors_see_end() {
 }
 
 #[test]
-fn ticks_keep_a_connection_that_is_idle_and_one_that_the_door_does_not_read() {
+fn ticks_keep_a_connection_that_is_idle_and_one_under_backpressure() {
     let Some(epmd) = Epmd::start() else { return };
     let scene = Scene::open(epmd.port);
     let options = ["-kernel", "net_ticktime", "8"];
@@ -91,7 +94,7 @@ fn casts_count_although_their_sender_has_hung_up() {
 }
 
 #[test]
-fn a_door_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free() {
+fn a_listener_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free() {
     let Some(mut epmd) = Epmd::start() else {
         return;
     };
@@ -108,7 +111,7 @@ fn a_door_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free
         ("[Call({a, {add_item, a, 1}}) || _ <- [1, 2]]", "[1,2]"),
         ("monitor_node(N, true)", "true"),
     ]);
-    first.door = None;
+    first.listener = None;
     assert_eq!(shell.ask("receive {Down, N} -> Down end"), "nodedown");
     wait_until("the second node has the name", || {
         shell.ask("net_adm:ping(N)") == "pong"
@@ -118,11 +121,11 @@ fn a_door_registers_when_epmd_comes_when_it_comes_back_and_when_its_name_is_free
 }
 
 #[test]
-fn a_door_that_closes_carries_out_and_answers_what_it_has_read() {
+fn a_closing_listener_executes_and_answers_what_it_has_read() {
     with_shell(|_, scene, shell| {
         let asked = "monitor_node(N, true), gen_server:cast({lab, N}, wait), Last = gen_server:send_request({lab, N}, {echo, 1}), net_adm:ping(N)";
         assert_eq!(shell.ask(asked), "pong");
-        let mut closed = Box::pin(scene.door.take().expect("an Erlang listener").close());
+        let mut closed = Box::pin(scene.listener.take().expect("an Erlang listener").close());
         assert!(closed.as_mut().now_or_never().is_none());
         scene.gate.add_permits(1);
         scene.runtime.block_on(closed);

@@ -8,7 +8,12 @@ use super::*;
 #[tokio::test]
 async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> Res {
     let cluster = Hall::default().cluster().await?;
-    let hall = |node| cluster.node(node).server::<Hall>("new").retry_for(PATIENCE);
+    let hall = |node| {
+        cluster
+            .node(node)
+            .server::<Hall>("new")
+            .retry_for(WAIT_TIMEOUT)
+    };
     let mut counts = hall(2).with_id("ignored").follow(Call::Taken);
     assert_eq!(counts.try_next().await?, Some(Err(Refusal::Empty)));
     let mut far = opera(&cluster.node(2)).follow(Call::Taken);
@@ -18,7 +23,7 @@ async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> 
         }
         for (hall, counts) in [(hall(1), &mut counts), (opera(&cluster.node(1)), &mut far)] {
             let taken = take(&hall, &[seat]).await;
-            while timeout(PATIENCE, counts.try_next())
+            while timeout(WAIT_TIMEOUT, counts.try_next())
                 .await??
                 .ok_or("it has ended")?
                 != taken
@@ -39,8 +44,8 @@ async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
     until(|| !hall.runs().is_empty()).await;
     let mut leave = Box::pin(node.leave());
     assert!((&mut leave).now_or_never().is_none());
-    assert_eq!(timeout(PATIENCE, busy).await??, 0);
-    timeout(PATIENCE, idle.try_collect::<Vec<_>>()).await??;
+    assert_eq!(timeout(WAIT_TIMEOUT, busy).await??, 0);
+    timeout(WAIT_TIMEOUT, idle.try_collect::<Vec<_>>()).await??;
     assert!(
         (&mut leave).now_or_never().is_none(),
         "it waits for the handler"

@@ -11,7 +11,7 @@ async fn create(node: &Node, prefix: &str, count: u64) -> Result<Vec<String>, Ca
     let names: Vec<String> = (0..count).map(|n| format!("{prefix}{n:05}")).collect();
     let create = async |name: &String| {
         node.server::<Hall>(name)
-            .retry_for(PATIENCE)
+            .retry_for(WAIT_TIMEOUT)
             .call(Call::Show)
             .await
             .map(drop)
@@ -32,7 +32,7 @@ async fn known<T>(ask: impl AsyncFn() -> Result<T, CallError>) -> Result<T, BoxE
             }
         }
     };
-    Ok(timeout(PATIENCE, answer).await??)
+    Ok(timeout(WAIT_TIMEOUT, answer).await??)
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn pages_go_on_through_any_node_and_across_a_loss() -> Res {
     cluster
         .node(2)
         .server::<Hall>(&wanted.remove(3))
-        .retry_for(PATIENCE)
+        .retry_for(WAIT_TIMEOUT)
         .delete()
         .await?;
     let names = |node| cluster.node(node).names::<Hall>("änn:");

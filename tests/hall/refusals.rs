@@ -12,13 +12,13 @@ async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
     assert_eq!(take(&hall, &[2, 1]).await, Err(Refusal::Taken(1)));
     assert_eq!(take(&hall, &[3]).await, Ok(2));
     assert_eq!(timer_names(&hall).await?, ["1", "3"]);
-    let told = notes(&node.server("office"), 2).await?;
-    assert!(told.iter().all(|(seat, _)| seat != "2"), "{told:?}");
+    let reported = notes(&node.server("office"), 2).await?;
+    assert!(reported.iter().all(|(seat, _)| seat != "2"), "{reported:?}");
     Ok(())
 }
 
 #[tokio::test]
-async fn a_stranger_who_is_refused_creates_no_server() -> Res {
+async fn a_refused_first_call_creates_no_actor() -> Res {
     let node = Hall::default().solo().await?;
     for n in 0..20 {
         let hall = node.server::<Hall>(&format!("guess {n}"));

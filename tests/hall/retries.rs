@@ -8,7 +8,7 @@ use super::*;
 async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
     let hall = Hall::default();
     let node = hall.solo().await?;
-    let impatient = opera(&node).timeout(MOMENT);
+    let short_timeout = opera(&node).timeout(MOMENT);
     let open_late = async {
         until(|| !hall.runs().is_empty()).await;
         // Once a later call has timed out, the first attempt has, too.
@@ -16,8 +16,8 @@ async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
         assert!(plain.call(Call::Show).await.is_err());
         hall.is_open.store(true, SeqCst);
     };
-    tokio::join!(impatient.call(Call::Stall), open_late).0?;
-    impatient.call(Call::Stall).await?;
+    tokio::join!(short_timeout.call(Call::Stall), open_late).0?;
+    short_timeout.call(Call::Stall).await?;
     assert_eq!(opera(&node).call(Call::Show).await?.notes.len(), 2);
     Ok(())
 }
@@ -27,7 +27,7 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
     let hall = Hall::default();
     let node = hall.solo().await?;
     let brief = opera(&node).timeout(HOUR).retry_for(MOMENT);
-    let error = timeout(PATIENCE, brief.call(Call::Stall))
+    let error = timeout(WAIT_TIMEOUT, brief.call(Call::Stall))
         .await?
         .expect_err("it stalls");
     assert_eq!(
@@ -36,22 +36,22 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
     );
     hall.is_open.store(true, SeqCst);
 
-    let patient = opera(&node).retry_for(HOUR);
-    let error = timeout(PATIENCE, patient.call(Call::Fail))
+    let long_retry = opera(&node).retry_for(HOUR);
+    let error = timeout(WAIT_TIMEOUT, long_retry.call(Call::Fail))
         .await?
         .expect_err("it fails");
     assert_eq!(
         (error.outcome(), error.http_status()),
         (Outcome::NotDone, 500)
     );
-    let error = patient
+    let error = long_retry
         .call(|_: ReplyTo<bool>| Call::Show(ReplyTo::NOBODY))
         .await
         .expect_err("the type is wrong");
     assert_eq!(error.outcome(), Outcome::Done);
 
     node.leave().await?;
-    let error = timeout(PATIENCE, patient.call(Call::Show))
+    let error = timeout(WAIT_TIMEOUT, long_retry.call(Call::Show))
         .await?
         .expect_err("the node has left");
     assert_eq!((error.http_status(), error), (503, CallError::Leaving));
@@ -72,7 +72,7 @@ async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
             sleep(MOMENT).await;
         }
     };
-    timeout(PATIENCE, refused()).await?;
+    timeout(WAIT_TIMEOUT, refused()).await?;
     let hall = opera(&node);
     let (taken, ()) = tokio::join!(take(&hall, &[1]), async { cluster.heal() });
     assert_eq!(taken, Ok(1));

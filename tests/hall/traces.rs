@@ -15,7 +15,7 @@ use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo
 use tracing::{Instrument, info, info_span};
 
 use super::{Res, until};
-use crate::support::{PATIENCE, own};
+use crate::support::{WAIT_TIMEOUT, own};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/traces.rs"]
@@ -150,7 +150,7 @@ impl Seen {
 
 /// Makes an actor log a text, in the span of the request with that id.
 async fn say(node: &Node, key: &str, id: u32, text: &str) -> Result<(), CallError> {
-    let desk = node.server::<Desk>(key).retry_for(PATIENCE);
+    let desk = node.server::<Desk>(key).retry_for(WAIT_TIMEOUT);
     let call = desk.call(|to| Call::Say(text.to_owned(), to));
     call.instrument(info_span!("request", id)).await
 }
@@ -160,7 +160,7 @@ fn span(key: &str, name: &str, caller: &str) -> String {
     format!("call{{server=desk key={key} name={name}{caller} otel.name=desk.{name}}}")
 }
 
-async fn play() -> Res {
+async fn run_traced() -> Res {
     let seen = Seen::default();
     let provider = SdkTracerProvider::builder()
         .with_span_processor(seen.clone())
@@ -190,7 +190,10 @@ async fn play() -> Res {
 
     // One request through three nodes is one trace. A timer begins a trace of its own.
     say(&cluster.node(2), "purse", 4, "opened").await?;
-    let opera = cluster.node(1).server::<Desk>("opera").retry_for(PATIENCE);
+    let opera = cluster
+        .node(1)
+        .server::<Desk>("opera")
+        .retry_for(WAIT_TIMEOUT);
     opera
         .call(Call::Buy)
         .instrument(info_span!("request", id = 5))
@@ -233,7 +236,7 @@ fn one_request_is_followed_through_all_nodes() -> Res {
         "::one_request_is_followed_through_all_nodes"
     );
     own::in_roles(
-        |_| play(),
+        |_| run_traced(),
         || {
             let dir = tempfile::tempdir()?;
             let ran = own::role(test, "traced", dir.path()).output()?;

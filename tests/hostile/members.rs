@@ -3,16 +3,16 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
-use statekeeper::protocol::disks::{self, Found, Manifest, Progress, StoreInfo};
+use statekeeper::protocol::disks::{self, DiskProgress, Manifest, StoreInfo, StoreSummary};
 use statekeeper::protocol::members::{
-    Effect, Hello, Input, Members, Msg, Pong, Refusal, Role, Timings,
+    Effect, Hello, Input, JoinRefusal, Members, Msg, Pong, Role, Timings,
 };
 use statekeeper::protocol::outage::{Absent, Outage};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::{Restored, View};
 
 use super::mutate::{broken, number};
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// No valid step has more effects than this, and a hostile one must not either.
 const EFFECTS_MAX: usize = 5_000;
@@ -22,7 +22,7 @@ const PRINTED_MAX: usize = 4 << 20;
 const HEARD_MAX: usize = 200;
 
 pub(crate) struct World {
-    dice: Dice,
+    rng: Rng,
     now: u64,
     nodes: Vec<Members>,
     net: Vec<(NodeId, NodeId, Msg)>,
@@ -62,11 +62,11 @@ impl World {
             );
             match seed % 2 {
                 0 => node,
-                _ => node.with_store(StoreInfo::new(StoreId(n as u64), Found::default())),
+                _ => node.with_store(StoreInfo::new(StoreId(n as u64), StoreSummary::default())),
             }
         };
         let mut world = Self {
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             now: 10_000,
             nodes: (0..3).map(node).collect(),
             net: Vec::new(),
@@ -120,16 +120,16 @@ impl World {
     }
 
     /// Takes a random step: a fault, or time passing.
-    pub(crate) fn stir(&mut self) {
-        match self.dice.between(0, 20) {
+    pub(crate) fn random_step(&mut self) {
+        match self.rng.between(0, 20) {
             0 => {
-                let n = self.dice.between(0, 3) as usize;
-                let peer = self.nodes[self.dice.between(0, 3) as usize].me().id.clone();
-                let refused = self.dice.percent(50);
+                let n = self.rng.between(0, 3) as usize;
+                let peer = self.nodes[self.rng.between(0, 3) as usize].me().id.clone();
+                let refused = self.rng.percent(50);
                 self.step(n, Input::LinkDown { peer, refused });
             }
             1..3 => self.link(true),
-            3 => self.now += self.dice.between(0, 3_000),
+            3 => self.now += self.rng.between(0, 3_000),
             4 => drop(self.net.pop()),
             _ => self.run_without_faults(),
         }
@@ -153,7 +153,7 @@ impl World {
                     if self.heard.len() < HEARD_MAX {
                         self.heard.push((from.clone(), msg.clone()));
                     } else {
-                        let at = self.dice.between(0, HEARD_MAX as u64) as usize;
+                        let at = self.rng.between(0, HEARD_MAX as u64) as usize;
                         self.heard[at] = (from.clone(), msg.clone());
                     }
                     // Messages beyond the network's capacity are lost.
@@ -167,7 +167,7 @@ impl World {
                         self.step(n, Input::Answered { called, peer });
                     }
                 }
-                Effect::Disk(disks::Effect::Checkpoint(checkpoint)) if self.dice.percent(99) => {
+                Effect::Disk(disks::Effect::Checkpoint(checkpoint)) if self.rng.percent(99) => {
                     let written = Box::new(checkpoint.written(false, false));
                     self.from_disks.push((n, disks::Input::Written(written)));
                 }
@@ -175,7 +175,7 @@ impl World {
                     self.from_disks.push((n, disks::Input::NotWritten))
                 }
                 Effect::Disk(disks::Effect::Read) => {
-                    let found = self.dice.percent(90).then(Found::default);
+                    let found = self.rng.percent(90).then(StoreSummary::default);
                     self.from_disks
                         .push((n, disks::Input::Read(found.map(Box::new))));
                 }
@@ -183,7 +183,7 @@ impl World {
                 Effect::Install(_)
                 | Effect::Disk(_)
                 | Effect::Remember(_)
-                | Effect::Founded { .. }
+                | Effect::Bootstrapped { .. }
                 | Effect::Lease { .. }
                 | Effect::Dial { .. }
                 | Effect::Hangup(_)
@@ -210,33 +210,33 @@ impl World {
 
     /// A message that no correct node sends, at least not now.
     pub(crate) fn attack(&mut self) -> Option<Attack> {
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         let mut ids: Vec<NodeId> = self.nodes.iter().map(|node| node.me().id.clone()).collect();
         ids.extend([member(7, 5).id, member(0, 9).id, member(1, u64::MAX).id]);
-        let (sender, heard) = dice.pick(&self.heard)?;
-        let msg = match dice.between(0, 3) {
-            0 => broken(dice, &heard)?,
+        let (sender, heard) = rng.pick(&self.heard)?;
+        let msg = match rng.between(0, 3) {
+            0 => broken(rng, &heard)?,
             1 => heard,
             _ => {
-                let view = self.nodes[dice.between(0, 3) as usize].view().clone();
-                made_up(dice, &view, &ids)
+                let view = self.nodes[rng.between(0, 3) as usize].view().clone();
+                made_up(rng, &view, &ids)
             }
         };
-        let from = if dice.percent(60) {
-            dice.pick(&ids)?
+        let from = if rng.percent(60) {
+            rng.pick(&ids)?
         } else {
             sender
         };
         Some(Attack {
-            to: dice.between(0, 3) as usize,
+            to: rng.between(0, 3) as usize,
             from,
             msg,
-            times: if dice.percent(1) { 500 } else { 1 },
+            times: if rng.percent(1) { 500 } else { 1 },
         })
     }
 
     /// Delivers the attack.
-    pub(crate) fn suffer(&mut self, attack: &Attack) {
+    pub(crate) fn deliver_attack(&mut self, attack: &Attack) {
         for _ in 0..attack.times {
             let (from, msg) = (attack.from.clone(), attack.msg.clone());
             self.step(attack.to, Input::Message { from, msg });
@@ -245,31 +245,31 @@ impl World {
 }
 
 /// A view similar to `like`, which may or may not be valid.
-fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
+fn some_view(rng: &mut Rng, like: &View, ids: &[NodeId]) -> View {
     let mut view = like.clone();
-    view.epoch = Epoch(number(dice, like.epoch.0 + 1));
-    if dice.percent(20) {
-        view.cluster = ClusterId(dice.next_u64());
+    view.epoch = Epoch(number(rng, like.epoch.0 + 1));
+    if rng.percent(20) {
+        view.cluster = ClusterId(rng.next_u64());
     }
-    match dice.between(0, 7) {
+    match rng.between(0, 7) {
         0 => view.members.clear(),
         1 => view.members.reverse(),
         2 => view.leaving = ids.to_vec(),
         3 => view.members = (0..3_000).map(|n| member(n, 1)).collect(),
         4 => {
-            let incarnation = number(dice, 2);
+            let incarnation = number(rng, 2);
             view.members = vec![member(0, incarnation)];
         }
         5 => drop(view.members.pop()),
         _ => {}
     }
-    if dice.percent(50) {
+    if rng.percent(50) {
         view.members.sort();
     }
-    if dice.percent(30) {
-        add_losses(dice, &mut view, like, ids);
+    if rng.percent(30) {
+        add_losses(rng, &mut view, like, ids);
     }
-    match dice.between(0, 8) {
+    match rng.between(0, 8) {
         0 => view.waiting(),
         1 => view.clone().with_restored(Restored {
             epoch: view.epoch,
@@ -278,53 +278,53 @@ fn some_view(dice: &mut Dice, like: &View, ids: &[NodeId]) -> View {
             holders: Vec::new(),
             behind: ids.to_vec(),
             missing: ids.to_vec(),
-            is_lossy: dice.percent(50),
+            is_lossy: rng.percent(50),
             previous: ids.to_vec(),
-            changes: vec![(StoreId(dice.between(0, 5)), number(dice, 1))],
+            changes: vec![(StoreId(rng.between(0, 5)), number(rng, 1))],
         }),
         _ => view,
     }
 }
 
 /// Adds losses and outages to `view` that never happened in the view `like`, sometimes too many.
-fn add_losses(dice: &mut Dice, view: &mut View, like: &View, ids: &[NodeId]) {
-    let count = |dice: &mut Dice| dice.pick(&[0, 1, 1, 1, 2, 20]).expect("there are some");
-    let epoch = |dice: &mut Dice| Epoch(number(dice, like.epoch.0));
+fn add_losses(rng: &mut Rng, view: &mut View, like: &View, ids: &[NodeId]) {
+    let count = |rng: &mut Rng| rng.pick(&[0, 1, 1, 1, 2, 20]).expect("there are some");
+    let epoch = |rng: &mut Rng| Epoch(number(rng, like.epoch.0));
     let recovery = view.recovery.get_or_insert_default();
-    let vanished = dice.pick(&[0, 1, 3, 3_000]).expect("there are some");
+    let vanished = rng.pick(&[0, 1, 3, 3_000]).expect("there are some");
     recovery.vanished = (0..vanished).map(|n| (member(n, 1).id, None)).collect();
-    for _ in 0..count(dice) {
-        let since = epoch(dice);
+    for _ in 0..count(rng) {
+        let since = epoch(rng);
         let mut ranking = like.ranking();
-        ranking.backups = number(dice, 1);
-        ranking.members.truncate(dice.between(0, 5) as usize);
-        let absent = |dice: &mut Dice| Absent {
-            incarnation: dice.pick(ids).expect("there are some"),
-            store: dice.percent(80).then(|| StoreId(dice.between(0, 5))),
-            changes: number(dice, 1),
-            until: epoch(dice),
-            is_forgotten: dice.percent(20),
-            back: dice.pick(ids).filter(|_| dice.percent(50)),
-            has_all: dice.percent(50),
+        ranking.backups = number(rng, 1);
+        ranking.members.truncate(rng.between(0, 5) as usize);
+        let absent = |rng: &mut Rng| Absent {
+            incarnation: rng.pick(ids).expect("there are some"),
+            store: rng.percent(80).then(|| StoreId(rng.between(0, 5))),
+            changes: number(rng, 1),
+            until: epoch(rng),
+            is_forgotten: rng.percent(20),
+            back: rng.pick(ids).filter(|_| rng.percent(50)),
+            has_all: rng.percent(50),
         };
         let outage = Outage {
             since,
-            base: epoch(dice),
-            rankings: vec![ranking; count(dice)],
-            absent: (0..count(dice)).map(|_| absent(dice)).collect(),
+            base: epoch(rng),
+            rankings: vec![ranking; count(rng)],
+            absent: (0..count(rng)).map(|_| absent(rng)).collect(),
         };
         let loss = (since, ids.to_vec());
-        recovery.losses.extend(dice.percent(80).then_some(loss));
-        recovery.outages.extend(dice.percent(80).then_some(outage));
+        recovery.losses.extend(rng.percent(80).then_some(loss));
+        recovery.outages.extend(rng.percent(80).then_some(outage));
     }
 }
 
 /// A store that may be a member's, with a manifest that no correct node writes.
-fn some_store(dice: &mut Dice, view: &View, ids: &[NodeId]) -> StoreInfo {
-    let noted = some_view(dice, view, ids);
-    let mut manifest = Manifest::default().emptied_in(&noted);
-    manifest.losses = noted.losses().to_vec();
-    let mut epoch = || Epoch(number(dice, view.epoch.0));
+fn some_store(rng: &mut Rng, view: &View, ids: &[NodeId]) -> StoreInfo {
+    let recorded = some_view(rng, view, ids);
+    let mut manifest = Manifest::default().emptied_in(&recorded);
+    manifest.losses = recorded.losses().to_vec();
+    let mut epoch = || Epoch(number(rng, view.epoch.0));
     (
         manifest.base,
         manifest.gc_epoch,
@@ -332,108 +332,106 @@ fn some_store(dice: &mut Dice, view: &View, ids: &[NodeId]) -> StoreInfo {
         manifest.begun,
     ) = (epoch(), epoch(), epoch(), epoch());
     let generation = epoch();
-    (manifest.changes, manifest.backups) = (number(dice, 1), number(dice, 1));
-    let found = Found {
+    (manifest.changes, manifest.backups) = (number(rng, 1), number(rng, 1));
+    let found = StoreSummary {
         manifest,
         generation,
-        has_records: dice.percent(50),
-        has_refused: dice.percent(20),
-        is_damaged: dice.percent(20),
-        previous: dice.percent(30).then(|| Epoch(number(dice, view.epoch.0))),
+        has_records: rng.percent(50),
+        has_refused: rng.percent(20),
+        is_damaged: rng.percent(20),
+        previous: rng.percent(30).then(|| Epoch(number(rng, view.epoch.0))),
     };
     StoreInfo {
-        has_memory: dice.percent(50),
-        is_read: dice.percent(70).then(|| dice.percent(50)),
-        ..StoreInfo::new(StoreId(dice.between(0, 5)), found)
+        has_memory: rng.percent(50),
+        is_read: rng.percent(70).then(|| rng.percent(50)),
+        ..StoreInfo::new(StoreId(rng.between(0, 5)), found)
     }
 }
 
 /// Arbitrary disk progress, except for a full shutdown: any member may order that, and it would end
 /// the run.
-fn some_progress(dice: &mut Dice, epoch: Epoch) -> Progress {
-    let mut near = |near: u64| number(dice, near);
-    Progress {
+fn some_progress(rng: &mut Rng, epoch: Epoch) -> DiskProgress {
+    let mut near = |near: u64| number(rng, near);
+    DiskProgress {
         serial: near(1_000),
         behind: Millis(near(400)),
         changes: near(1),
-        noted: Epoch(near(epoch.0)),
+        manifest_epoch: Epoch(near(epoch.0)),
         base: Epoch(near(epoch.0)),
         purged: Epoch(near(epoch.0)),
         gc_epoch: Epoch(near(epoch.0)),
         asks: near(1),
-        hurries: near(1),
+        urgent: near(1),
         answers: near(1),
         drain_phase: near(1) as u8,
-        is_given_up: dice.percent(30),
-        is_stopping: dice.percent(30),
-        stops_all: false,
+        is_given_up: rng.percent(30),
+        is_stopping: rng.percent(30),
+        is_full_shutdown: false,
     }
 }
 
 /// The hello of a node that knows far too many nodes, or the wrong ones.
-fn some_hello(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Hello {
-    let id = dice.pick(ids).expect("there are some");
-    let role = dice.pick(&[Role::Looks, Role::Follows(id.clone()), Role::Member]);
-    let known = if dice.percent(10) { 3_000 } else { 8 };
+fn some_hello(rng: &mut Rng, view: &View, ids: &[NodeId]) -> Hello {
+    let id = rng.pick(ids).expect("there are some");
+    let role = rng.pick(&[Role::Looking, Role::Following(id.clone()), Role::Member]);
+    let known = if rng.percent(10) { 3_000 } else { 8 };
     Hello {
-        serial: number(dice, 1),
+        serial: number(rng, 1),
         role: role.expect("there are some"),
-        view: dice.percent(50).then(|| some_view(dice, view, ids)),
-        latest: Some(some_view(dice, view, ids).mark()),
-        leads: dice.percent(50),
-        invites: number(dice, 1),
-        seen: vec![(id, number(dice, 1))],
-        known: (0..known).map(|n| member(n, number(dice, 1))).collect(),
+        view: rng.percent(50).then(|| some_view(rng, view, ids)),
+        latest: Some(some_view(rng, view, ids).mark()),
+        leads: rng.percent(50),
+        invites: number(rng, 1),
+        seen: vec![(id, number(rng, 1))],
+        known: (0..known).map(|n| member(n, number(rng, 1))).collect(),
         forgotten: ids.to_vec(),
         wants: ids.iter().map(|id| id.name.clone()).collect(),
-        refuses: dice.percent(50).then_some(view.epoch),
+        refuses: rng.percent(50).then_some(view.epoch),
         listed: Some(ids.iter().map(|id| id.name.clone()).collect()),
-        store: dice
+        store: rng
             .percent(50)
-            .then(|| Box::new(some_store(dice, view, ids))),
+            .then(|| Box::new(some_store(rng, view, ids))),
         unawaited: ids.to_vec(),
     }
 }
 
-fn some_pong(dice: &mut Dice, epoch: Epoch) -> Pong {
-    let sent = Millis(number(dice, 10_000));
+fn some_pong(rng: &mut Rng, epoch: Epoch) -> Pong {
+    let sent = Millis(number(rng, 10_000));
     Pong { epoch, sent }
 }
 
 /// An unsolicited, generated message.
-fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
-    let epoch = Epoch(number(dice, view.epoch.0));
-    let id = dice.pick(ids).expect("there are some");
-    let many = |dice: &mut Dice| -> Vec<NodeId> {
-        match dice.between(0, 3) {
+fn made_up(rng: &mut Rng, view: &View, ids: &[NodeId]) -> Msg {
+    let epoch = Epoch(number(rng, view.epoch.0));
+    let id = rng.pick(ids).expect("there are some");
+    let many = |rng: &mut Rng| -> Vec<NodeId> {
+        match rng.between(0, 3) {
             0 => ids.to_vec(),
             1 => Vec::new(),
             _ => (0..3_000).map(|n| member(n, 1).id).collect(),
         }
     };
-    match dice.between(0, 12) {
+    match rng.between(0, 12) {
         0 => Msg::Ping {
             load: None,
             epoch,
-            sent: Millis(dice.next_u64()),
-            unheard: many(dice),
-            pong: dice.percent(50).then(|| some_pong(dice, epoch)),
-            can_wait: dice.percent(50),
-            disk: dice
-                .percent(50)
-                .then(|| Box::new(some_progress(dice, epoch))),
+            sent: Millis(rng.next_u64()),
+            unheard: many(rng),
+            pong: rng.percent(50).then(|| some_pong(rng, epoch)),
+            can_wait: rng.percent(50),
+            disk: rng.percent(50).then(|| Box::new(some_progress(rng, epoch))),
         },
-        1 => Msg::Pong(some_pong(dice, epoch)),
+        1 => Msg::Pong(some_pong(rng, epoch)),
         2..6 => {
             let ballot = Ballot {
-                round: number(dice, 1),
+                round: number(rng, 1),
                 node: id,
             };
-            let view_of = some_view(dice, view, ids);
-            let step = match dice.between(0, 4) {
+            let view_of = some_view(rng, view, ids);
+            let step = match rng.between(0, 4) {
                 0 => agreement::Msg::Prepare {
                     ballot,
-                    out: many(dice),
+                    out: many(rng),
                 },
                 1 => agreement::Msg::Promise {
                     ballot: ballot.clone(),
@@ -446,28 +444,28 @@ fn made_up(dice: &mut Dice, view: &View, ids: &[NodeId]) -> Msg {
                 _ => agreement::Msg::Accepted { ballot },
             };
             Msg::Agree {
-                epoch: if dice.percent(70) { view.epoch } else { epoch },
-                dead: many(dice),
-                handed_over: many(dice),
+                epoch: if rng.percent(70) { view.epoch } else { epoch },
+                dead: many(rng),
+                handed_over: many(rng),
                 step,
             }
         }
         6 => Msg::ViewIs {
-            view: some_view(dice, view, ids),
-            asked: if dice.percent(50) { view.epoch } else { epoch },
+            view: some_view(rng, view, ids),
+            asked: if rng.percent(50) { view.epoch } else { epoch },
         },
         7 => Msg::Join {
-            member: Member::new(id, "x".repeat(dice.between(0, 600) as usize)),
+            member: Member::new(id, "x".repeat(rng.between(0, 600) as usize)),
             met: Vec::new(),
         },
-        8 => Msg::Refused(Refusal::Evicted {
-            known: number(dice, 1),
+        8 => Msg::Refused(JoinRefusal::Evicted {
+            known: number(rng, 1),
         }),
-        9 => Msg::Hello(Box::new(some_hello(dice, view, ids))),
+        9 => Msg::Hello(Box::new(some_hello(rng, view, ids))),
         10 => Msg::Farewell {
             epoch,
-            handed_over: dice.percent(50),
-            for_good: dice.percent(50),
+            handed_over: rng.percent(50),
+            for_good: rng.percent(50),
         },
         _ => Msg::ViewWanted { epoch },
     }

@@ -4,14 +4,14 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::delta::{Delta, Piece};
+use statekeeper::protocol::delta::{Delta, DeltaPiece};
 use statekeeper::protocol::engine::{
-    Answer, Located, Msg, Page, Patch, Report, Request, Selection,
+    CallAnswer, Located, Msg, Page, Patch, Report, Request, Selection,
 };
 use statekeeper::protocol::growing;
-use statekeeper::protocol::types::{Epoch, Key, Kind, NodeId, RequestId};
+use statekeeper::protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// Boundary values, at which something could overflow or be out of range.
 pub(crate) const EXTREMES: [u64; 9] = [
@@ -27,22 +27,22 @@ pub(crate) const EXTREMES: [u64; 9] = [
 ];
 
 /// A number at a limit, or near `near`.
-pub(crate) fn number(dice: &mut Dice, near: u64) -> u64 {
-    if dice.percent(50) {
-        return dice.pick(&EXTREMES).expect("there are some");
+pub(crate) fn number(rng: &mut Rng, near: u64) -> u64 {
+    if rng.percent(50) {
+        return rng.pick(&EXTREMES).expect("there are some");
     }
-    near.wrapping_add(dice.between(0, 5)).wrapping_sub(2)
+    near.wrapping_add(rng.between(0, 5)).wrapping_sub(2)
 }
 
 /// Corrupts `bytes` by random truncation, bit flips, overwrites, insertions or duplication.
-pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
-    for _ in 0..dice.between(1, 4) {
-        let at = dice.between(0, bytes.len() as u64) as usize;
-        match dice.between(0, 6) {
+pub(crate) fn bytes(rng: &mut Rng, bytes: &mut Vec<u8>) {
+    for _ in 0..rng.between(1, 4) {
+        let at = rng.between(0, bytes.len() as u64) as usize;
+        match rng.between(0, 6) {
             0 => bytes.truncate(at),
-            1 if at < bytes.len() => bytes[at] ^= 1 << dice.between(0, 8),
-            2 if at < bytes.len() => bytes[at] = dice.next_u64() as u8,
-            3 => bytes.insert(at, dice.next_u64() as u8),
+            1 if at < bytes.len() => bytes[at] ^= 1 << rng.between(0, 8),
+            2 if at < bytes.len() => bytes[at] = rng.next_u64() as u8,
+            3 => bytes.insert(at, rng.next_u64() as u8),
             // A huge length prefix.
             4 => drop(bytes.splice(at..at, [0xff; 9])),
             _ => {
@@ -55,49 +55,49 @@ pub(crate) fn bytes(dice: &mut Dice, bytes: &mut Vec<u8>) {
 }
 
 /// The value after corrupting its encoding, if that still deserializes.
-pub(crate) fn broken<T: Serialize + DeserializeOwned>(dice: &mut Dice, value: &T) -> Option<T> {
+pub(crate) fn broken<T: Serialize + DeserializeOwned>(rng: &mut Rng, value: &T) -> Option<T> {
     let mut encoded = Vec::new();
     growing::write(value, &mut encoded).expect("it has a form");
-    bytes(dice, &mut encoded);
+    bytes(rng, &mut encoded);
     growing::read(&encoded).ok()
 }
 
 /// A message that no correct node sends, at least not now.
-pub(crate) fn message(dice: &mut Dice, msg: &Msg, keys: &[Key], nodes: &[NodeId]) -> Option<Msg> {
-    match dice.between(0, 4) {
-        0 => broken(dice, msg),
-        1 => Some(made_up(dice, keys, nodes)),
+pub(crate) fn message(rng: &mut Rng, msg: &Msg, keys: &[Key], nodes: &[NodeId]) -> Option<Msg> {
+    match rng.between(0, 4) {
+        0 => broken(rng, msg),
+        1 => Some(made_up(rng, keys, nodes)),
         _ => {
             let mut msg = msg.clone();
-            twist(dice, &mut msg, keys);
+            twist(rng, &mut msg, keys);
             Some(msg)
         }
     }
 }
 
-fn some_key(dice: &mut Dice, keys: &[Key]) -> Key {
-    if dice.percent(10) {
-        return Key::new(Kind(9), "x".repeat(dice.between(1, 256) as usize));
+fn some_key(rng: &mut Rng, keys: &[Key]) -> Key {
+    if rng.percent(10) {
+        return Key::new(ActorKind(9), "x".repeat(rng.between(1, 256) as usize));
     }
-    dice.pick(keys).expect("there are keys")
+    rng.pick(keys).expect("there are keys")
 }
 
-fn some_data(dice: &mut Dice) -> Blob {
-    let length = match dice.between(0, 10) {
+fn some_data(rng: &mut Rng) -> Blob {
+    let length = match rng.between(0, 10) {
         0 => 1 << 20,
         1..4 => 0,
-        _ => dice.between(0, 2_000) as usize,
+        _ => rng.between(0, 2_000) as usize,
     };
-    Blob::from(vec![dice.next_u64() as u8; length])
+    Blob::from(vec![rng.next_u64() as u8; length])
 }
 
 /// Changes one field of a message.
-fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
+fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
     match msg {
-        Msg::OwnerIs { key, .. } => *key = some_key(dice, all),
-        Msg::Claim { key, passivations } => match dice.between(0, 2) {
-            0 => *key = some_key(dice, all),
-            _ => *passivations = number(dice, *passivations),
+        Msg::OwnerIs { key, .. } => *key = some_key(rng, all),
+        Msg::Claim { key, passivations } => match rng.between(0, 2) {
+            0 => *key = some_key(rng, all),
+            _ => *passivations = number(rng, *passivations),
         },
         Msg::Grant {
             key,
@@ -105,12 +105,12 @@ fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
             ver,
             data,
             passivations,
-        } => match dice.between(0, 5) {
-            0 => *key = some_key(dice, all),
-            1 => *gen_ = Epoch(number(dice, gen_.0)),
-            2 => *ver = number(dice, *ver),
-            3 => *passivations = number(dice, *passivations),
-            _ => *data = some_data(dice),
+        } => match rng.between(0, 5) {
+            0 => *key = some_key(rng, all),
+            1 => *gen_ = Epoch(number(rng, gen_.0)),
+            2 => *ver = number(rng, *ver),
+            3 => *passivations = number(rng, *passivations),
+            _ => *data = some_data(rng),
         },
         Msg::Put {
             key,
@@ -123,20 +123,20 @@ fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
             gen_,
             ver,
             data,
-        } => match dice.between(0, 4) {
-            0 => *key = some_key(dice, all),
-            1 => *gen_ = Epoch(number(dice, gen_.0)),
-            2 => *ver = number(dice, *ver),
-            _ => *data = some_data(dice),
+        } => match rng.between(0, 4) {
+            0 => *key = some_key(rng, all),
+            1 => *gen_ = Epoch(number(rng, gen_.0)),
+            2 => *ver = number(rng, *ver),
+            _ => *data = some_data(rng),
         },
         Msg::PutAck { key, gen_, ver }
         | Msg::HoldAck { key, gen_, ver }
-        | Msg::Erase { key, gen_, ver } => match dice.between(0, 3) {
-            0 => *key = some_key(dice, all),
-            1 => *gen_ = Epoch(number(dice, gen_.0)),
-            _ => *ver = number(dice, *ver),
+        | Msg::Erase { key, gen_, ver } => match rng.between(0, 3) {
+            0 => *key = some_key(rng, all),
+            1 => *gen_ = Epoch(number(rng, gen_.0)),
+            _ => *ver = number(rng, *ver),
         },
-        Msg::Done { heard, clean } => match dice.between(0, 2) {
+        Msg::Done { heard, clean } => match rng.between(0, 2) {
             0 => *heard = !*heard,
             _ => *clean = !*clean,
         },
@@ -144,84 +144,84 @@ fn twist(dice: &mut Dice, msg: &mut Msg, all: &[Key]) {
             key,
             token,
             request,
-        } => match dice.between(0, 5) {
-            0 => *key = some_key(dice, all),
-            1 => *token = number(dice, *token),
+        } => match rng.between(0, 5) {
+            0 => *key = some_key(rng, all),
+            1 => *token = number(rng, *token),
             2 => request.id = None,
             3 => request.again = !request.again,
-            _ => request.payload = some_data(dice),
+            _ => request.payload = some_data(rng),
         },
         Msg::Reply { token, answer } => {
-            *token = number(dice, *token);
-            if dice.percent(50) {
-                *answer = some_answer(dice);
+            *token = number(rng, *token);
+            if rng.percent(50) {
+                *answer = some_answer(rng);
             }
         }
         Msg::Locate { key, token } => {
-            *key = some_key(dice, all);
-            *token = number(dice, *token);
+            *key = some_key(rng, all);
+            *token = number(rng, *token);
         }
-        Msg::Located { token, .. } => *token = number(dice, *token),
-        Msg::Patch(patch) => (patch.delta, patch.base) = (some_delta(dice), number(dice, 3)),
-        Msg::NotKnown(what) => what.token = number(dice, 3),
-        Msg::ListKeys { token, from, .. } => (*token, *from) = (number(dice, 3), number(dice, 3)),
-        Msg::Keys { token, page } => (*token, page.to) = (number(dice, 3), number(dice, 3)),
-        Msg::Inquire { key }
+        Msg::Located { token, .. } => *token = number(rng, *token),
+        Msg::Patch(patch) => (patch.delta, patch.base) = (some_delta(rng), number(rng, 3)),
+        Msg::NotKnown(what) => what.token = number(rng, 3),
+        Msg::ListKeys { token, from, .. } => (*token, *from) = (number(rng, 3), number(rng, 3)),
+        Msg::Keys { token, page } => (*token, page.to) = (number(rng, 3), number(rng, 3)),
+        Msg::RecoverKey { key }
         | Msg::Full { key }
         | Msg::Unavailable { key }
         | Msg::Reserve { key, .. }
-        | Msg::Changed { key } => *key = some_key(dice, all),
-        Msg::Report { key, report } => match dice.between(0, 2) {
-            0 => *key = some_key(dice, all),
-            _ => *report = some_report(dice),
+        | Msg::Changed { key } => *key = some_key(rng, all),
+        Msg::Report { key, report } => match rng.between(0, 2) {
+            0 => *key = some_key(rng, all),
+            _ => *report = some_report(rng),
         },
     }
 }
 
-fn some_delta(dice: &mut Dice) -> Delta {
-    let piece = |dice: &mut Dice| match dice.percent(50) {
-        true => Piece::Old {
-            from: number(dice, 3),
-            len: number(dice, 3),
+fn some_delta(rng: &mut Rng) -> Delta {
+    let piece = |rng: &mut Rng| match rng.percent(50) {
+        true => DeltaPiece::Old {
+            from: number(rng, 3),
+            len: number(rng, 3),
         },
-        false => Piece::New(some_data(dice)),
+        false => DeltaPiece::New(some_data(rng)),
     };
-    Delta((0..dice.between(0, 9)).map(|_| piece(dice)).collect())
+    Delta((0..rng.between(0, 9)).map(|_| piece(rng)).collect())
 }
 
-fn some_answer(dice: &mut Dice) -> Answer {
-    match dice.between(0, 8) {
-        0 => Answer::Reply(some_data(dice)),
-        1 => Answer::Overloaded,
-        2 => Answer::Leaving,
-        3 => Answer::NotServing,
-        4 => Answer::Full,
-        5 => Answer::NotHosted,
-        6 => Answer::Unavailable,
-        _ => Answer::Unknown,
+fn some_answer(rng: &mut Rng) -> CallAnswer {
+    match rng.between(0, 8) {
+        0 => CallAnswer::Reply(some_data(rng)),
+        1 => CallAnswer::Overloaded,
+        2 => CallAnswer::Leaving,
+        3 => CallAnswer::NotServing,
+        4 => CallAnswer::Full,
+        5 => CallAnswer::NotHosted,
+        6 => CallAnswer::Unavailable,
+        _ => CallAnswer::Unknown,
     }
 }
 
-fn some_report(dice: &mut Dice) -> Report {
-    match dice.between(0, 3) {
+fn some_report(rng: &mut Rng) -> Report {
+    match rng.between(0, 3) {
         0 => Report::Owner,
         1 => Report::Nothing,
         _ => Report::Copy {
-            gen_: Epoch(number(dice, 2)),
-            ver: number(dice, 2),
-            data: some_data(dice),
+            gen_: Epoch(number(rng, 2)),
+            ver: number(rng, 2),
+            data: some_data(rng),
         },
     }
 }
 
 /// An unsolicited, generated message.
-fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
-    let key = some_key(dice, keys);
-    let (gen_, ver) = (Epoch(number(dice, 2)), number(dice, 2));
-    let data = some_data(dice);
-    let token = number(dice, 3);
-    let node = dice.pick(nodes).expect("there are nodes");
-    match dice.between(0, 22) {
+fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
+    let key = some_key(rng, keys);
+    let (gen_, ver) = (Epoch(number(rng, 2)), number(rng, 2));
+    let data = some_data(rng);
+    let token = number(rng, 3);
+    let node = rng.pick(nodes).expect("there are nodes");
+    match rng.between(0, 22) {
         0 => Msg::Claim {
             key,
             passivations: token,
@@ -249,32 +249,32 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
         },
         6 => Msg::HoldAck { key, gen_, ver },
         7 => Msg::Done {
-            heard: dice.percent(50),
-            clean: dice.percent(50),
+            heard: rng.percent(50),
+            clean: rng.percent(50),
         },
         8 => Msg::Forward {
             key,
             token,
             request: Request {
-                id: dice
+                id: rng
                     .percent(50)
-                    .then(|| RequestId(u128::from(number(dice, 3)))),
+                    .then(|| RequestId(u128::from(number(rng, 3)))),
                 payload: data,
-                again: dice.percent(50),
-                once: dice.percent(20),
-                span: number(dice, 3) as u16,
+                again: rng.percent(50),
+                once: rng.percent(20),
+                span: number(rng, 3) as u16,
                 ..Request::default()
             },
         },
         9 => Msg::Reply {
             token,
-            answer: some_answer(dice),
+            answer: some_answer(rng),
         },
         10 => Msg::Locate { key, token },
-        11 => Msg::Inquire { key },
+        11 => Msg::RecoverKey { key },
         12 => Msg::Report {
             key,
-            report: some_report(dice),
+            report: some_report(rng),
         },
         13 => Msg::Full { key },
         14 => Msg::Erase { key, gen_, ver },
@@ -282,10 +282,10 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
         16 => Msg::ListKeys {
             token,
             kind: key.kind(),
-            from: number(dice, 3),
-            to: Some(number(dice, 3)),
+            from: number(rng, 3),
+            to: Some(number(rng, 3)),
             selection: Some(Box::new(Selection {
-                most: Some(number(dice, 3)),
+                most: Some(number(rng, 3)),
                 backups: token.is_multiple_of(2),
                 ..Selection::default()
             })),
@@ -293,10 +293,10 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
         17 => Msg::Keys {
             token,
             page: Page {
-                is_incomplete: dice.percent(50),
-                to: number(dice, 3),
-                keys: vec![key; dice.between(0, 300) as usize],
-                count: number(dice, 3).checked_sub(1),
+                is_incomplete: rng.percent(50),
+                to: number(rng, 3),
+                keys: vec![key; rng.between(0, 300) as usize],
+                count: number(rng, 3).checked_sub(1),
                 backups: token.is_multiple_of(2).then(Vec::new),
             },
         },
@@ -304,8 +304,8 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             key,
             gen_,
             ver,
-            base: number(dice, 3),
-            delta: some_delta(dice),
+            base: number(rng, 3),
+            delta: some_delta(rng),
             hash: xxhash_rust::xxh3::xxh3_64(&data),
         }),
         19 => Msg::Unavailable { key },
@@ -314,7 +314,7 @@ fn made_up(dice: &mut Dice, keys: &[Key], nodes: &[NodeId]) -> Msg {
             token,
             found: Some(Located {
                 owner: Some(node.clone()),
-                keepers: vec![node; dice.between(0, 3_000) as usize],
+                keepers: vec![node; rng.between(0, 3_000) as usize],
                 version: ver,
             }),
         },

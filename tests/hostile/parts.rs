@@ -7,15 +7,16 @@ use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran, Request};
+use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Request};
 use statekeeper::protocol::part::{
-    Arrived, Copies, Deadline, Effect, Head, Input, Leased, OpenLinks, Settings, Shard, Taken,
+    Deadline, Effect, FrameAck, FrameHead, Input, KeptCopies, Leased, OpenLinks, Settings, Shard,
+    ShardFrame,
 };
-use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, NodeId, RequestId};
+use statekeeper::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId, RequestId};
 use statekeeper::protocol::view::View;
 
 use super::mutate;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// Limits small enough to be reached all the time.
 const PENDING_MAX: usize = 64;
@@ -36,7 +37,7 @@ struct Packet {
     from: NodeId,
     to: NodeId,
     cluster: ClusterId,
-    head: Head,
+    head: FrameHead,
     messages: Vec<Msg>,
 }
 
@@ -66,7 +67,7 @@ struct Node {
 }
 
 pub(crate) struct World {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
     nodes: Vec<Node>,
     pub(crate) keys: Vec<Key>,
     net: Vec<Packet>,
@@ -120,10 +121,10 @@ impl World {
             open: BTreeMap::new(),
         };
         Self {
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             nodes: (0..3).map(node).collect(),
             keys: (0..5)
-                .map(|n| Key::new(Kind(1), format!("key{n}")))
+                .map(|n| Key::new(ActorKind(1), format!("key{n}")))
                 .collect(),
             net: Vec::new(),
             heard: Vec::new(),
@@ -135,9 +136,9 @@ impl World {
     }
 
     /// Takes one random step of anything that can happen in a cluster.
-    pub(crate) fn stir(&mut self) {
-        let n = self.dice.between(0, 3) as usize;
-        match self.dice.between(0, 100) {
+    pub(crate) fn random_step(&mut self) {
+        let n = self.rng.between(0, 3) as usize;
+        match self.rng.between(0, 100) {
             0..25 => self.ask(n),
             25..60 => self.deliver(),
             60..80 => self.run(n),
@@ -153,7 +154,7 @@ impl World {
             91 => {
                 let key = self.key();
                 if let Some(gen_) = self.nodes[n].shard.engine().owns(&key) {
-                    if self.dice.percent(50) {
+                    if self.rng.percent(50) {
                         let to = self.nodes[(n + 1) % 3].id.clone();
                         self.step(
                             n,
@@ -169,24 +170,24 @@ impl World {
                         Input::Passivate {
                             key,
                             gen_,
-                            words: None,
+                            snapshot: None,
                         },
                     );
                 }
             }
             92 => {
-                self.nodes[n].leased = self.dice.percent(70);
+                self.nodes[n].leased = self.rng.percent(70);
                 self.step(n, Input::Leased);
             }
             93 => {
-                let peer = self.nodes[self.dice.between(0, 3) as usize].id.clone();
+                let peer = self.nodes[self.rng.between(0, 3) as usize].id.clone();
                 self.step(n, Input::LinkDown(peer));
                 self.step(n, Input::LinkUp);
             }
             94 => self.step(n, Input::Refuse),
             95 => drop(self.net.pop()),
             96..98 => {
-                let again = self.dice.pick(&self.net);
+                let again = self.rng.pick(&self.net);
                 self.net.extend(again);
             }
             98 => self.change_view(),
@@ -196,54 +197,54 @@ impl World {
 
     /// A message that no correct node sends, at least not now, to this receiver, or this often.
     pub(crate) fn attack(&mut self) -> Option<Attack> {
-        let heard = self.dice.pick(&self.heard)?;
+        let heard = self.rng.pick(&self.heard)?;
         let mut nodes: Vec<NodeId> = self.nodes.iter().map(|node| node.id.clone()).collect();
         nodes.extend([id(0, 9), id(7, 1), heard.from.clone()]);
-        let msg = self.dice.pick(&heard.messages)?;
-        let msg = mutate::message(&mut self.dice, &msg, &self.keys, &nodes)?;
-        let to = self.dice.between(0, 3) as usize;
+        let msg = self.rng.pick(&heard.messages)?;
+        let msg = mutate::message(&mut self.rng, &msg, &self.keys, &nodes)?;
+        let to = self.rng.between(0, 3) as usize;
         let now = self.nodes[to].shard.engine().epoch().0;
-        let epoch = match self.dice.between(0, 4) {
-            0 => mutate::number(&mut self.dice, now),
+        let epoch = match self.rng.between(0, 4) {
+            0 => mutate::number(&mut self.rng, now),
             1 => heard.head.epoch.0,
             _ => now,
         };
-        let from = if self.dice.percent(70) {
-            self.dice.pick(&nodes)?
+        let from = if self.rng.percent(70) {
+            self.rng.pick(&nodes)?
         } else {
             heard.from
         };
-        let times = if self.dice.percent(1) { 500 } else { 1 };
-        let acknowledged = mutate::number(&mut self.dice, heard.head.number);
-        let except = (0..self.dice.between(0, 3))
-            .map(|at| mutate::number(&mut self.dice, at) as u32)
+        let times = if self.rng.percent(1) { 500 } else { 1 };
+        let acknowledged = mutate::number(&mut self.rng, heard.head.number);
+        let except = (0..self.rng.between(0, 3))
+            .map(|at| mutate::number(&mut self.rng, at) as u32)
             .collect();
         Some(Attack {
             to,
             from,
-            cluster: ClusterId(if self.dice.percent(3) { 2 } else { 1 }),
+            cluster: ClusterId(if self.rng.percent(3) { 2 } else { 1 }),
             epoch: Epoch(epoch),
-            number: mutate::number(&mut self.dice, heard.head.number),
-            taken: self.dice.percent(20).then_some((acknowledged, except)),
+            number: mutate::number(&mut self.rng, heard.head.number),
+            taken: self.rng.percent(20).then_some((acknowledged, except)),
             msg,
             times,
         })
     }
 
     /// Delivers the attack.
-    pub(crate) fn suffer(&mut self, attack: &Attack) {
-        let taken = attack.taken.clone().map(|(number, except)| Taken {
+    pub(crate) fn deliver_attack(&mut self, attack: &Attack) {
+        let ack = attack.taken.clone().map(|(number, except)| FrameAck {
             number,
-            copies: Copies::Kept { except },
+            copies: KeptCopies::Kept { except },
         });
         let packet = Packet {
             from: attack.from.clone(),
             to: self.nodes[attack.to].id.clone(),
             cluster: attack.cluster,
-            head: Head {
+            head: FrameHead {
                 epoch: attack.epoch,
                 number: attack.number,
-                taken,
+                ack,
             },
             messages: vec![attack.msg.clone()],
         };
@@ -251,15 +252,15 @@ impl World {
     }
 
     fn key(&mut self) -> Key {
-        self.dice.pick(&self.keys.clone()).expect("there are keys")
+        self.rng.pick(&self.keys.clone()).expect("there are keys")
     }
 
     /// A client makes a call. Some calls are large enough to fill the shard quickly.
     fn ask(&mut self, n: usize) {
         self.tokens += 1;
         let (token, key) = (self.tokens, self.key());
-        let length = if self.dice.percent(10) { 9_000 } else { 20 };
-        let id = self.dice.percent(50).then(|| RequestId(u128::from(token)));
+        let length = if self.rng.percent(10) { 9_000 } else { 20 };
+        let id = self.rng.percent(50).then(|| RequestId(u128::from(token)));
         let request = Request {
             id,
             payload: Blob::from(vec![7; length]),
@@ -281,7 +282,7 @@ impl World {
 
     fn give_up(&mut self, n: usize) {
         let open: Vec<u64> = self.nodes[n].open.keys().copied().collect();
-        let Some(token) = self.dice.pick(&open) else {
+        let Some(token) = self.rng.pick(&open) else {
             return;
         };
         let key = self.nodes[n].open.remove(&token).expect("it is open");
@@ -292,7 +293,7 @@ impl World {
         if self.net.is_empty() {
             return;
         }
-        let at = self.dice.between(0, self.net.len() as u64) as usize;
+        let at = self.rng.between(0, self.net.len() as u64) as usize;
         let packet = self.net.remove(at);
         self.receive(&packet);
     }
@@ -302,14 +303,16 @@ impl World {
         let Some(n) = self.nodes.iter().position(|node| node.id == packet.to) else {
             return;
         };
-        let frame = Arrived {
+        let frame = ShardFrame {
             from: &packet.from,
             cluster: packet.cluster,
             head: packet.head.clone(),
             messages: packet.messages.iter().map(|msg| Ok(msg.into())),
         };
         let lease = self.lease(n);
-        let Ok(()) = self.nodes[n].shard.take_in::<Infallible>(lease, frame);
+        let Ok(()) = self.nodes[n]
+            .shard
+            .receive_frame::<Infallible>(lease, frame);
         self.follow_up(n, packet);
     }
 
@@ -321,13 +324,13 @@ impl World {
             .filter(|(_, (_, given))| !given.is_empty())
             .map(|(key, _)| key.clone())
             .collect();
-        let Some(key) = self.dice.pick(&busy) else {
+        let Some(key) = self.rng.pick(&busy) else {
             return;
         };
         let (gen_, given) = self.nodes[n].servers.get_mut(&key).expect("it is there");
         let gen_ = *gen_;
         given.pop_front();
-        let ran = match self.dice.between(0, 10) {
+        let ran = match self.rng.between(0, 10) {
             0 => Ran::Unknown,
             2..5 => Ran::Done {
                 reply: Blob::from(vec![1; 8_000]),
@@ -351,13 +354,13 @@ impl World {
 
     fn crash(&mut self, n: usize) {
         let up: Vec<Key> = self.nodes[n].servers.keys().cloned().collect();
-        let Some(key) = self.dice.pick(&up) else {
+        let Some(key) = self.rng.pick(&up) else {
             return;
         };
         let Some((gen_, _)) = self.nodes[n].servers.remove(&key) else {
             return;
         };
-        let again = self.dice.percent(50);
+        let again = self.rng.percent(50);
         self.step(
             n,
             Input::Exited {
@@ -374,7 +377,7 @@ impl World {
     /// Either one node is lost with all its data, or the missing node joins if all copies are in
     /// place.
     fn change_view(&mut self) {
-        let n = self.dice.between(0, 3) as usize;
+        let n = self.rng.between(0, 3) as usize;
         let absent = (0..3).find(|n| !self.view.contains(&self.nodes[*n].id));
         match absent {
             Some(absent) => {
@@ -450,7 +453,7 @@ impl World {
         assert!(count <= EFFECTS_MAX, "{count} effects of {cause:?}");
         packets.into_iter().for_each(|packet| self.send(packet));
         let synced = effects.iter().find_map(|effect| match effect {
-            Effect::Progress(epoch, Progress::Complete) => Some(Input::Synced(*epoch)),
+            Effect::Progress(epoch, BarrierProgress::Complete) => Some(Input::Synced(*epoch)),
             _ => None,
         });
         effects.into_iter().for_each(|it| self.effect(n, it));
@@ -480,16 +483,16 @@ impl World {
             }
             Effect::Answer { token, answer } => {
                 let kind = match answer {
-                    Answer::Reply(_) => "reply",
-                    Answer::Overloaded => "overloaded",
-                    Answer::Leaving => "leaving",
-                    Answer::NotServing => "not serving",
-                    Answer::Full => "full",
-                    Answer::Unavailable => "unavailable",
-                    Answer::NotHosted => "not hosted",
-                    Answer::Unknown => "unknown",
-                    Answer::Quarantined(_) => "quarantined",
-                    Answer::Elsewhere(_) => panic!("no client gets this"),
+                    CallAnswer::Reply(_) => "reply",
+                    CallAnswer::Overloaded => "overloaded",
+                    CallAnswer::Leaving => "leaving",
+                    CallAnswer::NotServing => "not serving",
+                    CallAnswer::Full => "full",
+                    CallAnswer::Unavailable => "unavailable",
+                    CallAnswer::NotHosted => "not hosted",
+                    CallAnswer::Unknown => "unknown",
+                    CallAnswer::Quarantined(_) => "quarantined",
+                    CallAnswer::Elsewhere(_) => panic!("no client gets this"),
                 };
                 *self.answers.entry(kind).or_default() += 1;
                 node.open.remove(&token);
@@ -512,7 +515,7 @@ impl World {
         if !packet.messages.is_empty() {
             if self.heard.len() == HEARD_MAX {
                 self.heard
-                    .swap_remove(self.dice.between(0, HEARD_MAX as u64) as usize);
+                    .swap_remove(self.rng.between(0, HEARD_MAX as u64) as usize);
             }
             self.heard.push(packet.clone());
         }

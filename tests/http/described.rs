@@ -93,14 +93,14 @@ fn is(value: &Value, schema: &Value) -> bool {
 }
 
 #[test]
-fn the_door_serves_the_document_and_has_each_of_its_operations() {
-    let (_runtime, _node, door) = solo(|it| it);
-    assert_eq!(door.ask("GET /openapi.json"), (200, DOCUMENT.clone()));
+fn the_api_serves_the_document_and_has_each_of_its_operations() {
+    let (_runtime, _node, api) = solo(|it| it);
+    assert_eq!(api.ask("GET /openapi.json"), (200, DOCUMENT.clone()));
     for (path, methods) in DOCUMENT["paths"].as_object().expect("paths") {
         let path = path.replace("{type}", "account").replace(['{', '}'], "");
         for method in methods.as_object().expect("methods").keys() {
             let request = Request::new(&format!("{} {path}", method.to_uppercase()));
-            let mut response = door.send(&request);
+            let mut response = api.send(&request);
             let is_stream = response.header("content-type") == Some("text/event-stream");
             let body = if is_stream {
                 Value::Null

@@ -14,12 +14,12 @@ fn add() -> Request {
 }
 
 #[test]
-fn only_the_questions_about_health_need_no_token() {
-    let (_runtime, _node, door) = solo(|it| it);
+fn only_the_health_checks_need_no_token() {
+    let (_runtime, _node, api) = solo(|it| it);
     let without = |line: &str| Request::new(line).without("authorization");
     for line in ["GET /healthz", "GET /readyz"] {
         assert_eq!(
-            door.answer(&without(line).header("host", "pod.example")).0,
+            api.answer(&without(line).header("host", "pod.example")).0,
             200
         );
     }
@@ -31,7 +31,7 @@ fn only_the_questions_about_health_need_no_token() {
         "GET /nothing",
         "DELETE /servers/account/a",
     ] {
-        problem(door.answer(&without(line)), (401, "no_token", "not_done"));
+        problem(api.answer(&without(line)), (401, "no_token", "not_done"));
     }
     for wrong in [
         "Bearer",
@@ -40,23 +40,23 @@ fn only_the_questions_about_health_need_no_token() {
         &format!("Basic {TOKEN}"),
     ] {
         assert_eq!(
-            door.answer(&add().header("authorization", wrong)).0,
+            api.answer(&add().header("authorization", wrong)).0,
             401,
             "{wrong}"
         );
     }
     assert_eq!(
-        door.answer(&without(&format!("GET /?a=b&token={TOKEN}"))).0,
+        api.answer(&without(&format!("GET /?a=b&token={TOKEN}"))).0,
         200
     );
     let in_query = without(&format!("POST /servers/account/a?token={TOKEN}"));
-    assert_eq!(door.answer(&in_query.json(r#"{"Add": [1]}"#)).0, 401);
-    assert_eq!(door.ask("GET /counts/account").1["count"], 0);
+    assert_eq!(api.answer(&in_query.json(r#"{"Add": [1]}"#)).0, 401);
+    assert_eq!(api.ask("GET /counts/account").1["count"], 0);
 }
 
 #[test]
 fn a_page_of_another_site_can_do_nothing_even_with_the_token() {
-    let (_runtime, _node, door) = solo(|it| it);
+    let (_runtime, _node, api) = solo(|it| it);
     for (header, value, status, code) in [
         ("host", "rebound.example:80", 403, "other_host"),
         ("origin", "https://other.example", 403, "other_origin"),
@@ -65,15 +65,12 @@ fn a_page_of_another_site_can_do_nothing_even_with_the_token() {
         ("content-type", "text/plain", 415, "not_json"),
     ] {
         problem(
-            door.answer(&add().header(header, value)),
+            api.answer(&add().header(header, value)),
             (status, code, "not_done"),
         );
     }
-    assert_eq!(
-        door.answer(&add().header("origin", "http://localhost")).1,
-        1
-    );
-    let page = door.send(&Request::new("GET /"));
+    assert_eq!(api.answer(&add().header("origin", "http://localhost")).1, 1);
+    let page = api.send(&Request::new("GET /"));
     let policy = page.header("content-security-policy").expect("a policy");
     assert!(policy.contains("frame-ancestors 'none'") && policy.contains("script-src 'nonce-"));
     assert_eq!(page.header("access-control-allow-origin"), None);
@@ -81,26 +78,25 @@ fn a_page_of_another_site_can_do_nothing_even_with_the_token() {
 
 #[test]
 fn behind_a_proxy_any_host_counts_and_still_no_other_origin() {
-    let (_runtime, _node, door) = solo(|it| it.any_host());
+    let (_runtime, _node, api) = solo(|it| it.any_host());
     let add = add().header("host", "game.example");
     assert_eq!(
-        door.answer(&add.clone().header("origin", "https://game.example"))
+        api.answer(&add.clone().header("origin", "https://game.example"))
             .0,
         200
     );
     assert_eq!(
-        door.answer(&add.header("origin", "https://other.example"))
-            .0,
+        api.answer(&add.header("origin", "https://other.example")).0,
         403
     );
 }
 
 #[test]
 fn a_client_that_asks_too_often_is_told_to_wait_and_a_balancer_is_not() {
-    let (_runtime, _node, door) = solo(|it| it.rate_max(1));
-    wait_until("a request is refused", || door.answer(&add()).0 == 429);
-    assert_eq!(door.ask("GET /readyz").0, 200);
-    wait_until("a request is taken again", || door.answer(&add()).0 == 200);
+    let (_runtime, _node, api) = solo(|it| it.rate_max(1));
+    wait_until("a request is refused", || api.answer(&add()).0 == 429);
+    assert_eq!(api.ask("GET /readyz").0, 200);
+    wait_until("a request is taken again", || api.answer(&add()).0 == 200);
 }
 
 #[test]

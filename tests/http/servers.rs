@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use statekeeper::Node;
 use statekeeper::config::Config;
 
-use super::{Door, Three, problem, solo, start_solo};
+use super::{Api, Three, problem, solo, start_solo};
 use crate::support::http::{Request, Response};
 use crate::support::{wait_for, wait_until};
 
@@ -15,9 +15,9 @@ fn total(total: i64) -> (u16, Value) {
 }
 
 /// Retries while the cluster is unavailable or the outcome is unknown, as a client does.
-fn patiently(door: &Door, request: &Request) -> (u16, Value) {
+fn with_retries(api: &Api, request: &Request) -> (u16, Value) {
     wait_for("an answer", || {
-        Some(door.answer(request)).filter(|(status, _)| *status < 503)
+        Some(api.answer(request)).filter(|(status, _)| *status < 503)
     })
 }
 
@@ -30,47 +30,44 @@ fn next_event(stream: &mut Response) -> String {
 
 #[test]
 fn a_client_reads_calls_casts_and_deletes_with_the_names_of_the_rust_types() {
-    let (_runtime, node, door) = solo(|it| it);
-    let read = || door.ask("GET /servers/account/ann%2F%C3%A4");
+    let (_runtime, node, api) = solo(|it| it);
+    let read = || api.ask("GET /servers/account/ann%2F%C3%A4");
     problem(read(), (404, "no_server", "not_done"));
-    let refused = door.call("ann%2F%C3%A4", r#"{"Take": {"amount": 1}}"#);
+    let refused = api.call("ann%2F%C3%A4", r#"{"Take": {"amount": 1}}"#);
     assert_eq!(refused, (200, json!({"Err": "too little"})));
     assert_eq!(
-        door.ask("GET /counts/account"),
+        api.ask("GET /counts/account"),
         (200, json!({"count": 0})),
         "neither creates it"
     );
 
-    assert_eq!(
-        door.call("ann%2F%C3%A4", r#"{"Add": [5]}"#),
-        (200, json!(5))
-    );
+    assert_eq!(api.call("ann%2F%C3%A4", r#"{"Add": [5]}"#), (200, json!(5)));
     assert_eq!(read(), total(5));
-    assert_eq!(door.ask("GET /servers/account").1["keys"], json!(["ann/ä"]));
+    assert_eq!(api.ask("GET /servers/account").1["keys"], json!(["ann/ä"]));
     assert_eq!(
-        door.call("ann%2F%C3%A4/cast", r#"{"Note": [2026, 7]}"#).0,
+        api.call("ann%2F%C3%A4/cast", r#"{"Note": [2026, 7]}"#).0,
         202
     );
     wait_until("the cast is done", || {
         read().1["by_year"] == json!({"$map": [[2026, 7]]})
     });
 
-    assert_eq!(door.ask("DELETE /servers/account/ann%2F%C3%A4").0, 204);
+    assert_eq!(api.ask("DELETE /servers/account/ann%2F%C3%A4").0, 204);
     problem(
-        door.ask("DELETE /servers/account/ann%2F%C3%A4"),
+        api.ask("DELETE /servers/account/ann%2F%C3%A4"),
         (404, "no_server", "not_done"),
     );
     assert_eq!(node.vitals().calls[0].server_type, "account");
     let own = Request::new("GET /own")
         .without("authorization")
-        .send(door.0);
+        .send(api.0);
     assert_eq!(own.and_then(|mut it| it.text()).expect("an answer"), "own");
 }
 
 #[test]
 fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
-    let (_runtime, _node, door) = solo(|it| it);
-    assert_eq!(door.call("a", r#"{"Add": 1}"#).0, 200);
+    let (_runtime, _node, api) = solo(|it| it);
+    assert_eq!(api.call("a", r#"{"Add": 1}"#).0, 200);
     let too_large = format!("\"{}\"", "x".repeat(1 << 20));
     for (call, status, code, detail) in [
         ("{", 400, "bad_request", "line 1"),
@@ -81,8 +78,8 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
         (r#""Fail""#, 500, "failed", "no luck"),
         (r#""Crash""#, 500, "crashed", "on purpose"),
     ] {
-        let told = problem(door.call("a", call), (status, code, "not_done"));
-        assert!(told.contains(detail), "{told}");
+        let reported = problem(api.call("a", call), (status, code, "not_done"));
+        assert!(reported.contains(detail), "{reported}");
     }
     for (line, status, code) in [
         ("POST /servers/account/a", 415, "not_json"),
@@ -99,11 +96,11 @@ fn each_problem_has_its_status_and_says_whether_anything_has_changed() {
         ("PUT /servers/account/a", 405, "no_route"),
         ("PUT /readyz", 405, "no_route"),
     ] {
-        problem(door.ask(line), (status, code, "not_done"));
+        problem(api.ask(line), (status, code, "not_done"));
     }
-    assert_eq!(door.ask("GET /servers/account/a"), total(1));
+    assert_eq!(api.ask("GET /servers/account/a"), total(1));
     problem(
-        door.call("b", r#"{"Note": [1, 1]}"#),
+        api.call("b", r#"{"Note": [1, 1]}"#),
         (500, "answer_lost", "done"),
     );
 }
@@ -115,12 +112,12 @@ fn an_unknown_outcome_is_told_as_such() {
         ..Config::new("solo")
     };
     let (runtime, node) = start_solo(Node::builder(config));
-    let door = Door::open(&runtime, &node, |it| it);
-    let told = problem(
-        door.call("a", r#""Hang""#),
+    let api = Api::open(&runtime, &node, |it| it);
+    let reported = problem(
+        api.call("a", r#""Hang""#),
         (504, "unknown_outcome", "unknown"),
     );
-    assert!(told.contains("Idempotency-Key"), "{told}");
+    assert!(reported.contains("Idempotency-Key"), "{reported}");
 }
 
 #[test]
@@ -128,34 +125,34 @@ fn a_key_makes_a_request_count_once_on_whichever_node() {
     let three = Three::start(|it| it);
     let keyed = |line: &str, key: &str| Request::new(line).header("idempotency-key", key);
     let add = |key: &str| keyed("POST /servers/account/a", key).json(r#"{"Add": [5]}"#);
-    for (door, key) in three.doors.iter().zip(["one", "\"one\"", "one"]) {
-        assert_eq!(patiently(door, &add(key)), (200, json!(5)));
+    for (api, key) in three.apis.iter().zip(["one", "\"one\"", "one"]) {
+        assert_eq!(with_retries(api, &add(key)), (200, json!(5)));
     }
     three.runtime.block_on(three.cluster.kill(0));
-    let [_, b, c] = &three.doors;
-    assert_eq!(patiently(b, &add("one")), (200, json!(5)));
-    assert_eq!(patiently(c, &add("two")), (200, json!(10)));
+    let [_, b, c] = &three.apis;
+    assert_eq!(with_retries(b, &add("one")), (200, json!(5)));
+    assert_eq!(with_retries(c, &add("two")), (200, json!(10)));
 
     let delete = keyed("DELETE /servers/account/a", "two");
-    assert_eq!(patiently(b, &delete).0, 204);
-    assert_eq!(patiently(c, &add("three")), (200, json!(5)));
-    assert_eq!(patiently(c, &delete).0, 204);
+    assert_eq!(with_retries(b, &delete).0, 204);
+    assert_eq!(with_retries(c, &add("three")), (200, json!(5)));
+    assert_eq!(with_retries(c, &delete).0, 204);
     assert_eq!(
-        patiently(b, &Request::new("GET /servers/account/a")),
+        with_retries(b, &Request::new("GET /servers/account/a")),
         total(5)
     );
     problem(b.answer(&add("")), (400, "bad_request", "not_done"));
 }
 
 #[test]
-fn lists_go_on_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
+fn lists_continue_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
     let three = Three::start(|it| it);
-    let [a, b, c] = &three.doors;
-    for (door, key) in [(a, "x1"), (b, "x2"), (a, "x3"), (c, "y")] {
+    let [a, b, c] = &three.apis;
+    for (api, key) in [(a, "x1"), (b, "x2"), (a, "x3"), (c, "y")] {
         let add = Request::new(&format!("POST /servers/account/{key}")).json(r#"{"Add": [0]}"#);
-        assert_eq!(patiently(door, &add).0, 200);
+        assert_eq!(with_retries(api, &add).0, 200);
     }
-    let get = |door, target: &str| patiently(door, &Request::new(&format!("GET {target}"))).1;
+    let get = |api, target: &str| with_retries(api, &Request::new(&format!("GET {target}"))).1;
     let first = get(a, "/servers/account?prefix=x&limit=2");
     assert_eq!(first, json!({"keys": ["x1", "x2"], "next": "x2"}));
     let second = get(c, "/servers/account?prefix=x&limit=1&after=x2");
@@ -166,7 +163,7 @@ fn lists_go_on_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
         json!(["x3"])
     );
 
-    let (_, places) = patiently(
+    let (_, places) = with_retries(
         a,
         &Request::new("POST /places/account").json(r#"["y", "z"]"#),
     );
@@ -178,10 +175,10 @@ fn lists_go_on_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
 #[test]
 fn a_stream_has_each_new_state_whichever_node_is_lost_and_ends_when_its_own_leaves() {
     let three = Three::start(|it| it);
-    let [a, b, c] = &three.doors;
-    let add = |door, key| {
+    let [a, b, c] = &three.apis;
+    let add = |api, key| {
         let add = Request::new("POST /servers/account/a").json(r#"{"Add": [5]}"#);
-        patiently(door, &add.header("idempotency-key", key))
+        with_retries(api, &add.header("idempotency-key", key))
     };
     add(a, "1");
     let mut stream = c.send(&Request::new("GET /servers/account/a/changes"));
@@ -195,7 +192,7 @@ fn a_stream_has_each_new_state_whichever_node_is_lost_and_ends_when_its_own_leav
         next_event(&mut stream),
         r#"event: state data: {"total":10,"by_year":{}}"#
     );
-    patiently(b, &Request::new("DELETE /servers/account/a"));
+    with_retries(b, &Request::new("DELETE /servers/account/a"));
     assert_eq!(next_event(&mut stream), "event: absent data: null");
     three.runtime.block_on(three.cluster.node(2).leave()).ok();
     assert_eq!(next_event(&mut stream), "");

@@ -9,7 +9,7 @@ use statekeeper::Node;
 use statekeeper::testing::Cluster;
 use tokio::runtime::Runtime;
 
-use super::{Door, MOUNT};
+use super::{Api, MOUNT};
 use crate::support::http::write_token;
 use crate::support::skipped::skipped;
 use store::Session;
@@ -19,8 +19,8 @@ fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = Cluster::start(3, |config| Node::builder(config).register_shared(Session));
     let cluster = runtime.block_on(cluster).expect("a cluster");
-    let door = |node| Door::open(&runtime, &cluster.node(node), |it| it.expose::<Session>());
-    let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", door(node).0));
+    let api = |node| Api::open(&runtime, &cluster.node(node), |it| it.expose::<Session>());
+    let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", api(node).0));
     runtime.block_on(cluster.kill(0));
     let home = tempfile::tempdir().expect("a directory");
     write_token(&home.path().join(".sessions-token"));

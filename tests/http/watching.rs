@@ -11,13 +11,13 @@ use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use tokio::runtime::Runtime;
 
-use super::{Account, Call, Door, Three, problem, solo, start_solo};
+use super::{Account, Api, Call, Three, problem, solo, start_solo};
 use crate::support::http::Request;
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{WAIT_TIMEOUT, wait_until};
 
 /// The value of the line of `/metrics` that starts with `name`.
-fn metric(door: &Door, name: &str) -> Option<f64> {
-    let text = door.text("GET /metrics");
+fn metric(api: &Api, name: &str) -> Option<f64> {
+    let text = api.text("GET /metrics");
     let mut values = text
         .lines()
         .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -29,7 +29,7 @@ fn alarms(node: &Node) -> Vec<AlarmKind> {
 }
 
 #[test]
-fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program() {
+fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_application() {
     let (mut registry, own) = (Registry::with_prefix("shop"), Counter::<u64>::default());
     registry.register("orders", "Orders", own.clone());
     let of_registry = move || {
@@ -38,10 +38,10 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
         Ok(text)
     };
     let by_hand = || Ok("\n# by hand\n# TYPE shop_open untyped\nshop_open 1".to_owned());
-    let (runtime, node, door) = solo(|it| it.metrics(of_registry).metrics(by_hand));
+    let (runtime, node, api) = solo(|it| it.metrics(of_registry).metrics(by_hand));
     own.inc();
-    door.call("a", r#"{"Add": [1]}"#);
-    door.call("a", r#""Crash""#);
+    api.call("a", r#"{"Add": [1]}"#);
+    api.call("a", r#""Crash""#);
     let account = node.server::<Account>("b");
     assert_eq!(runtime.block_on(account.call(|to| Call::Add(1, to))), Ok(1));
     for (name, value) in [
@@ -59,21 +59,21 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_program(
         ("statekeeper_crashes_total", 1.0),
         ("statekeeper_ready", 1.0),
     ] {
-        assert_eq!(metric(&door, name), Some(value), "{name}");
+        assert_eq!(metric(&api, name), Some(value), "{name}");
     }
-    let timed = metric(&door, r#"statekeeper_call_seconds_count{type="account"}"#);
+    let timed = metric(&api, r#"statekeeper_call_seconds_count{type="account"}"#);
     assert!(timed >= Some(1.0));
     assert_eq!(
         metric(
-            &door,
+            &api,
             r#"statekeeper_call_seconds_bucket{le="+Inf",type="account"}"#
         ),
         timed
     );
     wait_until("both actors count", || {
-        metric(&door, r#"statekeeper_servers{state="awake"}"#) == Some(2.0)
+        metric(&api, r#"statekeeper_servers{state="awake"}"#) == Some(2.0)
     });
-    let text = door.text("GET /metrics");
+    let text = api.text("GET /metrics");
     assert_eq!(text.find("# EOF\n"), Some(text.len() - 6), "{text}");
     for refused in ["\n\n", "by hand", "untyped"] {
         assert!(!text.contains(refused), "{text}");
@@ -85,23 +85,23 @@ fn metrics_and_the_cluster_show_each_limit_with_its_use() {
     let mut config = statekeeper::config::Config::new("solo");
     config.actors_max = 1_000;
     let (runtime, node) = start_solo(Node::builder(config).memory_max(1 << 40));
-    let door = Door::open(&runtime, &node, |it| it);
-    door.call("once", r#"{"Add": [1]}"#);
+    let api = Api::open(&runtime, &node, |it| it);
+    api.call("once", r#"{"Add": [1]}"#);
     for _ in 0..2 {
-        door.call("small", r#"{"Add": [1]}"#);
+        api.call("small", r#"{"Add": [1]}"#);
     }
     for year in 2000..2050 {
-        door.call("large", &format!(r#"{{"Note": [{year}, 1]}}"#));
+        api.call("large", &format!(r#"{{"Note": [{year}, 1]}}"#));
     }
-    let ours = |name: &str| metric(&door, &format!("statekeeper_{name}"));
+    let ours = |name: &str| metric(&api, &format!("statekeeper_{name}"));
     wait_until("the two busy actors and the larger state count", || {
         ours("busy_actors") == Some(2.0)
             && ours(r#"largest_state_bytes{type="account"}"#) >= Some(200.0)
             && ours("memory_stored_bytes") >= Some(200.0)
             && ours("memory_used_bytes") >= ours("memory_stored_bytes")
     });
-    let (_, glance) = door.ask("GET /cluster");
-    let vitals = &glance["nodes"][0]["vitals"];
+    let (_, overview) = api.ask("GET /cluster");
+    let vitals = &overview["nodes"][0]["vitals"];
     for (name, field, value) in [
         ("memory_max_bytes", "memory_max", Some(1_u64 << 40)),
         ("actors_max", "actors_max", Some(1_000)),
@@ -117,7 +117,7 @@ fn metrics_and_the_cluster_show_each_limit_with_its_use() {
 }
 
 #[test]
-fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
+fn metrics_of_the_application_that_fail_panic_or_hang_hide_none_of_the_node() {
     let (calls, (open, gate)) = (AtomicU8::new(0), mpsc::channel::<()>());
     let gate = Mutex::new(gate);
     let unwell = move || match calls.fetch_add(1, Relaxed) {
@@ -125,7 +125,7 @@ fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
         1 => panic!("on purpose"),
         _ => Ok(format!("{:?}", gate.lock().expect("one at a time").recv())),
     };
-    let (_runtime, _node, door) = solo(|it| it.metrics(unwell));
+    let (_runtime, _node, api) = solo(|it| it.metrics(unwell));
     // Dropped before the runtime, which waits for the function.
     let _open = open;
     for reason in [
@@ -133,7 +133,7 @@ fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
         "a function has panicked",
         "no answer within 5s",
     ] {
-        let text = door.text("GET /metrics");
+        let text = api.text("GET /metrics");
         let failure = format!("statekeeper_own_metrics_failed{{reason=\"{reason}\"}} 1\n");
         assert!(
             text.contains(&failure) && text.contains("statekeeper_ready 1"),
@@ -144,22 +144,22 @@ fn metrics_of_the_program_that_fail_panic_or_hang_hide_none_of_the_node() {
 
 #[test]
 fn a_node_that_is_told_to_leave_is_not_ready_at_once_and_goes_on_answering() {
-    let (runtime, node) = start_solo(Node::builder("solo").drain(PATIENCE));
-    let door = Door::open(&runtime, &node, |it| it);
-    assert_eq!(door.ask("GET /readyz").0, 200);
+    let (runtime, node) = start_solo(Node::builder("solo").drain(WAIT_TIMEOUT));
+    let api = Api::open(&runtime, &node, |it| it);
+    assert_eq!(api.ask("GET /readyz").0, 200);
     runtime.spawn(async move { node.leave().await });
-    wait_until("it is not ready", || door.ask("GET /readyz").0 == 503);
-    assert_eq!(door.call("a", r#"{"Add": [1]}"#), (200, json!(1)));
-    assert_eq!(door.ask("GET /healthz").0, 200);
+    wait_until("it is not ready", || api.ask("GET /readyz").0 == 503);
+    assert_eq!(api.call("a", r#"{"Add": [1]}"#), (200, json!(1)));
+    assert_eq!(api.ask("GET /healthz").0, 200);
 }
 
 #[test]
 fn a_node_that_has_stopped_is_not_alive() {
-    let (runtime, node, door) = solo(|it| it);
+    let (runtime, node, api) = solo(|it| it);
     runtime.block_on(node.leave()).expect("it leaves");
-    problem(door.ask("GET /healthz"), (503, "not_serving", "not_done"));
+    problem(api.ask("GET /healthz"), (503, "not_serving", "not_done"));
     problem(
-        door.call("a", r#"{"Add": [1]}"#),
+        api.call("a", r#"{"Add": [1]}"#),
         (503, "not_serving", "not_done"),
     );
 }
@@ -167,13 +167,13 @@ fn a_node_that_has_stopped_is_not_alive() {
 #[test]
 fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_back() {
     let Three {
-        doors: [a, b, _],
+        apis: [a, b, _],
         cluster,
         runtime: _runtime,
     } = &Three::start(|it| it.disk());
     wait_until("all tell their vitals", || {
-        let (_, glance) = a.ask("GET /cluster");
-        (0..3).all(|node| glance["nodes"][node]["vitals"]["disk_bytes"].is_u64())
+        let (_, overview) = a.ask("GET /cluster");
+        (0..3).all(|node| overview["nodes"][node]["vitals"]["disk_bytes"].is_u64())
     });
     let mut stream = a.send(&Request::new("GET /servers/account/a/changes"));
     cluster.cut(0, 1);
@@ -189,9 +189,9 @@ fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_bac
         (503, "not_serving", "not_done"),
     );
     assert!(stream.text().is_ok(), "its streams end");
-    let (_, glance) = a.ask("GET /cluster");
+    let (_, overview) = a.ask("GET /cluster");
     assert_eq!(
-        glance["nodes"][0]["vitals"]["alarms"][0]["kind"],
+        overview["nodes"][0]["vitals"]["alarms"][0]["kind"],
         "no_majority"
     );
     wait_until("the others have lost it", || {
@@ -231,7 +231,7 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
 #[test]
 fn too_much_that_waits_is_an_alarm_until_it_has_gone() {
     let mut config = statekeeper::config::Config::new("solo");
-    (config.waiting_max, config.call_timeout) = (1, PATIENCE);
+    (config.waiting_max, config.call_timeout) = (1, WAIT_TIMEOUT);
     let (runtime, node) = start_solo(Node::builder(config));
     let account = node.server::<Account>("a");
     let client = runtime.spawn(async move { account.call(Call::Hang).await });

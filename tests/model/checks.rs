@@ -28,7 +28,7 @@ pub const READABLE: &str =
 pub const ARRIVES: &str = "a move reaches its target if no message is lost";
 pub const ORDERED: &str = "the requests of a node are in flight to one node at a time";
 pub const UNBROKEN: &str = "a shard never finds an invariant broken";
-pub const UNDEADLY: &str =
+pub const POISON_CONTAINED: &str =
     "a call crashes at most two nodes, and the second one only when all copies are in place";
 pub const UNSURPRISED: &str = "a home with authority is never surprised";
 
@@ -88,7 +88,7 @@ fn is_sample(w: &World, every: u64) -> bool {
 
 /// Ends all faults: dead nodes are evicted, all members install the last view, every message
 /// arrives once, and time passes. None if too few members are left to serve.
-fn calmed(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
+fn quiesced(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
     let mut w = w.clone();
     let view = w.views[usize::from(w.last)];
     let dead: Set = iter(view.members)
@@ -124,7 +124,7 @@ pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
         full: cfg.full | cfg.refusing,
         ..cfg.clone()
     };
-    let Some(w) = is_owed.then(|| calmed(cfg, w, true)).flatten() else {
+    let Some(w) = is_owed.then(|| quiesced(cfg, w, true)).flatten() else {
         return Ok(());
     };
     let view = w.views[usize::from(w.last)];
@@ -151,7 +151,7 @@ pub fn is_readable(cfg: &Cfg, w: &World) -> Result<(), String> {
 /// In a quiescent cluster, a move to any other member reaches that member, and the deferred request
 /// is answered.
 pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
-    let Some(w) = calmed(cfg, w, false) else {
+    let Some(w) = quiesced(cfg, w, false) else {
         return Ok(());
     };
     let active = w.views[usize::from(w.last)].active();
@@ -175,8 +175,8 @@ pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
 
 /// Bounded liveness: the faults end, and all members have room. Then every active node must answer
 /// a request and see all acknowledged writes, and the copies must be where the view places them.
-pub fn heals(cfg: &Cfg, w: &World) -> Result<(), String> {
-    let Some(w) = calmed(cfg, w, false) else {
+pub fn recovers(cfg: &Cfg, w: &World) -> Result<(), String> {
+    let Some(w) = quiesced(cfg, w, false) else {
         return Ok(());
     };
     let view = w.views[usize::from(w.last)];
@@ -286,19 +286,19 @@ impl Model for Cfg {
         let mut checks = vec![
             Property::<Self>::always(I1, |_, w| w.flags & flags::TWO_ACKERS == 0),
             Property::<Self>::always(I1_OWN, |_, w| w.flags & flags::TWO_OWNERS == 0),
-            Property::<Self>::always(HOSTED, |_, w| w.flags & flags::GUEST == 0),
+            Property::<Self>::always(HOSTED, |_, w| w.flags & flags::NOT_A_HOST == 0),
             Property::<Self>::always(UNBROKEN, |_, w| w.flags & flags::BROKEN == 0),
             Property::<Self>::always(ORDERED, |_, w| {
                 w.living().all(|(_, it)| it.engine().forwards_in_order())
             }),
             Property::<Self>::always(I3, |_, w| !has_duplicate(w)),
-            Property::<Self>::always(UNDEADLY, |_, w| w.flags & flags::DEADLY == 0),
+            Property::<Self>::always(POISON_CONTAINED, |_, w| w.flags & flags::POISON == 0),
             Property::<Self>::sometimes("every operation is acknowledged", |cfg: &Cfg, w| {
-                let deadly = if cfg.deadly { bit(DEADLY) } else { 0 };
-                (w.acked | deadly).count_ones() == u32::from(cfg.clients * cfg.ops)
+                let poison = if cfg.poison { bit(POISON) } else { 0 };
+                (w.acked | poison).count_ones() == u32::from(cfg.clients * cfg.ops)
             }),
         ];
-        if self.deadly {
+        if self.poison {
             checks.push(Property::<Self>::sometimes(
                 "a call crashes two nodes",
                 |_, w| w.deaths == 2,
@@ -317,7 +317,7 @@ impl Model for Cfg {
                 |cfg: &Cfg, w| !is_durable(cfg, w),
             ));
         }
-        let answered = self.clients * self.ops - u8::from(self.deadly);
+        let answered = self.clients * self.ops - u8::from(self.poison);
         if answered > 1 && self.crashes + self.evicts > 0 && !self.lacks_memory() {
             checks.push(Property::<Self>::sometimes(
                 "another node goes on answering",
@@ -344,10 +344,10 @@ impl Model for Cfg {
             checks.push(Property::<Self>::sometimes(
                 "a passivated actor is activated on another node in the same epoch",
                 |cfg: &Cfg, w| {
-                    let woken = |(_, node): (u8, &Node)| {
+                    let reactivated = |(_, node): (u8, &Node)| {
                         node.own().is_some() && node.engine().passivations() == 0 && w.acked != 0
                     };
-                    w.last == 1 && w.passivations < cfg.passivations && w.living().any(woken)
+                    w.last == 1 && w.passivations < cfg.passivations && w.living().any(reactivated)
                 },
             ));
         }
@@ -368,7 +368,7 @@ impl Model for Cfg {
         }
         if self.live_every > 0 {
             checks.push(Property::<Self>::always(I4, |cfg: &Cfg, w| {
-                w.flags != 0 || !is_sample(w, cfg.live_every) || heals(cfg, w).is_ok()
+                w.flags != 0 || !is_sample(w, cfg.live_every) || recovers(cfg, w).is_ok()
             }));
         }
         checks

@@ -106,7 +106,7 @@ impl Cfg {
         let view = w.views[usize::from(w.last)];
         let left = |m: u8| (view.active() & !bit(m)).count_ones();
         if w.evicts > 0 {
-            let may_go = |m: &u8| !self.deadly || w.node(*m).is_none();
+            let may_go = |m: &u8| !self.poison || w.node(*m).is_none();
             let out = iter(view.members)
                 .filter(|m| left(*m) >= 2 && self.may_lose(w, *m).is_some() && may_go(m));
             acts.extend(out.map(Action::Evict));
@@ -214,7 +214,7 @@ impl Cfg {
             }
             Action::Room(n) => {
                 w.room_changes -= 1;
-                self.set_room(&mut w, n, !has(last.worried, n));
+                self.set_room(&mut w, n, !has(last.sees_pressure, n));
             }
             Action::DropSurplus(n) => {
                 // The first input only finds the record.

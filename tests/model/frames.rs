@@ -9,7 +9,8 @@ use std::convert::Infallible;
 
 use statekeeper::protocol::engine::{Copied, Msg};
 use statekeeper::protocol::part::{
-    Arrived, Copies, FRAME_BYTES, FrameWriter, Head, Leased, Links, Read, Taken,
+    FRAME_BYTES, FrameAck, FrameHead, FrameLinks, FrameMessage, FrameWriter, KeptCopies, Leased,
+    ShardFrame,
 };
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
 
@@ -48,25 +49,25 @@ enum Kept {
 }
 
 impl Receipt {
-    fn of(taken: &Taken) -> Self {
+    fn of(taken: &FrameAck) -> Self {
         let copies = match &taken.copies {
-            Copies::Void => Kept::Void,
-            Copies::Kept { except } if except.is_empty() => Kept::All,
-            Copies::Kept { .. } => Kept::Except,
+            KeptCopies::Void => Kept::Void,
+            KeptCopies::Kept { except } if except.is_empty() => Kept::All,
+            KeptCopies::Kept { .. } => Kept::Except,
         };
         let number = taken.number as u8;
         Self { number, copies }
     }
 
-    fn taken(self) -> Taken {
-        let kept = |except| Copies::Kept { except };
+    fn taken(self) -> FrameAck {
+        let kept = |except| KeptCopies::Kept { except };
         let copies = match self.copies {
-            Kept::Void => Copies::Void,
+            Kept::Void => KeptCopies::Void,
             Kept::All => kept(Vec::new()),
             Kept::Except => kept(vec![0]),
         };
         let number = self.number.into();
-        Taken { number, copies }
+        FrameAck { number, copies }
     }
 }
 
@@ -95,7 +96,7 @@ impl FrameWriter for Page {
 /// Links on which only these peers have room.
 struct RoomFor(Set);
 
-impl Links for RoomFor {
+impl FrameLinks for RoomFor {
     fn has_room(&mut self, peer: &NodeId) -> bool {
         has(self.0, index(peer))
     }
@@ -109,10 +110,10 @@ impl Node {
             taken,
             copy,
         } = frame;
-        let head = Head {
+        let head = FrameHead {
             epoch: Epoch(epoch.into()),
             number: number.into(),
-            taken: taken.map(Receipt::taken),
+            ack: taken.map(Receipt::taken),
         };
         let data = copy.map(|copy| copy.val.encode());
         let copied = copy.zip(data.as_ref()).map(|(copy, data)| Copied {
@@ -121,14 +122,15 @@ impl Node {
             ver: copy.at.ver.into(),
             data,
         });
-        let read = copied.map(|copied| Ok::<_, Infallible>(Read::Copy(KEY.borrowed(), copied)));
-        let frame = Arrived {
+        let read =
+            copied.map(|copied| Ok::<_, Infallible>(FrameMessage::Copy(KEY.borrowed(), copied)));
+        let frame = ShardFrame {
             from: &id(from),
             cluster: MAIN,
             head,
             messages: read,
         };
-        let Ok(()) = self.shard.take_in(lease, frame);
+        let Ok(()) = self.shard.receive_frame(lease, frame);
     }
 
     /// The next frame to one of these peers, and its receiver.
@@ -137,7 +139,7 @@ impl Node {
         let (to, head) = self.shard.next_frame(&mut RoomFor(peers), &mut page)?;
         let frame = Frame {
             number: head.number as u8,
-            taken: head.taken.as_ref().map(Receipt::of),
+            taken: head.ack.as_ref().map(Receipt::of),
             copy: page.0,
         };
         Some((index(to), frame))

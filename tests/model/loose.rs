@@ -6,11 +6,11 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::engine::Msg;
-use statekeeper::protocol::part::{Arrived, Head, Leased, Links, Read, Shard};
+use statekeeper::protocol::part::{FrameHead, FrameLinks, FrameMessage, Leased, Shard, ShardFrame};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 
 /// Takes all frames for which the links have room. Returns their messages, each with its receiver.
-pub fn take_out(shard: &mut Shard, links: &mut impl Links) -> Vec<(NodeId, Msg)> {
+pub fn take_out(shard: &mut Shard, links: &mut impl FrameLinks) -> Vec<(NodeId, Msg)> {
     let (mut all, mut frame) = (Vec::new(), Vec::<Msg>::new());
     while let Some((to, _)) = shard.next_frame(links, &mut frame) {
         all.extend(frame.drain(..).map(|msg| (to.clone(), msg)));
@@ -28,15 +28,15 @@ pub fn take_in(
     epoch: Epoch,
     msg: Msg,
 ) {
-    let head = Head {
+    let head = FrameHead {
         epoch,
         number: 0,
-        taken: None,
+        ack: None,
     };
-    let messages = [Ok::<_, Infallible>(Read::Other(msg))];
-    let Ok(()) = shard.take_in(
+    let messages = [Ok::<_, Infallible>(FrameMessage::Other(msg))];
+    let Ok(()) = shard.receive_frame(
         lease,
-        Arrived {
+        ShardFrame {
             from,
             cluster,
             head,

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::iter::from_fn;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::engine::{Answer, Msg, Progress, Ran, Room};
+use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Room};
 use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper::protocol::types::Epoch;
 
@@ -19,7 +19,7 @@ impl Cfg {
         let open = w.node(node).filter(|it| !it.engine().is_moving(&KEY));
         let owned = open.and_then(|node| node.engine().owns(&KEY));
         let Some(gen_) = owned.filter(|_| self.direct) else {
-            return self.play(w, node, Event::Call { op, again, hint });
+            return self.simulate(w, node, Event::Call { op, again, hint });
         };
         let given = Given {
             gen_: gen_.0,
@@ -30,7 +30,7 @@ impl Cfg {
         if self.slow_server {
             w.change(node, |node| node.running.push_back(given));
         } else {
-            self.play(w, node, Event::Run(given));
+            self.simulate(w, node, Event::Run(given));
         }
     }
 
@@ -55,7 +55,7 @@ impl Cfg {
             Input::Passivate {
                 key: KEY.clone(),
                 gen_: Epoch(at.gen_.into()),
-                words: None,
+                snapshot: None,
             },
         );
     }
@@ -77,7 +77,7 @@ impl Cfg {
             full: ids(self.full),
             ..Room::default()
         };
-        w.worried = w.worried & !bit(n) | if lacks { bit(n) } else { 0 };
+        w.sees_pressure = w.sees_pressure & !bit(n) | if lacks { bit(n) } else { 0 };
         self.step(w, n, Input::Room(Box::new(room)));
     }
 
@@ -107,7 +107,7 @@ impl Cfg {
             | Content::Forward { .. }
             | Content::Reply { .. }
             | Content::Elsewhere { .. }
-            | Content::Inquire
+            | Content::RecoverKey
             | Content::Reserve { .. }
             | Content::Full
             | Content::Report { .. }
@@ -145,7 +145,7 @@ impl Cfg {
         if let Content::Frame(_) = p.content {
             w.net.retain(|other| *other != p);
         }
-        self.play(w, p.to, p.arrival());
+        self.simulate(w, p.to, p.arrival());
     }
 
     /// Whether every member has sent `Done`, and the node has not completed its barrier yet.
@@ -170,7 +170,7 @@ impl Cfg {
             let epoch = node.epoch();
             let clean = has(w.clean[usize::from(epoch)], from);
             let msg = Msg::Done { heard: true, clean };
-            self.play(w, n, Event::Message { from, epoch, msg });
+            self.simulate(w, n, Event::Message { from, epoch, msg });
         }
     }
 
@@ -179,16 +179,16 @@ impl Cfg {
         let mut oldest = None;
         w.change(n, |node| oldest = node.running.pop_front());
         if let Some(given) = oldest {
-            self.play(w, n, Event::Run(given));
+            self.simulate(w, n, Event::Run(given));
         }
     }
 
     pub fn step(&self, w: &mut World, n: u8, input: Input) {
-        self.play(w, n, Event::Input(input));
+        self.simulate(w, n, Event::Input(input));
     }
 
     /// Feeds an event to a node, and then all events that follow from it immediately.
-    pub(super) fn play(&self, w: &mut World, n: u8, event: Event) {
+    pub(super) fn simulate(&self, w: &mut World, n: u8, event: Event) {
         let mut events = VecDeque::from([(n, event)]);
         loop {
             while let Some((n, event)) = events.pop_front() {
@@ -300,14 +300,15 @@ impl Cfg {
             // answer.
             return Some(outcome(Ran::Unknown));
         }
-        if self.deadly && op == DEADLY && !known {
+        if self.poison && op == POISON && !known {
             self.die(w, n);
             return None;
         }
         if !known {
             val.add(op);
         }
-        if direct && known && self.is_leased(w, n) && node.engine().settled_at(&KEY).is_some() {
+        if direct && known && self.is_leased(w, n) && node.engine().readable_version(&KEY).is_some()
+        {
             self.acknowledge(w, n, op, val);
             return None;
         }
@@ -322,7 +323,7 @@ impl Cfg {
         w.deaths += 1;
         match self.may_lose(w, n).filter(|_| w.deaths <= 2) {
             Some(lost) => w.lost = lost,
-            None => w.flags |= flags::DEADLY,
+            None => w.flags |= flags::POISON,
         }
         w.nodes[usize::from(n)] = None;
     }
@@ -397,7 +398,7 @@ impl Cfg {
                 }
             }
             Effect::Answer {
-                answer: Answer::Reply(reply),
+                answer: CallAnswer::Reply(reply),
                 ..
             } if !relays => {
                 let (op, val) = decode_reply(&reply);
@@ -410,8 +411,8 @@ impl Cfg {
             | Effect::Listed { .. }
             | Effect::ShowView(_)
             | Effect::WantView(_)
-            | Effect::Progress(_, Progress::Sent)
-            | Effect::GaveUp(_)
+            | Effect::Progress(_, BarrierProgress::Sent)
+            | Effect::FrameTimedOut(_)
             | Effect::TurnOver(_) => {}
             // The model itself chooses when an actor answers a read, when it is passivated, and
             // when the view changes.
@@ -420,7 +421,7 @@ impl Cfg {
             | Effect::CastsDropped(_)
             | Effect::BackedUp { .. }
             | Effect::NotBackedUp { .. } => unreachable!("this actor calls nobody"),
-            Effect::Progress(epoch, Progress::Complete) => {
+            Effect::Progress(epoch, BarrierProgress::Complete) => {
                 events.push_back((n, Event::Input(Input::Synced(epoch))));
             }
         }

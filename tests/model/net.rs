@@ -4,11 +4,11 @@
 use std::sync::LazyLock;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Msg, Report, Request};
+use statekeeper::protocol::engine::{CallAnswer, Msg, Report, Request};
 use statekeeper::protocol::placement::Placement;
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{
-    ClusterConfig, ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId,
+    ActorKind, ClusterConfig, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId,
 };
 use statekeeper::protocol::view::View;
 
@@ -36,7 +36,7 @@ pub fn iter(set: Set) -> impl Iterator<Item = u8> {
 pub const MAIN: ClusterId = ClusterId(7);
 
 /// The only key.
-pub static KEY: LazyLock<Key> = LazyLock::new(|| Key::new(Kind::of("model"), "key"));
+pub static KEY: LazyLock<Key> = LazyLock::new(|| Key::new(ActorKind::of("model"), "key"));
 
 /// The identities, ordered by their rank for [`KEY`]: number 0 is its home where it is active.
 pub static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| {
@@ -313,7 +313,7 @@ pub enum Content {
         token: u8,
         owner: u8,
     },
-    Inquire,
+    RecoverKey,
     Reserve {
         to: u8,
     },
@@ -375,7 +375,7 @@ impl Content {
             },
             Msg::Reply {
                 token,
-                answer: Answer::Reply(reply),
+                answer: CallAnswer::Reply(reply),
             } => {
                 let (op, val) = decode_reply(reply);
                 Self::Reply {
@@ -386,12 +386,12 @@ impl Content {
             }
             Msg::Reply {
                 token,
-                answer: Answer::Elsewhere(owner),
+                answer: CallAnswer::Elsewhere(owner),
             } => Self::Elsewhere {
                 token: *token as u8,
                 owner: index(owner),
             },
-            Msg::Inquire { .. } => Self::Inquire,
+            Msg::RecoverKey { .. } => Self::RecoverKey,
             Msg::Reserve { to, .. } => Self::Reserve { to: index(to) },
             Msg::Full { .. } => Self::Full,
             Msg::Report { report, .. } => Self::Report {
@@ -480,11 +480,11 @@ impl Content {
             },
             Self::Reply { token, op, val } => Msg::Reply {
                 token: token.into(),
-                answer: Answer::Reply(encode_reply(op, val)),
+                answer: CallAnswer::Reply(encode_reply(op, val)),
             },
             Self::Elsewhere { token, owner } => Msg::Reply {
                 token: token.into(),
-                answer: Answer::Elsewhere(id(owner)),
+                answer: CallAnswer::Elsewhere(id(owner)),
             },
             Self::Erase { at } => Msg::Erase {
                 key,
@@ -492,7 +492,7 @@ impl Content {
                 ver: at.ver.into(),
             },
             Self::Frame(_) => unreachable!("a frame has a way of its own"),
-            Self::Inquire => Msg::Inquire { key },
+            Self::RecoverKey => Msg::RecoverKey { key },
             Self::Reserve { to } => Msg::Reserve { key, to: id(to) },
             Self::Full => Msg::Full { key },
             Self::Report { owner, copy } => Msg::Report {

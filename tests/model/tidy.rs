@@ -33,7 +33,7 @@ impl Cfg {
         }
         let owns = |n: u8| w.node(n).is_some_and(|node| node.own().is_some());
         if iter(self.frontends).any(owns) {
-            w.flags |= flags::GUEST;
+            w.flags |= flags::NOT_A_HOST;
         }
         let view = w.views[usize::from(w.last)];
         let synced = iter(view.members).all(|n| {
@@ -123,7 +123,7 @@ impl Cfg {
             }
             // A home with authority neither requests nor reads reports, and keeps its authority
             // until the next view.
-            Content::Inquire => from.is_some_and(|from| from.epoch() == p.epoch && !knows(from)),
+            Content::RecoverKey => from.is_some_and(|from| from.epoch() == p.epoch && !knows(from)),
             Content::Report { .. } => !knows(to),
             Content::Erase { .. } => now,
             Content::OwnerIs { .. }

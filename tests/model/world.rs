@@ -35,7 +35,7 @@ pub const PROBE: u8 = 7;
 pub const READ_PROBE: u8 = 5;
 
 /// The operation that crashes its node, in configurations that have one.
-pub const DEADLY: u8 = 0;
+pub const POISON: u8 = 0;
 
 /// One configuration.
 #[derive(Clone, Debug)]
@@ -65,7 +65,7 @@ pub struct Cfg {
     pub deletes: bool,
     /// The first operation of the first client crashes the node that handles it. Only dead nodes
     /// are evicted.
-    pub deadly: bool,
+    pub poison: bool,
     /// No more losses between two complete syncs than there are backups.
     pub constrained: bool,
     /// The operations of client 1 are reads.
@@ -118,7 +118,7 @@ impl Cfg {
         full: 0,
         room_changes: 0,
         deletes: false,
-        deadly: false,
+        poison: false,
         constrained: true,
         reads: false,
         lease: false,
@@ -315,9 +315,9 @@ pub mod flags {
     /// A home with authority learns of a record that it should have known.
     pub const SURPRISE: u8 = 16;
     /// The key is owned by a node that does not host its actor type.
-    pub const GUEST: u8 = 32;
+    pub const NOT_A_HOST: u8 = 32;
     /// A call crashed a third node, or a second one while copies were missing.
-    pub const DEADLY: u8 = 64;
+    pub const POISON: u8 = 64;
     /// A write was answered that a keeper lacks.
     pub const UNKEPT: u8 = 128;
 }
@@ -346,7 +346,7 @@ pub struct World {
     pub moves: u8,
     pub room_changes: u8,
     /// The nodes that believe that members lack memory.
-    pub worried: Set,
+    pub sees_pressure: Set,
     pub give_ups: u8,
     /// How many nodes the poison operation has crashed.
     pub deaths: u8,
@@ -481,7 +481,7 @@ impl Cfg {
             passivations: self.passivations,
             moves: self.moves,
             room_changes: self.room_changes,
-            worried: 0,
+            sees_pressure: 0,
             give_ups: self.give_ups,
             deaths: 0,
             acked: 0,

@@ -29,7 +29,7 @@ fn new_home() -> Cfg {
 }
 
 /// The actor is passivated, and then called again.
-const RESTING: Cfg = Cfg {
+const PASSIVATING: Cfg = Cfg {
     passivations: 1,
     ops: 2,
     crashes: 0,
@@ -201,14 +201,14 @@ fn a_passivated_record_dropped_before_the_others_have_it_is_lost() {
     let crash = Cfg {
         ops: 1,
         crashes: 1,
-        ..RESTING
+        ..PASSIVATING
     };
     violates(I2_DURABLE, Defect::PassivateWithoutAcks, crash);
 }
 
 #[test]
 fn an_actor_passivated_without_a_version_of_its_own_is_never_served_again() {
-    violates(I4, Defect::PassivateSameVersion, RESTING);
+    violates(I4, Defect::PassivateSameVersion, PASSIVATING);
 }
 
 #[test]
@@ -218,24 +218,24 @@ fn a_deleted_server_is_back_where_its_record_goes_while_an_older_copy_is_left() 
         deletes: true,
         evicts: 1,
         live_every: 0,
-        ..RESTED
+        ..PASSIVATED
     };
     violates(I2_AUTHORITY, Defect::TombstoneDroppedEarly, cfg);
 }
 
 #[test]
 fn a_call_passed_on_at_once_ends_a_node_while_copies_are_missing() {
-    violates(UNDEADLY, Defect::PoisonRetriedAtOnce, DEADLY);
+    violates(POISON_CONTAINED, Defect::PoisonRetriedAtOnce, POISONED);
 }
 
 #[test]
 fn a_call_passed_on_for_ever_ends_a_third_node() {
-    violates(UNDEADLY, Defect::PoisonRetriedForever, DEADLY);
+    violates(POISON_CONTAINED, Defect::PoisonRetriedForever, POISONED);
 }
 
 #[test]
 fn a_grant_from_before_the_passivation_makes_two_owners() {
-    violates(I1_OWN, Defect::GrantBeforePassivation, RESTING);
+    violates(I1_OWN, Defect::GrantBeforePassivation, PASSIVATING);
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn a_grant_from_before_the_passivation_forgets_what_was_acknowledged() {
         Defect::GrantBeforePassivation,
         Cfg {
             passivations: 2,
-            ..RESTING
+            ..PASSIVATING
         },
     );
 }

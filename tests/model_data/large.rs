@@ -13,7 +13,7 @@ fn everything_with_passivation_that_fits() {
                 crashes: 1,
                 evicts: 1,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             398_456,
         ),
@@ -23,7 +23,7 @@ fn everything_with_passivation_that_fits() {
                 crashes: 1,
                 evicts: 1,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             120_087,
         ),
@@ -32,7 +32,7 @@ fn everything_with_passivation_that_fits() {
                 retries: 1,
                 passivations: 2,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             23_228,
         ),
@@ -42,7 +42,7 @@ fn everything_with_passivation_that_fits() {
                 crashes: 1,
                 evicts: 1,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             300_675,
         ),
@@ -54,7 +54,7 @@ fn everything_with_passivation_that_fits() {
                 init: joined_by(0).init,
                 joiners: set(&[0]),
                 joins: 1,
-                ..RESTED
+                ..PASSIVATED
             },
             515_261,
         ),
@@ -64,7 +64,7 @@ fn everything_with_passivation_that_fits() {
                 init: set(&[0, 1, 2, 3]),
                 ops: 2,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             186_994,
         ),
@@ -75,7 +75,7 @@ fn everything_with_passivation_that_fits() {
                 reads: true,
                 lease: true,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             37_082,
         ),
@@ -85,7 +85,7 @@ fn everything_with_passivation_that_fits() {
                 leaves: 1,
                 evicts: 1,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             867_497,
         ),
@@ -97,7 +97,7 @@ fn everything_with_passivation_that_fits() {
                 slow_server: true,
                 slow_puts: true,
                 live_every: 64,
-                ..RESTED
+                ..PASSIVATED
             },
             372_194,
         ),
@@ -107,7 +107,7 @@ fn everything_with_passivation_that_fits() {
                 init: joined_by(1).init,
                 joiners: set(&[1]),
                 joins: 1,
-                ..RESTED
+                ..PASSIVATED
             },
             153_736,
         ),
@@ -118,7 +118,7 @@ fn everything_with_passivation_that_fits() {
                 init: joined_by(0).init,
                 joiners: set(&[0]),
                 joins: 1,
-                ..RESTED
+                ..PASSIVATED
             },
             479_599,
         ),

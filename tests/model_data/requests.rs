@@ -110,7 +110,7 @@ fn copies_in_frames() {
                 crashes: 1,
                 evicts: 1,
                 live_every: 16,
-                ..RESTED
+                ..PASSIVATED
             },
             210_764,
         ),
@@ -210,7 +210,7 @@ fn a_hint_may_be_wrong() {
             Cfg {
                 hints: true,
                 ops: 2,
-                ..RESTED
+                ..PASSIVATED
             },
             5_265,
         ),

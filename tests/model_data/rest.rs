@@ -7,7 +7,7 @@ fn a_passivated_actor_is_called_again() {
     holds(
         &Cfg {
             retries: 1,
-            ..RESTED
+            ..PASSIVATED
         },
         3_407,
     );
@@ -16,7 +16,7 @@ fn a_passivated_actor_is_called_again() {
             ops: 2,
             slow_server: true,
             slow_puts: true,
-            ..RESTED
+            ..PASSIVATED
         },
         7_242,
     );
@@ -25,7 +25,7 @@ fn a_passivated_actor_is_called_again() {
             clients: 2,
             reads: true,
             lease: true,
-            ..RESTED
+            ..PASSIVATED
         },
         5_207,
     );
@@ -38,7 +38,7 @@ fn an_actor_is_passivated_twice_in_one_epoch() {
             passivations: 2,
             ops: 2,
             live_every: 4,
-            ..RESTED
+            ..PASSIVATED
         },
         15_968,
     );
@@ -52,7 +52,7 @@ fn an_actor_is_passivated_during_a_loss() {
             crashes: 1,
             evicts: 1,
             live_every: 4,
-            ..RESTED
+            ..PASSIVATED
         },
         78_031,
     );
@@ -61,7 +61,7 @@ fn an_actor_is_passivated_during_a_loss() {
             retries: 1,
             evicts: 1,
             live_every: 16,
-            ..RESTED
+            ..PASSIVATED
         },
         55_115,
     );
@@ -74,7 +74,7 @@ fn an_actor_with_two_backups_is_passivated() {
             backups: 2,
             init: set(&[0, 1, 2, 3]),
             crashes: 1,
-            ..RESTED
+            ..PASSIVATED
         },
         2_471,
     );
@@ -88,7 +88,7 @@ fn an_actor_is_passivated_during_a_join_or_a_leave() {
             init: joined_by(0).init,
             joiners: set(&[0]),
             joins: 1,
-            ..RESTED
+            ..PASSIVATED
         },
         3_823,
     );
@@ -97,7 +97,7 @@ fn an_actor_is_passivated_during_a_join_or_a_leave() {
             ops: 2,
             leaves: 1,
             live_every: 16,
-            ..RESTED
+            ..PASSIVATED
         },
         135_994,
     );
@@ -110,7 +110,7 @@ fn a_deleted_server_is_forgotten() {
         ops: 2,
         deletes: true,
         live_every: 16,
-        ..RESTED
+        ..PASSIVATED
     };
     holds(
         &Cfg {

@@ -112,10 +112,10 @@ fn more_losses_than_backups_break_nothing_but_the_promise_to_keep() {
 
 #[test]
 fn a_call_that_ends_its_node() {
-    holds(&DEADLY, 164);
+    holds(&POISONED, 164);
     let beside_another = Cfg {
         clients: 2,
-        ..DEADLY
+        ..POISONED
     };
     holds(&beside_another, 4_305);
 }

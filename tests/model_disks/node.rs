@@ -1,14 +1,15 @@
-//! One node: the shipped [`Disks`], with a memory and a disk that hold one actor.
+//! One node: the shipped [`Durability`], with a memory and a disk that hold one actor.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::disks::{
-    Checkpoint, Disks, Effect, Found, GIVEN_UP_AFTER, Input, Manifest, Progress, StoreInfo,
+    Checkpoint, DiskProgress, Durability, Effect, GIVEN_UP_AFTER, Input, Manifest, StoreInfo,
+    StoreSummary,
 };
 use statekeeper::protocol::types::{Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 /// The index of a node: 0 for a, and so on.
-pub(super) type Place = usize;
+pub(super) type NodeIndex = usize;
 
 pub(super) const NODES: usize = 3;
 
@@ -57,7 +58,7 @@ pub(super) enum Removal {
 #[derive(Clone, Debug)]
 pub(super) struct Process {
     pub(super) me: Member,
-    pub(super) disks: Disks,
+    pub(super) disks: Durability,
     /// Each node has a clock of its own, which moves only when its disk is written or given up.
     now: Millis,
     pub(super) x: Option<Version>,
@@ -73,7 +74,7 @@ pub(super) struct Process {
     /// Whether [`Effect::Purged`] has come in the installed view.
     pub(super) is_purged: bool,
     /// The latest progress received from each node in the installed view.
-    pub(super) heard: [Progress; NODES],
+    pub(super) heard: [DiskProgress; NODES],
     /// This node's latest sync round in that view.
     pub(super) asks: u64,
     /// The checkpoint after which this node began its last sync round.
@@ -86,7 +87,7 @@ pub(super) struct Process {
 
 impl Disk {
     /// An empty store. Its id encodes its node.
-    pub(super) fn empty(place: Place, lost_before: u64) -> Self {
+    pub(super) fn empty(place: NodeIndex, lost_before: u64) -> Self {
         Self {
             id: StoreId(place as u64 + NODES as u64 * lost_before),
             manifest: Manifest::default(),
@@ -109,31 +110,31 @@ impl Disk {
         (self.manifest, self.x, self.has_refused) = (*clear.manifest, None, false);
     }
 
-    fn found(&self) -> Found {
-        Found {
+    fn found(&self) -> StoreSummary {
+        StoreSummary {
             manifest: self.manifest.clone(),
             has_records: self.x.is_some(),
             has_refused: self.has_refused,
             previous: self.previous.map(|(purged, _)| purged),
-            ..Found::default()
+            ..StoreSummary::default()
         }
     }
 }
 
-pub(super) fn place_of(store: Option<StoreId>) -> Place {
+pub(super) fn index_of(store: Option<StoreId>) -> NodeIndex {
     store.expect("each node has a store").0 as usize % NODES
 }
 
 impl Process {
     pub(super) fn start(disk: &Disk, incarnation: u64, planted: Planted) -> Self {
-        let id = NodeId::new(NAMES[place_of(Some(disk.id))], incarnation);
+        let id = NodeId::new(NAMES[index_of(Some(disk.id))], incarnation);
         Self {
             me: Member {
                 store: Some(disk.id),
                 knows_outages: true,
                 ..Member::new(id, "")
             },
-            disks: Disks::new(Some(StoreInfo::new(disk.id, disk.found())), planted),
+            disks: Durability::new(Some(StoreInfo::new(disk.id, disk.found())), planted),
             now: Millis(0),
             x: None,
             unwritten: None,
@@ -186,15 +187,15 @@ impl Process {
         self.x = x;
     }
 
-    pub(super) fn progress_for(&mut self, to: &NodeId) -> Progress {
+    pub(super) fn progress_for(&mut self, to: &NodeId) -> DiskProgress {
         let progress = self.disks.progress_for(self.now, to);
         let progress = progress.expect("each node has a store");
         self.asks = progress.asks;
         progress
     }
 
-    pub(super) fn hear(&mut self, from: &Member, progress: Progress) {
-        self.heard[place_of(from.store)] = progress;
+    pub(super) fn hear(&mut self, from: &Member, progress: DiskProgress) {
+        self.heard[index_of(from.store)] = progress;
         self.disks.hear(self.now, &from.id, progress);
     }
 
@@ -250,7 +251,7 @@ impl Process {
         }
     }
 
-    /// See [`Disks::have_all`].
+    /// See [`Durability::have_all`].
     pub(super) fn have_all(&self, view: &View) -> Option<bool> {
         self.disks.have_all(self.now, view)
     }
@@ -324,7 +325,7 @@ impl Process {
                 (self.durable_wait, self.is_durable) = (None, is_durable)
             }
             Effect::Stalled => {}
-            Effect::AwaitQuiet | Effect::End(_) => unreachable!("nobody tells a node to stop"),
+            Effect::AwaitDrained | Effect::End(_) => unreachable!("nobody tells a node to stop"),
         }
     }
 
@@ -360,7 +361,7 @@ impl Process {
 }
 
 /// The checkpoint that the rules request at that time. They have no other effects left by then.
-fn checkpoint_of(disks: &mut Disks, now: Millis, view: &View) -> Option<Box<Checkpoint>> {
+fn checkpoint_of(disks: &mut Durability, now: Millis, view: &View) -> Option<Box<Checkpoint>> {
     let mut effects = Vec::new();
     disks.drive(now, view, &mut effects);
     effects.into_iter().find_map(|effect| match effect {

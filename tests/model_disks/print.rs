@@ -1,8 +1,8 @@
 //! State fingerprints, for deduplicating equivalent worlds. Epochs and incarnations are reduced to
 //! their order, and counters to their differences.
 //!
-//! `Disks` has counters that only grow, and its fields are private. So the fingerprint covers what
-//! `Disks` exposes: its next manifest, its pings, and its next checkpoint. If two worlds differ
+//! `Durability` has counters that only grow, and its fields are private. So the fingerprint covers what
+//! `Durability` exposes: its next manifest, its pings, and its next checkpoint. If two worlds differ
 //! only in something else, the search follows just the first. It may then miss a scenario, but each
 //! one that it finds is real in the shipped code.
 
@@ -12,10 +12,10 @@ use statekeeper::protocol::disks::{Manifest, MemberEntry};
 use statekeeper::protocol::types::{Epoch, Member};
 use statekeeper::protocol::view::View;
 
-use super::node::{Disk, NODES, Place, Process, Removal, Version, place_of};
+use super::node::{Disk, NODES, NodeIndex, Process, Removal, Version, index_of};
 use super::world::{Cluster, Node, World};
 
-struct Print<'a> {
+struct Fingerprinter<'a> {
     world: &'a World,
     bytes: Vec<u8>,
     epochs: Vec<u64>,
@@ -25,21 +25,21 @@ struct Print<'a> {
 }
 
 pub(super) fn fingerprint(world: &World) -> u128 {
-    let mut print = Print {
+    let mut print = Fingerprinter {
         world,
         bytes: Vec::with_capacity(512),
         epochs: Vec::with_capacity(128),
         bounds: vec![world.promise.changed_in.0],
         incarnations: Default::default(),
     };
-    print.add(&[world.gone, world.harmed, world.mishaps]);
-    print.add(&world.promise.words());
+    print.add(&[world.gone, world.harmed, world.faults]);
+    print.add(&world.promise.fingerprint_bytes());
     print.epochs.push(0);
-    print.option(world.cluster.as_ref(), Print::cluster);
-    print.option(world.copy.as_deref(), Print::disk);
+    print.option(world.cluster.as_ref(), Fingerprinter::cluster);
+    print.option(world.copy.as_deref(), Fingerprinter::disk);
     for (place, node) in world.nodes.iter().enumerate() {
         print.disk(&node.disk);
-        print.option(node.stale_view.as_deref(), Print::view);
+        print.option(node.stale_view.as_deref(), Fingerprinter::view);
         print.option(node.process.as_ref(), |it, of| it.process(place, of));
     }
     for incarnations in &print.incarnations {
@@ -49,7 +49,7 @@ pub(super) fn fingerprint(world: &World) -> u128 {
     xxhash_rust::xxh3::xxh3_128(&print.bytes)
 }
 
-impl Print<'_> {
+impl Fingerprinter<'_> {
     fn cluster(&mut self, cluster: &Cluster) {
         self.view(&cluster.view);
         self.add(&[cluster.living, cluster.holders, cluster.tombstone as u8]);
@@ -70,7 +70,7 @@ impl Print<'_> {
     }
 
     fn member(&mut self, member: &Member) {
-        let place = place_of(member.store);
+        let place = index_of(member.store);
         self.add(&[place as u8]);
         self.incarnations[place].push(member.id.incarnation);
     }
@@ -86,7 +86,7 @@ impl Print<'_> {
         }
     }
 
-    fn process(&mut self, place: Place, process: &Process) {
+    fn process(&mut self, place: NodeIndex, process: &Process) {
         self.add(&[number(process.x), process.is_full.into()]);
         self.add(&[process.disks.holds_answers().into()]);
         let have_all = process.have_all(&self.world.view_of(place));
@@ -96,7 +96,7 @@ impl Print<'_> {
         }
     }
 
-    fn checkpoints(&mut self, place: Place, process: &Process) {
+    fn checkpoints(&mut self, place: NodeIndex, process: &Process) {
         let (world, store) = (self.world, process.store());
         self.manifest(store.manifest());
         self.option(process.to_clear.as_ref(), |it, clear| {
@@ -120,14 +120,14 @@ impl Print<'_> {
             matches!(process.removal, Removal::Held(checkpoint) if checkpoint <= process.asked_after),
             process.is_released(&world.view_of(place)),
             store.has_memory,
-            store.found.has_refused,
+            store.summary.has_refused,
             store.is_read.is_none() && world.view_of(place).waits(),
             store.is_read == Some(false),
             store.manifest().changes > world.nodes[place].disk.manifest.changes,
         ];
         self.add(&flags.map(u8::from));
         for member in &world.view_of(place).members {
-            let heard = &process.heard[place_of(member.store)];
+            let heard = &process.heard[index_of(member.store)];
             let is_other = member.id != process.me.id;
             let unanswered = process.asks.saturating_sub(heard.answers).min(2);
             self.add(&[
@@ -144,7 +144,7 @@ impl Print<'_> {
             .extend([manifest.begun.0, manifest.purged.0 + 1]);
         let mut entries = Vec::from_iter(&manifest.entries);
         entries
-            .sort_unstable_by_key(|entry| (place_of(entry.store), entry.incarnation.incarnation));
+            .sort_unstable_by_key(|entry| (index_of(entry.store), entry.incarnation.incarnation));
         self.add(&[entries.len() as u8, (manifest.changes == 0).into()]);
         let keeps_previous = manifest
             .losses
@@ -155,7 +155,7 @@ impl Print<'_> {
     }
 
     fn entry(&mut self, entry: &MemberEntry) {
-        let (world, place) = (self.world, place_of(entry.store));
+        let (world, place) = (self.world, index_of(entry.store));
         let lead = |disk: &Disk| match entry.store == Some(disk.id) {
             true => entry.changes.saturating_sub(disk.manifest.changes).min(2) as u8,
             false => u8::MAX,

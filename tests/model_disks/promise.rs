@@ -6,7 +6,7 @@ use super::node::Version;
 
 /// A broken promise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wrong {
+pub(super) enum Violation {
     /// A state came back that was superseded or deleted, and no loss was reported.
     CameBack,
     /// A durable state is missing, and no loss was reported.
@@ -48,7 +48,7 @@ pub(super) struct Promise {
     /// Whether the cluster has recovered from its stores since clients saw x.
     pub(super) is_restored: bool,
     /// Whether it has reported a possible loss since then.
-    pub(super) is_told: bool,
+    pub(super) is_reported: bool,
     /// Whether a store was lost or replaced, the cluster has stopped waiting for one, or an
     /// operator has allowed an outdated one.
     pub(super) lacks_store: bool,
@@ -63,7 +63,7 @@ impl Promise {
             may_return_from_all: only(last),
             changed_in: Epoch(0),
             is_restored: false,
-            is_told: false,
+            is_reported: false,
             lacks_store: false,
         }
     }
@@ -78,22 +78,22 @@ impl Promise {
     }
 
     /// Judges what clients find in a view that serves.
-    pub(super) fn see(&mut self, seen: Seen, epoch: Epoch) -> Result<(), Wrong> {
+    pub(super) fn see(&mut self, seen: Seen, epoch: Epoch) -> Result<(), Violation> {
         let is_in =
             |choice: Choice| seen == self.last || self.is_restored && choice & only(seen) != 0;
         if epoch < self.changed_in {
-            return Err(Wrong::VersionRepeats);
+            return Err(Violation::VersionRepeats);
         }
-        if !self.is_told && !is_in(self.may_return) {
+        if !self.is_reported && !is_in(self.may_return) {
             return Err(match seen {
-                Some(_) => Wrong::CameBack,
-                None => Wrong::LostInSilence,
+                Some(_) => Violation::CameBack,
+                None => Violation::LostInSilence,
             });
         }
         if !self.lacks_store && !is_in(self.may_return_from_all) {
-            return Err(Wrong::LostNeedlessly);
+            return Err(Violation::LostNeedlessly);
         }
-        (self.is_restored, self.is_told) = (false, false);
+        (self.is_restored, self.is_reported) = (false, false);
         self.accept(seen);
         Ok(())
     }
@@ -110,13 +110,13 @@ impl Promise {
     }
 
     /// All fields except the epoch, as bytes for the fingerprint.
-    pub(super) fn words(&self) -> [u8; 6] {
+    pub(super) fn fingerprint_bytes(&self) -> [u8; 6] {
         [
             only(self.last),
             self.may_return,
             self.may_return_from_all * u8::from(!self.lacks_store),
             self.is_restored.into(),
-            self.is_told.into(),
+            self.is_reported.into(),
             self.lacks_store.into(),
         ]
     }

@@ -1,17 +1,17 @@
 //! Searches that start from scripted openings, which are too deep for a search from the initial
 //! state.
 
-use super::world::Mishap::{FillDisk, Kill, LoseStore, PowerLoss};
+use super::world::Fault::{FillDisk, Kill, LoseStore, PowerLoss};
 use super::world::Step::{
-    Barrier, Change, Join, Mishap, Renew, Restore, VoteOutTheDead, Write, WriteAll,
+    Barrier, Change, Fault, Join, Renew, Restore, VoteOutTheDead, Write, WriteAll,
 };
-use super::world::{ALL, Places, bit};
+use super::world::{ALL, NodeSet, bit};
 use super::*;
 
-const B_AND_C: Places = ALL & !bit(0);
+const B_AND_C: NodeSet = ALL & !bit(0);
 
 /// Explores the states that are nearest to the opening.
-fn check_scene(config: Config) {
+fn check_scenario(config: Config) {
     let states_max = at_depth(FIRST / 2, 15 * FIRST, 200 * FIRST);
     assert_holds(&config, Order::BreadthFirst, states_max);
 }
@@ -21,22 +21,22 @@ fn check_scene(config: Config) {
 #[test]
 fn a_record_that_is_written_while_the_view_waits_is_removed_later() {
     let opening = &[
-        Mishap(Kill(0)),
-        Mishap(LoseStore(0)),
-        Mishap(FillDisk(2)),
+        Fault(Kill(0)),
+        Fault(LoseStore(0)),
+        Fault(FillDisk(2)),
         VoteOutTheDead,
         Barrier,
         WriteAll,
         Join(0),
         Barrier,
-        Mishap(Kill(0)),
-        Mishap(Kill(1)),
+        Fault(Kill(0)),
+        Fault(Kill(1)),
         VoteOutTheDead,
         Write(2),
         Restore(ALL),
     ];
-    check_scene(Config {
-        mishaps: 6,
+    check_scenario(Config {
+        faults: 6,
         opening,
         loses: true,
         fills: true,
@@ -55,13 +55,13 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
         Write(2),
         Write(0),
         Write(1),
-        Mishap(Kill(0)),
-        Mishap(Kill(1)),
+        Fault(Kill(0)),
+        Fault(Kill(1)),
         VoteOutTheDead,
         Write(2),
     ];
-    check_scene(Config {
-        mishaps: 4,
+    check_scenario(Config {
+        faults: 4,
         opening,
         kills: true,
         changes: false,
@@ -74,14 +74,14 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
 #[test]
 fn a_store_that_was_behind_is_missing_until_it_has_caught_up() {
     let opening = &[
-        Mishap(FillDisk(0)),
+        Fault(FillDisk(0)),
         Change(0),
         WriteAll,
-        Mishap(PowerLoss),
+        Fault(PowerLoss),
         Restore(ALL),
     ];
-    check_scene(Config {
-        mishaps: 4,
+    check_scenario(Config {
+        faults: 4,
         opening,
         fills: true,
         has_others: true,
@@ -91,13 +91,13 @@ fn a_store_that_was_behind_is_missing_until_it_has_caught_up() {
 
 #[test]
 fn a_full_disk_and_a_former_member_do_not_go_on_in_silence() {
-    check_scene(GONE_ON);
+    check_scenario(GONE_ON);
 }
 
 /// In a cluster of two, b restarts and replaces its store. x is in both memories, and on the disk
 /// of c.
 const EMPTIED: &[Step] = &[
-    Mishap(Kill(1)),
+    Fault(Kill(1)),
     VoteOutTheDead,
     Barrier,
     WriteAll,
@@ -108,9 +108,9 @@ const EMPTIED: &[Step] = &[
 
 #[test]
 fn a_newcomer_does_not_empty_the_only_store_that_has_an_actor() {
-    let opening = [EMPTIED, &[Mishap(Kill(2))]].concat().leak();
-    check_scene(Config {
-        mishaps: 3,
+    let opening = [EMPTIED, &[Fault(Kill(2))]].concat().leak();
+    check_scenario(Config {
+        faults: 3,
         opening,
         a_joins: true,
         kills: true,
@@ -120,9 +120,9 @@ fn a_newcomer_does_not_empty_the_only_store_that_has_an_actor() {
 
 #[test]
 fn a_store_that_is_still_empty_holds_no_copies_after_a_restore() {
-    let opening = [EMPTIED, &[Mishap(PowerLoss)]].concat().leak();
-    check_scene(Config {
-        mishaps: 3,
+    let opening = [EMPTIED, &[Fault(PowerLoss)]].concat().leak();
+    check_scenario(Config {
+        faults: 3,
         opening,
         a_joins: true,
         kills: true,
@@ -132,23 +132,23 @@ fn a_store_that_is_still_empty_holds_no_copies_after_a_restore() {
 
 #[test]
 fn an_outdated_store_counts_when_the_others_are_lost() {
-    check_scene(OUTDATED);
+    check_scenario(OUTDATED);
 }
 
 /// a restarts, and replaces its store. The power fails before x has reached the new store.
 #[test]
 fn a_previous_store_counts_when_the_others_are_lost() {
     let opening = &[
-        Mishap(Kill(0)),
+        Fault(Kill(0)),
         VoteOutTheDead,
         Barrier,
         WriteAll,
         Join(0),
         Write(0),
-        Mishap(PowerLoss),
+        Fault(PowerLoss),
     ];
-    check_scene(Config {
-        mishaps: 4,
+    check_scenario(Config {
+        faults: 4,
         opening,
         changes: false,
         kills: true,
@@ -160,17 +160,17 @@ fn a_previous_store_counts_when_the_others_are_lost() {
 #[test]
 fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
     let opening = &[
-        Mishap(FillDisk(1)),
-        Mishap(FillDisk(2)),
+        Fault(FillDisk(1)),
+        Fault(FillDisk(2)),
         Change(0),
         WriteAll,
-        Mishap(Kill(0)),
+        Fault(Kill(0)),
         VoteOutTheDead,
         Barrier,
         Join(0),
     ];
-    check_scene(Config {
-        mishaps: 4,
+    check_scenario(Config {
+        faults: 4,
         opening,
         fills: true,
         ..KILLS
@@ -181,14 +181,14 @@ fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
 #[test]
 fn versions_grow_although_all_disks_are_full() {
     let opening = &[
-        Mishap(PowerLoss),
+        Fault(PowerLoss),
         Restore(ALL),
-        Mishap(FillDisk(0)),
-        Mishap(FillDisk(1)),
-        Mishap(FillDisk(2)),
+        Fault(FillDisk(0)),
+        Fault(FillDisk(1)),
+        Fault(FillDisk(2)),
     ];
-    check_scene(Config {
-        mishaps: 5,
+    check_scenario(Config {
+        faults: 5,
         opening,
         fills: true,
         has_clock: true,
@@ -201,12 +201,12 @@ fn versions_grow_although_all_disks_are_full() {
 #[test]
 fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
     let opening = &[
-        Mishap(PowerLoss),
+        Fault(PowerLoss),
         Restore(ALL),
         Barrier,
         Write(0),
         Write(0),
-        Mishap(PowerLoss),
+        Fault(PowerLoss),
         Restore(B_AND_C),
         Barrier,
         WriteAll,
@@ -215,8 +215,8 @@ fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
         Barrier,
         WriteAll,
     ];
-    check_scene(Config {
-        mishaps: 3,
+    check_scenario(Config {
+        faults: 3,
         opening,
         has_clock: true,
         ..MOVE_AND_DELETION

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use super::Config;
 use super::node::{NAMES, NODES};
 use super::print::fingerprint;
-use super::promise::Wrong;
+use super::promise::Violation;
 use super::world::{Step, World};
 
 /// Which world a search visits next.
@@ -23,7 +23,7 @@ pub(super) struct Outcome {
     pub(super) states: usize,
     pub(super) is_complete: bool,
     /// The broken promise, and the trace that leads to it.
-    pub(super) failure: Option<(Wrong, String)>,
+    pub(super) failure: Option<(Violation, String)>,
 }
 
 /// The worlds that were found, by their numbers.
@@ -60,12 +60,12 @@ pub(super) fn search(config: &Config, order: Order, states_max: usize) -> Outcom
     if is_complete {
         failure = graph
             .first_stuck()
-            .map(|it| (Wrong::Stuck, graph.path_to(it)));
+            .map(|it| (Violation::Stuck, graph.path_to(it)));
     }
     Outcome {
         states: graph.parents.len(),
         is_complete,
-        failure: failure.map(|(wrong, path)| (wrong, scene(config, &path))),
+        failure: failure.map(|(wrong, path)| (wrong, trace(config, &path))),
     }
 }
 
@@ -78,7 +78,7 @@ impl Graph<'_> {
     }
 
     /// Adds the worlds that follow this one. Returns the path to the first that breaks a promise.
-    fn expand(&mut self, from: u32, world: &World) -> Option<(Wrong, Vec<Step>)> {
+    fn expand(&mut self, from: u32, world: &World) -> Option<(Violation, Vec<Step>)> {
         for step in world.steps(self.config) {
             let Some(next) = world.after(self.config, step) else {
                 continue;
@@ -87,7 +87,7 @@ impl Graph<'_> {
                 return Some((wrong, [self.path_to(from), vec![step]].concat()));
             }
             let to = self.add(next, Some((from, step)));
-            if to != from && !matches!(step, Step::Mishap(_)) {
+            if to != from && !matches!(step, Step::Fault(_)) {
                 self.fault_free_steps.push((from, to));
             }
         }
@@ -132,7 +132,7 @@ impl Graph<'_> {
 }
 
 /// Formats a trace: each step with the copies of x after it, and then the last manifests.
-fn scene(config: &Config, path: &[Step]) -> String {
+fn trace(config: &Config, path: &[Step]) -> String {
     let (mut world, mut text) = (World::first(config), String::new());
     for step in path {
         world = world.after(config, *step).expect("the step was taken");

@@ -9,16 +9,16 @@ use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::view::View;
 
 use super::Config;
-use super::node::{NAMES, Place, Process, Version, place_of};
-use super::promise::Wrong;
-use super::world::{ALL, CLUSTER, Cluster, Places, Tombstone, World, bit, each, places};
+use super::node::{NAMES, NodeIndex, Process, Version, index_of};
+use super::promise::Violation;
+use super::world::{ALL, CLUSTER, Cluster, NodeSet, Tombstone, World, bit, each, places};
 
 impl World {
     /// Bootstraps the first view, in which one member has x.
-    pub(super) fn found(&mut self, config: &Config) {
-        let founders = if config.a_joins { ALL & !bit(0) } else { ALL };
-        each(founders).for_each(|place| self.start(config, place));
-        self.begin(config, self.view_with(founders, Epoch(1)));
+    pub(super) fn bootstrap(&mut self, config: &Config) {
+        let initial_members = if config.a_joins { ALL & !bit(0) } else { ALL };
+        each(initial_members).for_each(|place| self.start(config, place));
+        self.begin(config, self.view_with(initial_members, Epoch(1)));
         self.at(1).0.keep(Some(Version::Old));
     }
 
@@ -30,9 +30,9 @@ impl World {
         let newest = self.newest(living).filter(|_| tombstone != Tombstone::Due);
         let is_tombstone = config.deletes && newest == Some(Version::New);
         self.cluster_mut().tombstone = if is_tombstone {
-            Tombstone::Noted
+            Tombstone::Marked
         } else {
-            Tombstone::Unnoted
+            Tombstone::Unmarked
         };
         for place in each(living) {
             let (process, _) = self.at(place);
@@ -47,28 +47,28 @@ impl World {
     }
 
     /// Admits a newcomer, as `Members::admit` does.
-    pub(super) fn join(&mut self, config: &Config, place: Place) {
+    pub(super) fn join(&mut self, config: &Config, place: NodeIndex) {
         self.start(config, place);
         let joiner = self.process(place).me.clone();
         let mut next = self.cluster_mut().view.next(&[], Some(&joiner), &[]);
         let disk = &self.nodes[place].disk;
         if disk.x.is_some() && disk.manifest.is_ahead_of(&next) {
             next.report_loss((next.epoch, vec![joiner.id]));
-            self.wrong = (self.harmed == 0).then_some(Wrong::FalseAlarm);
+            self.wrong = (self.harmed == 0).then_some(Violation::FalseAlarm);
         }
         self.install(config, next);
     }
 
     /// Installs the view of the live members, as `Losses::judge` would propose it.
     pub(super) fn vote_out(&mut self, config: &Config) {
-        let dice = self.dice(config);
+        let random_jump = self.random_jump(config);
         let cluster = self.cluster_mut();
         let members = cluster.view.members.iter();
-        let dead = members.filter(|it| cluster.living & bit(place_of(it.store)) == 0);
+        let dead = members.filter(|it| cluster.living & bit(index_of(it.store)) == 0);
         let dead: Vec<NodeId> = dead.map(|member| member.id.clone()).collect();
         let mut next = cluster.view.next(&dead, None, &[]);
         if dead.len() > next.members.len() {
-            next.epoch = next.epoch.after_loss(dice);
+            next.epoch = next.epoch.after_loss(random_jump);
         }
         cluster.vanished += dead.len() as u32;
         cluster.holders &= cluster.living;
@@ -81,13 +81,13 @@ impl World {
             } else {
                 next.waiting()
             };
-            self.promise.is_told |= goes_on;
+            self.promise.is_reported |= goes_on;
         }
         self.install(config, next);
     }
 
     /// None if these nodes have to wait for others.
-    pub(super) fn restore(&mut self, config: &Config, there: Places) -> Option<()> {
+    pub(super) fn restore(&mut self, config: &Config, there: NodeSet) -> Option<()> {
         each(there & !self.running()).for_each(|place| self.start(config, place));
         let known = each(there).map(|place| self.process(place).store().manifest().epoch);
         let own = self.cluster.as_ref().map(|cluster| cluster.view.epoch);
@@ -105,7 +105,7 @@ impl World {
             .map(|it| it.x.max(it.recovered).max(it.recovered_previous))
             .max()?;
         self.promise.is_restored = true;
-        self.promise.is_told |= restored.is_lossy;
+        self.promise.is_reported |= restored.is_lossy;
         self.promise.lacks_store |= is_excused;
         let holders = each(there).filter(|it| restored.holders.contains(&self.process(*it).me.id));
         let holders = holders.map(bit).sum();
@@ -113,7 +113,7 @@ impl World {
         (cluster.holders, cluster.vanished) = (holders, restored.missing.len() as u32);
         self.install(config, next);
         if restored.is_lossy && self.newest(there) < newest {
-            self.wrong = Some(Wrong::LeftOut);
+            self.wrong = Some(Violation::LeftOut);
         }
         Some(())
     }
@@ -124,18 +124,18 @@ impl World {
     fn plan_recovery(
         &self,
         config: &Config,
-        there: Places,
+        there: NodeSet,
         waiting: &View,
     ) -> Option<(View, bool)> {
         let processes = each(there).map(|place| self.process(place));
         let stores = processes.map(|it| (&it.me.id, it.store())).collect();
         let plan = RecoveryPlan::of(CLUSTER, stores, config.planted);
         let awaited = plan.awaited().into_iter();
-        let awaited = awaited.map(|(entry, _)| bit(place_of(entry.store)));
+        let awaited = awaited.map(|(entry, _)| bit(index_of(entry.store)));
         let awaited = awaited.fold(0, |all, one| all | one) & !self.harmed;
-        let is_impatient = config.has_patience && plan.has_enough() && awaited.count_ones() == 1;
+        let has_timed_out = config.has_timeout && plan.has_enough() && awaited.count_ones() == 1;
         let waits =
-            awaited != 0 && !is_impatient && !config.planted.has(Defect::FirstStoresRestore);
+            awaited != 0 && !has_timed_out && !config.planted.has(Defect::FirstStoresRestore);
         // An operator accepts a loss when all nodes that can come are present. With intact stores
         // and disks, that must never be needed.
         let has_reason = self.harmed != 0 || config.fills;
@@ -150,29 +150,29 @@ impl World {
         }
         let leader = &self.process(each(there).next()?).me.id;
         let epoch = plan.last_epoch().max(waiting.epoch);
-        let next = plan.restore(waiting, epoch.after_stop(self.dice(config), leader));
-        Some((next, is_impatient || !plan.outdated().is_empty()))
+        let next = plan.restore(waiting, epoch.after_stop(self.random_jump(config), leader));
+        Some((next, has_timed_out || !plan.outdated().is_empty()))
     }
 
     /// The random number for an epoch jump. Without a clock it is the worst case: a later jump is
     /// shorter than an earlier one.
-    fn dice(&self, config: &Config) -> u64 {
-        let happened = config.mishaps - self.mishaps;
+    fn random_jump(&self, config: &Config) -> u64 {
+        let happened = config.faults - self.faults;
         1_000
             * u64::from(if config.has_clock {
                 happened
             } else {
-                self.mishaps
+                self.faults
             })
     }
 
-    fn start(&mut self, config: &Config, place: Place) {
+    fn start(&mut self, config: &Config, place: NodeIndex) {
         self.incarnations += 1;
         let process = Process::start(&self.nodes[place].disk, self.incarnations, config.planted);
         self.node_mut(place).process = Some(process);
     }
 
-    fn view_with(&self, there: Places, epoch: Epoch) -> View {
+    fn view_with(&self, there: NodeSet, epoch: Epoch) -> View {
         let members = Vec::from_iter(each(there).map(|it| self.process(it).me.clone()));
         let alone = View::alone(CLUSTER, members[0].clone());
         View {
@@ -190,19 +190,19 @@ impl World {
             is_synced: false,
             holders: 0,
             vanished: 0,
-            tombstone: Tombstone::Unnoted,
+            tombstone: Tombstone::Unmarked,
         });
         self.install(config, view);
     }
 
     /// All members install the view at once.
     fn install(&mut self, config: &Config, view: View) {
-        let living = places(|place| view.members.iter().any(|it| place_of(it.store) == place));
+        let living = places(|place| view.members.iter().any(|it| index_of(it.store) == place));
         let before = self.cluster_mut().clone();
         let is_clean = before.is_synced && self.is_purged(config, before.living & living);
         let has_tombstone = self.newest(before.living & living) == Some(Version::New);
         let is_due =
-            before.tombstone == Tombstone::Noted && is_clean && has_tombstone && !view.waits();
+            before.tombstone == Tombstone::Marked && is_clean && has_tombstone && !view.waits();
         for place in each(living) {
             self.node_mut(place).stale_view = None;
             let (process, disk) = self.at(place);
@@ -215,7 +215,7 @@ impl World {
             tombstone: if is_due {
                 Tombstone::Due
             } else {
-                Tombstone::Unnoted
+                Tombstone::Unmarked
             },
             ..before
         });

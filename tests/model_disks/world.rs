@@ -7,60 +7,60 @@ use statekeeper::protocol::types::{ClusterId, Epoch};
 use statekeeper::protocol::view::View;
 
 use super::Config;
-use super::node::{Disk, NODES, Place, Process, Version, place_of};
-use super::promise::{Promise, Wrong};
+use super::node::{Disk, NODES, NodeIndex, Process, Version, index_of};
+use super::promise::{Promise, Violation};
 
 pub(super) const CLUSTER: ClusterId = ClusterId(1);
 
 /// A set of nodes, one bit each.
-pub(super) type Places = u8;
+pub(super) type NodeSet = u8;
 
-pub(super) const ALL: Places = (1 << NODES) - 1;
+pub(super) const ALL: NodeSet = (1 << NODES) - 1;
 
-pub(super) const fn bit(place: Place) -> Places {
+pub(super) const fn bit(place: NodeIndex) -> NodeSet {
     1 << place
 }
 
-pub(super) fn each(places: Places) -> impl Iterator<Item = Place> {
+pub(super) fn each(places: NodeSet) -> impl Iterator<Item = NodeIndex> {
     (0..NODES).filter(move |place| places & bit(*place) != 0)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Step {
     /// The node writes a checkpoint, or replaces its store. A disk that was full has space again.
-    Write(Place),
+    Write(NodeIndex),
     /// The node writes a checkpoint that has records of other actors.
-    WriteOthers(Place),
+    WriteOthers(NodeIndex),
     /// All disks that have space are written until they are idle.
     WriteAll,
     Barrier,
     /// A client of that node changes or deletes x.
-    Change(Place),
+    Change(NodeIndex),
     /// The same members install the next view, so that a tombstone can be dropped.
     Renew,
     VoteOutTheDead,
-    Join(Place),
+    Join(NodeIndex),
     /// An evicted node learns of its eviction.
-    HearOfEviction(Place),
+    HearOfEviction(NodeIndex),
     /// These nodes meet in a view that waits, and recover from their stores.
-    Restore(Places),
+    Restore(NodeSet),
     /// An operator copies the store of a.
     CopyStore,
-    Mishap(Mishap),
+    Fault(Fault),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Mishap {
-    Kill(Place),
+pub(super) enum Fault {
+    Kill(NodeIndex),
     PowerLoss,
     /// The others evict a member that is still running.
-    Evict(Place),
-    GoForGood(Place),
-    LoseStore(Place),
+    Evict(NodeIndex),
+    GoForGood(NodeIndex),
+    LoseStore(NodeIndex),
     /// An operator replaces the store of a by the copy.
     PutCopyBack,
     /// The disk accepts no writes, and is given up.
-    FillDisk(Place),
+    FillDisk(NodeIndex),
 }
 
 #[derive(Clone, Debug)]
@@ -77,10 +77,10 @@ pub(super) struct Node {
 pub(super) struct Cluster {
     pub(super) view: Rc<View>,
     /// The members that run.
-    pub(super) living: Places,
+    pub(super) living: NodeSet,
     pub(super) is_synced: bool,
     /// The members that had copies at the last barrier, and have not been evicted.
-    pub(super) holders: Places,
+    pub(super) holders: NodeSet,
     /// How many members were evicted since that barrier.
     pub(super) vanished: u32,
     pub(super) tombstone: Tombstone,
@@ -89,9 +89,9 @@ pub(super) struct Cluster {
 /// The GC stage of the tombstone of x: see `engine/slots/blanks.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tombstone {
-    Unnoted,
+    Unmarked,
     /// It existed when the view was installed.
-    Noted,
+    Marked,
     /// The barrier of the view drops it.
     Due,
 }
@@ -101,27 +101,27 @@ pub(super) struct World {
     pub(super) nodes: [Rc<Node>; NODES],
     pub(super) cluster: Option<Cluster>,
     /// The nodes that never run again.
-    pub(super) gone: Places,
+    pub(super) gone: NodeSet,
     /// The nodes whose stores were lost or replaced. An operator forgets only these and the nodes
     /// in `gone`.
-    pub(super) harmed: Places,
+    pub(super) harmed: NodeSet,
     pub(super) copy: Option<Rc<Disk>>,
     /// How many incarnations have started.
     pub(super) incarnations: u64,
     /// How many faults may still happen.
-    pub(super) mishaps: u8,
+    pub(super) faults: u8,
     pub(super) promise: Promise,
-    pub(super) wrong: Option<Wrong>,
+    pub(super) wrong: Option<Violation>,
 }
 
 impl Cluster {
-    pub(super) fn members(&self) -> Places {
+    pub(super) fn members(&self) -> NodeSet {
         let members = self.view.members.iter();
-        members.map(|member| bit(place_of(member.store))).sum()
+        members.map(|member| bit(index_of(member.store))).sum()
     }
 
     /// Where x lives: on the first two members.
-    pub(super) fn homes(&self) -> Places {
+    pub(super) fn homes(&self) -> NodeSet {
         each(self.members()).take(2).map(bit).sum()
     }
 }
@@ -143,11 +143,11 @@ impl World {
             harmed: 0,
             copy: None,
             incarnations: 0,
-            mishaps: config.mishaps,
+            faults: config.faults,
             promise: Promise::new(),
             wrong: None,
         };
-        world.found(config);
+        world.bootstrap(config);
         world.barrier(config);
         world.write_all();
         let opening = config.opening.iter();
@@ -161,17 +161,17 @@ impl World {
         next.unwrap_or_else(|| panic!("the opening fails at {step:?}"))
     }
 
-    pub(super) fn process(&self, place: Place) -> &Process {
+    pub(super) fn process(&self, place: NodeIndex) -> &Process {
         let process = self.nodes[place].process.as_ref();
         process.expect("the node runs")
     }
 
-    pub(super) fn running(&self) -> Places {
+    pub(super) fn running(&self) -> NodeSet {
         places(|place| self.nodes[place].process.is_some())
     }
 
     /// The view in which that node runs.
-    pub(super) fn view_of(&self, place: Place) -> Rc<View> {
+    pub(super) fn view_of(&self, place: NodeIndex) -> Rc<View> {
         let latest = self.cluster.as_ref().map(|cluster| &cluster.view);
         let view = self.nodes[place].stale_view.as_ref().or(latest);
         Rc::clone(view.expect("the node runs"))
@@ -186,7 +186,7 @@ impl World {
     /// Whether no store will be read any more.
     pub(super) fn is_past_stores(&self) -> bool {
         let is_stable = |it: &Cluster| !it.view.waits() && it.living == it.members();
-        self.mishaps == 0 && self.cluster.as_ref().is_some_and(is_stable)
+        self.faults == 0 && self.cluster.as_ref().is_some_and(is_stable)
     }
 
     /// The cluster, if clients get answers about x.
@@ -199,17 +199,17 @@ impl World {
         })
     }
 
-    pub(super) fn newest(&self, among: Places) -> Option<Version> {
+    pub(super) fn newest(&self, among: NodeSet) -> Option<Version> {
         each(among).filter_map(|place| self.process(place).x).max()
     }
 
-    pub(super) fn is_purged(&self, config: &Config, among: Places) -> bool {
+    pub(super) fn is_purged(&self, config: &Config, among: NodeSet) -> bool {
         each(among).all(|place| self.process(place).is_purged)
             || config.planted.has(Defect::TombstoneBeforeDisks)
     }
 
     /// Whether some manifest expects more changes than the disk of that node has.
-    fn is_behind(&self, place: Place) -> bool {
+    fn is_behind(&self, place: NodeIndex) -> bool {
         let disk = &self.nodes[place].disk;
         let mut entries = self
             .nodes
@@ -230,11 +230,11 @@ impl World {
         }
         let stale = (0..NODES).filter(|place| self.nodes[*place].stale_view.is_some());
         steps.extend(stale.map(Step::HearOfEviction));
-        if self.mishaps > 0 {
+        if self.faults > 0 {
             if config.has_copies && self.copy.is_none() && self.harmed & bit(0) == 0 {
                 steps.push(Step::CopyStore);
             }
-            steps.extend(self.possible_mishaps(config).into_iter().map(Step::Mishap));
+            steps.extend(self.possible_faults(config).into_iter().map(Step::Fault));
         }
         steps
     }
@@ -253,7 +253,7 @@ impl World {
     }
 
     /// Whether a checkpoint of that node would change nothing.
-    fn is_idle(&self, place: Place) -> bool {
+    fn is_idle(&self, place: NodeIndex) -> bool {
         let process = self.process(place);
         let is_answered = |other: &Process| other.heard[place].answers >= other.asks;
         let mut others = each(self.running() & !bit(place)).map(|it| self.process(it));
@@ -271,7 +271,7 @@ impl World {
             steps.extend(down.filter(|_| self.admits(cluster)).map(Step::Join));
             steps.extend(self.wants_view(config, cluster).then_some(Step::Renew));
         }
-        let may_change = config.changes && self.mishaps > 0 && !self.promise.has_changed();
+        let may_change = config.changes && self.faults > 0 && !self.promise.has_changed();
         if may_change && self.serving().is_some() {
             let clients = if config.is_durable { NODES } else { 1 };
             steps.extend(each(cluster.living).take(clients).map(Step::Change));
@@ -288,18 +288,18 @@ impl World {
     fn wants_view(&self, config: &Config, cluster: &Cluster) -> bool {
         let has_tombstone = config.deletes && self.newest(cluster.living) == Some(Version::New);
         let helps =
-            cluster.tombstone == Tombstone::Unnoted || self.is_purged(config, cluster.living);
-        self.mishaps > 0 && cluster.is_synced && has_tombstone && helps
+            cluster.tombstone == Tombstone::Unmarked || self.is_purged(config, cluster.living);
+        self.faults > 0 && cluster.is_synced && has_tombstone && helps
     }
 
     /// Whether a view that waits can have just these members.
-    fn can_meet(&self, there: Places) -> bool {
+    fn can_meet(&self, there: NodeSet) -> bool {
         let survivors = self.cluster.as_ref().map_or(0, |cluster| cluster.living);
         let are_enough = there.count_ones() > 1 || there & self.running() != 0;
         are_enough && there & self.gone == 0 && survivors & !there == 0
     }
 
-    fn possible_mishaps(&self, config: &Config) -> Vec<Mishap> {
+    fn possible_faults(&self, config: &Config) -> Vec<Fault> {
         let (running, only_if) = (self.running(), |is: bool, set| {
             each(if is { set } else { 0 })
         });
@@ -308,14 +308,14 @@ impl World {
         let with_room = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
         let is_three = |it: &Cluster| it.living == ALL && !it.view.waits();
         let can_vote = self.cluster.as_ref().is_some_and(is_three);
-        let mut mishaps = Vec::from_iter((running != 0).then_some(Mishap::PowerLoss));
-        mishaps.extend(only_if(config.kills, running).map(Mishap::Kill));
-        mishaps.extend(only_if(config.evicts && can_vote, ALL).map(Mishap::Evict));
-        mishaps.extend(only_if(config.loses && self.gone == 0, down).map(Mishap::GoForGood));
-        mishaps.extend(only_if(config.loses, down & used).map(Mishap::LoseStore));
-        mishaps.extend(only_if(config.fills, with_room).map(Mishap::FillDisk));
-        mishaps.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Mishap::PutCopyBack));
-        mishaps
+        let mut faults = Vec::from_iter((running != 0).then_some(Fault::PowerLoss));
+        faults.extend(only_if(config.kills, running).map(Fault::Kill));
+        faults.extend(only_if(config.evicts && can_vote, ALL).map(Fault::Evict));
+        faults.extend(only_if(config.loses && self.gone == 0, down).map(Fault::GoForGood));
+        faults.extend(only_if(config.loses, down & used).map(Fault::LoseStore));
+        faults.extend(only_if(config.fills, with_room).map(Fault::FillDisk));
+        faults.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Fault::PutCopyBack));
+        faults
     }
 }
 
@@ -336,20 +336,20 @@ impl World {
             Step::HearOfEviction(place) => next.stop(place),
             Step::Restore(there) => next.restore(config, there)?,
             Step::CopyStore => next.copy = Some(Rc::new(self.nodes[0].disk.clone())),
-            Step::Mishap(mishap) => next.suffer(config, mishap),
+            Step::Fault(fault) => next.inject(config, fault),
         }
-        if !matches!(step, Step::CopyStore | Step::Mishap(Mishap::Kill(_))) {
+        if !matches!(step, Step::CopyStore | Step::Fault(Fault::Kill(_))) {
             next.ping();
         }
         next.wrong = next.wrong.or(next.judge(config).err());
         Some(next)
     }
 
-    pub(super) fn node_mut(&mut self, place: Place) -> &mut Node {
+    pub(super) fn node_mut(&mut self, place: NodeIndex) -> &mut Node {
         Rc::make_mut(&mut self.nodes[place])
     }
 
-    pub(super) fn at(&mut self, place: Place) -> (&mut Process, &mut Disk) {
+    pub(super) fn at(&mut self, place: NodeIndex) -> (&mut Process, &mut Disk) {
         let Node { process, disk, .. } = self.node_mut(place);
         (process.as_mut().expect("the node runs"), disk)
     }
@@ -358,46 +358,46 @@ impl World {
         self.cluster.as_mut().expect("a member runs")
     }
 
-    fn suffer(&mut self, config: &Config, mishap: Mishap) {
-        self.mishaps -= 1;
-        match mishap {
-            Mishap::Kill(place) => self.stop(place),
-            Mishap::PowerLoss => (0..NODES).for_each(|place| self.stop(place)),
-            Mishap::Evict(place) => {
+    fn inject(&mut self, config: &Config, fault: Fault) {
+        self.faults -= 1;
+        match fault {
+            Fault::Kill(place) => self.stop(place),
+            Fault::PowerLoss => (0..NODES).for_each(|place| self.stop(place)),
+            Fault::Evict(place) => {
                 self.node_mut(place).stale_view = Some(self.view_of(place));
                 self.cluster_mut().living &= !bit(place);
                 self.vote_out(config);
             }
-            Mishap::GoForGood(place) => {
+            Fault::GoForGood(place) => {
                 self.gone |= bit(place);
                 self.replace_store(place, Disk::empty(place, 0));
             }
-            Mishap::LoseStore(place) => {
+            Fault::LoseStore(place) => {
                 let lost_before = self.nodes[place].disk.id.0 / NODES as u64 + 1;
                 self.replace_store(place, Disk::empty(place, lost_before));
             }
-            Mishap::PutCopyBack => {
+            Fault::PutCopyBack => {
                 let copy = self.copy.take().expect("there is a copy");
                 self.replace_store(0, Rc::unwrap_or_clone(copy));
             }
-            Mishap::FillDisk(place) => {
+            Fault::FillDisk(place) => {
                 let view = self.view_of(place);
                 let (process, disk) = self.at(place);
                 process.fill(disk, &view, config.hangs);
             }
         }
-        if self.mishaps == 0 {
+        if self.faults == 0 {
             self.copy = None;
         }
     }
 
-    fn replace_store(&mut self, place: Place, disk: Disk) {
+    fn replace_store(&mut self, place: NodeIndex, disk: Disk) {
         self.node_mut(place).disk = disk;
         self.harmed |= bit(place);
         self.promise.lacks_store = true;
     }
 
-    fn stop(&mut self, place: Place) {
+    fn stop(&mut self, place: NodeIndex) {
         let node = self.node_mut(place);
         (node.process, node.stale_view) = (None, None);
         self.cluster.take_if(|cluster| {
@@ -406,14 +406,14 @@ impl World {
         });
     }
 
-    fn write(&mut self, place: Place, has_others: bool) {
+    fn write(&mut self, place: NodeIndex, has_others: bool) {
         let view = self.view_of(place);
         let (process, disk) = self.at(place);
         let had_previous = disk.previous.is_some() && process.to_clear.is_none();
         process.write(disk, &view, has_others);
         process.drive(disk, &view);
         if had_previous && disk.previous.is_none() && self.lacks_copy(&view) {
-            self.wrong = Some(Wrong::DeletedEarly);
+            self.wrong = Some(Violation::DeletedEarly);
         }
     }
 
@@ -442,12 +442,12 @@ impl World {
         }
     }
 
-    fn is_quiescent(&self, place: Place) -> bool {
+    fn is_quiescent(&self, place: NodeIndex) -> bool {
         let process = self.process(place);
         process.is_purged && process.has_caught_up(&self.nodes[place].disk)
     }
 
-    fn change(&mut self, config: &Config, client: Place) {
+    fn change(&mut self, config: &Config, client: NodeIndex) {
         let cluster = self.cluster_mut();
         let (homes, view) = (cluster.homes(), Rc::clone(&cluster.view));
         each(homes).for_each(|place| self.at(place).0.keep(Some(Version::New)));
@@ -478,7 +478,7 @@ impl World {
         }
     }
 
-    fn drive(&mut self, view: &View, living: Places) -> bool {
+    fn drive(&mut self, view: &View, living: NodeSet) -> bool {
         let mut has_updates = false;
         for place in each(living) {
             let (process, disk) = self.at(place);
@@ -488,7 +488,7 @@ impl World {
     }
 
     /// Clients read x whenever they can.
-    fn judge(&mut self, config: &Config) -> Result<(), Wrong> {
+    fn judge(&mut self, config: &Config) -> Result<(), Violation> {
         if let Some(cluster) = self.serving().cloned() {
             let is_deleted = config.deletes && self.promise.has_changed();
             let seen = self.newest(cluster.homes());
@@ -508,10 +508,11 @@ impl World {
     /// Makes the last state one that must come back, if the disks have it.
     fn raise_promise(&mut self, config: &Config, cluster: &Cluster) {
         let working = places(|it| cluster.living & bit(it) != 0 && !self.process(it).is_full);
-        let has_change = |place: Place| self.nodes[place].disk.x == Some(Version::New);
+        let has_change = |place: NodeIndex| self.nodes[place].disk.x == Some(Version::New);
         let is_change = self.promise.last == Some(Version::New);
-        let has_noted = |place: Place| self.nodes[place].disk.manifest.epoch == cluster.view.epoch;
-        let is_known = is_change && each(cluster.members()).all(has_noted);
+        let has_recorded =
+            |place: NodeIndex| self.nodes[place].disk.manifest.epoch == cluster.view.epoch;
+        let is_known = is_change && each(cluster.members()).all(has_recorded);
         let is_on_both = is_known && each(cluster.homes()).all(has_change);
         let is_on_one = is_change && each(cluster.homes() & working).any(has_change);
         let are_quiescent = each(working).all(|it| self.is_quiescent(it));
@@ -527,6 +528,6 @@ impl World {
     }
 }
 
-pub(super) fn places(holds: impl Fn(Place) -> bool) -> Places {
+pub(super) fn places(holds: impl Fn(NodeIndex) -> bool) -> NodeSet {
     (0..NODES).filter(|place| holds(*place)).map(bit).sum()
 }

@@ -5,11 +5,11 @@ use std::fmt;
 use statekeeper::protocol::engine::Proof;
 use statekeeper::protocol::types::{Epoch, Key};
 
-use super::node::{NAMES, NODES, Place, Places, bit, each};
+use super::node::{NAMES, NODES, NodeIndex, NodeSet, bit, each};
 
 /// A broken promise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Wrong {
+pub(super) enum Violation {
     /// A client reads a state that is older than an acknowledged one.
     StaleRead,
     /// `init` runs for an actor that has a state.
@@ -25,7 +25,7 @@ pub(super) enum Wrong {
 /// What a step of the cluster does to each actor.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    Stop(Places),
+    Stop(NodeSet),
     /// The members install a view that does not wait. `is_clean`: whether all of them were purged in the view before.
     Install {
         is_clean: bool,
@@ -33,16 +33,16 @@ pub(super) enum Event {
     Barrier,
     /// The store takes what the memory has. If it `removes`, it also drops what the memory has dropped.
     Write {
-        place: Place,
+        place: NodeIndex,
         removes: bool,
         keeps_previous: bool,
     },
     Replace {
-        place: Place,
+        place: NodeIndex,
         sets_aside: bool,
     },
     Restore {
-        place: Place,
+        place: NodeIndex,
         has_disk: bool,
         has_previous: bool,
         has_memory: bool,
@@ -54,8 +54,8 @@ pub(super) enum Event {
 /// What happens to one actor alone. A call names the owner, which activates the actor unless it is active.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Call {
-    Change(Place),
-    Delete(Place),
+    Change(NodeIndex),
+    Delete(NodeIndex),
     Passivate,
 }
 
@@ -65,12 +65,12 @@ pub(super) struct Setting<'a> {
     pub(super) proof: &'a Proof,
     pub(super) epoch: Epoch,
     /// The first two members of the key's ranking. The first is its home.
-    pub(super) top: [Place; 2],
+    pub(super) top: [NodeIndex; 2],
     pub(super) is_synced: bool,
     /// The members that answer clients.
-    pub(super) serving: Places,
+    pub(super) serving: NodeSet,
     /// The members whose stores take records.
-    pub(super) writable: Places,
+    pub(super) writable: NodeSet,
     /// The first epochs of the outages in any view or manifest.
     pub(super) outages: &'a [Epoch],
 }
@@ -88,9 +88,9 @@ struct Record {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Tombstone {
     #[default]
-    Unnoted,
+    Unmarked,
     /// It existed when the view was installed.
-    Noted,
+    Marked,
     /// The barrier of the view drops it.
     Due,
 }
@@ -102,7 +102,7 @@ pub(super) struct Actor {
     previous: [Option<Record>; NODES],
     /// What a former owner has dropped after a passivation, until its store removes that: see `engine/slots/retained.rs`.
     retained: [Option<Record>; NODES],
-    owner: Option<Place>,
+    owner: Option<NodeIndex>,
     tombstone: Tombstone,
     /// The last state that was acknowledged. None if the actor was deleted, or has never existed.
     acknowledged: Option<u8>,
@@ -110,7 +110,7 @@ pub(super) struct Actor {
     /// How many changes and deletions may still happen.
     pub(super) calls: u8,
     /// The homes since the last complete barrier, and whether one of them has stopped.
-    witnesses: Places,
+    witnesses: NodeSet,
     lacks_witness: bool,
     /// Whether a view came when neither the witnesses nor an owner were left.
     may_wait: bool,
@@ -127,18 +127,21 @@ impl Actor {
     }
 
     /// Judges what a client would find.
-    pub(super) fn judge(&self, at: &Setting<'_>) -> Result<(), Wrong> {
+    pub(super) fn judge(&self, at: &Setting<'_>) -> Result<(), Violation> {
         if at.serving == 0 {
             return Ok(());
         }
         if self.waits(at) {
-            return self.may_wait.then_some(()).ok_or(Wrong::WaitsNeedlessly);
+            return self
+                .may_wait
+                .then_some(())
+                .ok_or(Violation::WaitsNeedlessly);
         }
         match (self.latest().and_then(|it| it.state), self.acknowledged) {
             (seen, acknowledged) if seen == acknowledged => Ok(()),
-            (None, _) => Err(Wrong::Lost),
-            (_, None) => Err(Wrong::Revived),
-            _ => Err(Wrong::StaleRead),
+            (None, _) => Err(Violation::Lost),
+            (_, None) => Err(Violation::Revived),
+            _ => Err(Violation::StaleRead),
         }
     }
 
@@ -164,7 +167,7 @@ impl Actor {
             state,
         });
         each(holders).for_each(|it| (next.memories[it], next.stores[it]) = (record, record));
-        (next.acknowledged, next.tombstone) = (state, Tombstone::Unnoted);
+        (next.acknowledged, next.tombstone) = (state, Tombstone::Unmarked);
         (next.calls, next.changes) = (self.calls - 1, self.changes + 1);
         next.owner = state.map(|_| owner);
         Some(if state.is_none() && at.is_synced {
@@ -294,9 +297,9 @@ impl Actor {
             *memory = memory.or(lacking);
         }
         self.tombstone = match self.latest().is_some_and(|it| it.state.is_none()) {
-            true if is_clean && self.tombstone == Tombstone::Noted => Tombstone::Due,
-            true => Tombstone::Noted,
-            false => Tombstone::Unnoted,
+            true if is_clean && self.tombstone == Tombstone::Marked => Tombstone::Due,
+            true => Tombstone::Marked,
+            false => Tombstone::Unmarked,
         };
     }
 
@@ -320,7 +323,7 @@ impl Actor {
 }
 
 impl Setting<'_> {
-    fn keeper_of(&self, owner: Place) -> Place {
+    fn keeper_of(&self, owner: NodeIndex) -> NodeIndex {
         self.top[usize::from(self.top[0] == owner)]
     }
 }

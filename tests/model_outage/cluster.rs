@@ -8,7 +8,7 @@ use statekeeper::protocol::view::View;
 
 use super::Config;
 use super::actor::Event;
-use super::node::{NODES, Node, Place, Places, bit, each, named, place_of};
+use super::node::{NODES, Node, NodeIndex, NodeSet, bit, each, index_of, named};
 
 const CLUSTER: ClusterId = ClusterId(1);
 
@@ -20,14 +20,14 @@ pub(super) enum Step {
     /// The same members install the next view, so that a tombstone can be dropped.
     Renew,
     /// A node joins whose store no outage misses.
-    Join(Place),
+    Join(NodeIndex),
     /// These nodes and the members come together in a view that waits, and merge their stores.
-    Merge(Places),
+    Merge(NodeSet),
     Minute,
     /// An operator accepts the loss.
     Accept,
     /// These members crash, and the others evict them.
-    Crash(Places),
+    Crash(NodeSet),
     PowerLoss,
 }
 
@@ -72,7 +72,7 @@ impl Cluster {
             opened: 0,
         };
         let events = &mut Vec::new();
-        let view = cluster.admit(config, named(config.founders));
+        let view = cluster.admit(config, named(config.initial_members));
         cluster.install(view, events);
         cluster.barrier(events);
         cluster.write(events);
@@ -95,9 +95,9 @@ impl Cluster {
 
     fn possible_steps(&self, config: &Config) -> Vec<Step> {
         let (running, down) = (self.running(), self.used() & !self.running());
-        let subsets = |of: Places| (0..=of).filter(move |it| it & !of == 0);
+        let subsets = |of: NodeSet| (0..=of).filter(move |it| it & !of == 0);
         let Some(view) = self.view.as_ref().filter(|it| !it.waits()) else {
-            let are_most = |it: &Places| (running | it).count_ones() > 1;
+            let are_most = |it: &NodeSet| (running | it).count_ones() > 1;
             return subsets(down).filter(are_most).map(Step::Merge).collect();
         };
         let mut steps = vec![Step::Write];
@@ -162,18 +162,18 @@ impl Cluster {
         self.running() == self.used() && !self.view.as_ref().is_none_or(is_open)
     }
 
-    pub(super) fn running(&self) -> Places {
+    pub(super) fn running(&self) -> NodeSet {
         self.places(Node::runs)
     }
 
-    pub(super) fn places(&self, holds: impl Fn(&Node) -> bool) -> Places {
+    pub(super) fn places(&self, holds: impl Fn(&Node) -> bool) -> NodeSet {
         (0..NODES)
             .filter(|it| holds(&self.nodes[*it]))
             .map(bit)
             .sum()
     }
 
-    fn used(&self) -> Places {
+    fn used(&self) -> NodeSet {
         self.places(|it| it.me.id.incarnation > 0)
     }
 
@@ -230,7 +230,7 @@ impl Cluster {
     }
 
     /// Evicts these members, as `Losses::judge` does.
-    fn crash(&mut self, config: &Config, places: Places, events: &mut Vec<Event>) {
+    fn crash(&mut self, config: &Config, places: NodeSet, events: &mut Vec<Event>) {
         self.crashes -= places.count_ones();
         self.stop(places, events);
         let dead = Vec::from_iter(each(places).map(|it| self.nodes[it].me.id.clone()));
@@ -312,7 +312,12 @@ impl Cluster {
 
     /// Decides as `Restore::next_view` does. The members continue without one store if the [`RecoveryPlan`]
     /// has enough. None if they wait.
-    fn merge(&mut self, config: &Config, newcomers: Places, events: &mut Vec<Event>) -> Option<()> {
+    fn merge(
+        &mut self,
+        config: &Config,
+        newcomers: NodeSet,
+        events: &mut Vec<Event>,
+    ) -> Option<()> {
         let waiting = self.admit(config, newcomers).waiting();
         self.install(waiting.clone(), events);
         let there = self.nodes.iter().filter(|it| it.runs());
@@ -330,12 +335,12 @@ impl Cluster {
     }
 
     /// Starts these nodes, and returns the view that admits them.
-    fn admit(&mut self, config: &Config, newcomers: Places) -> View {
+    fn admit(&mut self, config: &Config, newcomers: NodeSet) -> View {
         each(newcomers).for_each(|it| self.nodes[it].start(config.planted));
         let members = Vec::from_iter(each(self.running()).map(|it| self.nodes[it].me.clone()));
         let before = self.view.clone().unwrap_or_else(|| {
-            let noted = each(newcomers).map(|it| self.nodes[it].store.manifest.epoch);
-            let epoch = noted.max().unwrap_or_default();
+            let recorded = each(newcomers).map(|it| self.nodes[it].store.manifest.epoch);
+            let epoch = recorded.max().unwrap_or_default();
             View {
                 epoch,
                 ..View::alone(CLUSTER, members[0].clone())
@@ -347,14 +352,14 @@ impl Cluster {
         }
     }
 
-    fn stop(&mut self, places: Places, events: &mut Vec<Event>) {
+    fn stop(&mut self, places: NodeSet, events: &mut Vec<Event>) {
         each(places).for_each(|it| self.nodes[it].stop());
         events.push(Event::Stop(places));
     }
 
     /// All members install the view at once.
     fn install(&mut self, view: View, events: &mut Vec<Event>) {
-        let is_purged = |it: &NodeId| !view.contains(it) || self.nodes[place_of(it)].is_purged;
+        let is_purged = |it: &NodeId| !view.contains(it) || self.nodes[index_of(it)].is_purged;
         let is_clean = self.is_synced && self.view().ids().all(is_purged);
         each(self.running()).for_each(|it| self.nodes[it].install(&view, events));
         if !view.waits() {

@@ -1,20 +1,20 @@
-//! One node: the shipped [`Disks`], and a store that has only its manifest. The records of the
+//! One node: the shipped [`Durability`], and a store that has only its manifest. The records of the
 //! actor are in `actor.rs`.
 
 use std::hash::{Hash, Hasher};
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Disks, Effect, Found, Input, Manifest, StoreInfo};
+use statekeeper::protocol::disks::{Durability, Effect, Input, Manifest, StoreInfo, StoreSummary};
 use statekeeper::protocol::types::{Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 use super::actor::Event;
 
 /// The index of a node: 0 for a, and so on.
-pub(super) type Place = usize;
+pub(super) type NodeIndex = usize;
 
 /// A set of nodes, one bit each.
-pub(super) type Places = u8;
+pub(super) type NodeSet = u8;
 
 pub(super) const NAMES: &str = "abcdefg";
 
@@ -28,9 +28,9 @@ pub(super) struct Node {
     /// The running incarnation, or else the last one.
     pub(super) me: Member,
     /// What a reader finds in the store. A store that was ever written has records of other actors.
-    pub(super) store: Found,
+    pub(super) store: StoreSummary,
     /// None if the node does not run.
-    disks: Option<Disks>,
+    disks: Option<Durability>,
     /// The clock moves only when the store is written or read.
     now: Millis,
     /// The manifest of a pending [`Effect::Clear`], and whether to set the records aside.
@@ -40,14 +40,14 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(place: Place) -> Self {
+    pub(super) fn new(place: NodeIndex) -> Self {
         Self {
             me: Member {
                 store: Some(StoreId(place as u64)),
                 knows_outages: true,
                 ..Member::new(NodeId::new(&NAMES[place..=place], 0), "")
             },
-            store: Found::default(),
+            store: StoreSummary::default(),
             disks: None,
             now: Millis(0),
             to_clear: None,
@@ -58,7 +58,7 @@ impl Node {
     pub(super) fn start(&mut self, planted: Planted) {
         self.me.id.incarnation += 1;
         let store_info = StoreInfo::new(StoreId(self.place() as u64), self.store.clone());
-        (self.disks, self.now) = (Some(Disks::new(Some(store_info), planted)), Millis(0));
+        (self.disks, self.now) = (Some(Durability::new(Some(store_info), planted)), Millis(0));
     }
 
     pub(super) fn stop(&mut self) {
@@ -69,11 +69,11 @@ impl Node {
         self.disks.is_some()
     }
 
-    pub(super) fn disks(&self) -> &Disks {
+    pub(super) fn disks(&self) -> &Durability {
         self.disks.as_ref().expect("the node runs")
     }
 
-    pub(super) fn disks_mut(&mut self) -> &mut Disks {
+    pub(super) fn disks_mut(&mut self) -> &mut Durability {
         self.disks.as_mut().expect("the node runs")
     }
 
@@ -81,7 +81,7 @@ impl Node {
         self.disks().store().expect("each node has a store")
     }
 
-    /// See [`Disks::have_all`].
+    /// See [`Durability::have_all`].
     pub(super) fn have_all(&self, view: &View) -> bool {
         self.disks().have_all(self.now, view).is_some()
     }
@@ -161,7 +161,7 @@ impl Node {
                 sets_aside,
             } => self.to_clear = Some((manifest, sets_aside)),
             Effect::Purged(_) => self.is_purged = true,
-            Effect::Stalled | Effect::Durable(_) | Effect::AwaitQuiet | Effect::End(_) => {
+            Effect::Stalled | Effect::Durable(_) | Effect::AwaitDrained | Effect::End(_) => {
                 unreachable!("no disk hangs, and no node is told to stop")
             }
         }
@@ -174,11 +174,11 @@ impl Node {
         };
         let own = self.store.has_records.then_some(self.store.manifest.purged);
         let previous = own.into_iter().chain(self.store.previous).min();
-        self.store = Found {
+        self.store = StoreSummary {
             manifest: *manifest,
             has_records: true,
             previous: previous.filter(|_| !sets_aside),
-            ..Found::default()
+            ..StoreSummary::default()
         };
         events.push(Event::Replace {
             place: self.place(),
@@ -186,12 +186,12 @@ impl Node {
         });
     }
 
-    fn place(&self) -> Place {
-        place_of(&self.me.id)
+    fn place(&self) -> NodeIndex {
+        index_of(&self.me.id)
     }
 }
 
-/// [`Disks`] has clocks and counters that only grow. So only what it exposes distinguishes two
+/// [`Durability`] has clocks and counters that only grow. So only what it exposes distinguishes two
 /// nodes.
 impl Hash for Node {
     fn hash<H: Hasher>(&self, state: &mut H) {
@@ -210,27 +210,27 @@ impl Hash for Node {
     }
 }
 
-pub(super) fn place_of(id: &NodeId) -> Place {
+pub(super) fn index_of(id: &NodeId) -> NodeIndex {
     usize::from(id.name.as_str().as_bytes()[0] - b'a')
 }
 
-pub(super) const fn bit(place: Place) -> Places {
+pub(super) const fn bit(place: NodeIndex) -> NodeSet {
     1 << place
 }
 
-pub(super) fn each(places: Places) -> impl Iterator<Item = Place> + Clone {
+pub(super) fn each(places: NodeSet) -> impl Iterator<Item = NodeIndex> + Clone {
     (0..NODES).filter(move |place| places & bit(*place) != 0)
 }
 
 /// The nodes of these names.
-pub(super) const fn named(names: &str) -> Places {
+pub(super) const fn named(names: &str) -> NodeSet {
     let (mut places, mut remainder) = (0, names.as_bytes());
     while let [name, others @ ..] = remainder {
-        (places, remainder) = (places | bit((*name - b'a') as Place), others);
+        (places, remainder) = (places | bit((*name - b'a') as NodeIndex), others);
     }
     places
 }
 
-pub(super) fn names(places: Places) -> String {
+pub(super) fn names(places: NodeSet) -> String {
     each(places).map(|place| &NAMES[place..=place]).collect()
 }

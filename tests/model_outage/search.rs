@@ -8,17 +8,17 @@ use std::hash::Hash;
 
 use statekeeper::protocol::engine::Proof;
 use statekeeper::protocol::placement::Placement;
-use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind};
+use statekeeper::protocol::types::{ActorKind, ClusterId, Epoch, Key};
 use statekeeper::protocol::view::View;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::Config;
-use super::actor::{Actor, Call, Event, Setting, Wrong};
+use super::actor::{Actor, Call, Event, Setting, Violation};
 use super::cluster::{Cluster, Step};
-use super::node::{NAMES, NODES, Node, Places, each, names, place_of};
+use super::node::{NAMES, NODES, Node, NodeSet, each, index_of, names};
 
 /// A broken promise, and the trace that leads to it.
-pub(super) type Failure = (Wrong, String);
+pub(super) type Failure = (Violation, String);
 
 /// One state of the cluster, as far as the actors depend on it.
 struct Moment {
@@ -27,14 +27,14 @@ struct Moment {
     /// Each step, with the state after it and its events.
     steps: Vec<(Step, u32, Vec<Event>)>,
     epoch: Epoch,
-    members: Places,
+    members: NodeSet,
     proof: Proof,
     placement: Option<Placement>,
     outages: Vec<Epoch>,
     is_synced: bool,
     is_whole: bool,
-    serving: Places,
-    writable: Places,
+    serving: NodeSet,
+    writable: NodeSet,
 }
 
 /// How an actor has come from one state to the next.
@@ -90,7 +90,7 @@ impl<'a> Graph<'a> {
         let states = self.config.rankings.iter().map(|it| self.follow(it));
         let states = states.sum::<Result<_, _>>()?;
         match self.first_stuck().filter(|_| self.is_complete) {
-            Some(stuck) => Err((Wrong::Stuck, self.path_to(stuck))),
+            Some(stuck) => Err((Violation::Stuck, self.path_to(stuck))),
             None => Ok((self.moments.len(), states)),
         }
     }
@@ -110,8 +110,8 @@ impl<'a> Graph<'a> {
                     moves.push(last);
                     number = parent;
                 }
-                let scene = self.scene(&settings, &firsts[number as usize], &moves);
-                return Err((wrong, format!("the key ranks {ranking}\n{scene}")));
+                let trace = self.trace(&settings, &firsts[number as usize], &moves);
+                return Err((wrong, format!("the key ranks {ranking}\n{trace}")));
             }
             for next_move in self.moves(moment, &actor) {
                 if let Some((to, next)) = self.after(&settings, moment, &actor, next_move)
@@ -186,7 +186,7 @@ impl<'a> Graph<'a> {
 
     /// Formats a trace: the `moves`, which are given in reverse order, each with the copies after
     /// it.
-    fn scene(&self, settings: &[Setting<'_>], first: &Actor, moves: &[Move]) -> String {
+    fn trace(&self, settings: &[Setting<'_>], first: &Actor, moves: &[Move]) -> String {
         let (mut moment, mut actor, mut text) = (0, first.clone(), format!("{:25}{first}\n", ""));
         for by in moves.iter().rev() {
             let what = match *by {
@@ -207,12 +207,12 @@ impl<'a> Graph<'a> {
 impl Moment {
     fn of(config: &Config, cluster: &Cluster, parent: Option<(u32, Step)>) -> Self {
         let view = cluster.view.as_ref().filter(|it| !it.waits());
-        let noted = cluster
+        let recorded = cluster
             .nodes
             .iter()
             .flat_map(|it| &it.store.manifest.outages);
         let open = cluster.view.iter().flat_map(View::outages);
-        let mut outages = Vec::from_iter(noted.chain(open).map(|it| it.since));
+        let mut outages = Vec::from_iter(recorded.chain(open).map(|it| it.since));
         outages.sort_unstable();
         outages.dedup();
         Self {
@@ -236,7 +236,7 @@ impl Moment {
             key,
             proof: &self.proof,
             epoch: self.epoch,
-            top: top.map_or([0; 2], |it| [place_of(it[0]), place_of(it[1])]),
+            top: top.map_or([0; 2], |it| [index_of(it[0]), index_of(it[1])]),
             is_synced: self.is_synced,
             serving: self.serving,
             writable: self.writable,
@@ -283,10 +283,10 @@ fn key_with(ranking: &str) -> Key {
         let first = placement.first(key.hash(), ranking.len());
         first
             .iter()
-            .map(|id| NAMES.as_bytes()[place_of(id)])
+            .map(|id| NAMES.as_bytes()[index_of(id)])
             .eq(ranking.bytes())
     };
-    let mut keys = (0..100_000).map(|n| Key::new(Kind(1), n.to_string()));
+    let mut keys = (0..100_000).map(|n| Key::new(ActorKind(1), n.to_string()));
     keys.find(has_ranking).expect("some key has any ranking")
 }
 

@@ -19,7 +19,7 @@ pub const IN_ORDER: &str = "casts leave at most once, in the order of their chan
 pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
 pub const ONCE: &str = "no call and no timer changes the state twice";
 pub const FIRES: &str = "after quiet time, a timer in the state has fired";
-pub const TOLD: &str = "after quiet time, a watcher knows the last change";
+pub const NOTIFIED: &str = "after quiet time, a watcher knows the last change";
 pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
 
 pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is gone";
@@ -29,7 +29,7 @@ pub const HANDLER_LEAVES: &str = "a handler waits at a node that leaves";
 pub const FIRES_TWICE: &str = "two calls of the timer are under way";
 pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
 pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
-pub const TOLD_AFAR: &str = "a watcher on another node knows of all calls";
+pub const NOTIFIED_REMOTELY: &str = "a watcher on another node knows of all calls";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
 pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
 pub const HINT_GONE: &str = "a call can find a hint to a node that is gone or leaves";
@@ -76,7 +76,7 @@ pub fn invariants() -> Vec<Property<Cfg>> {
                 [FIRED, ROUND].map(|op| usize::from(w.state().count(op))) == [one + two, two]
             })
         }),
-        always(TOLD, |_, w| {
+        always(NOTIFIED, |_, w| {
             in_time(w, |w| {
                 let mut watchers = w
                     .nodes(w.view.active())
@@ -122,7 +122,7 @@ fn cases() -> Vec<Property<Cfg>> {
                 node.waiters.is_empty() && node.shard.engine().has_requests_on_probation()
             })
         }),
-        sometimes(TOLD_AFAR, |cfg, w| {
+        sometimes(NOTIFIED_REMOTELY, |cfg, w| {
             let all = bit(cfg.calls.len() as u8) - 1;
             any_active(w, |node| {
                 node.server.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))

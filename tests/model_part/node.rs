@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::engine::{Answer, Msg, Progress, Request};
+use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Request};
 use statekeeper::protocol::part::{
-    Arrived, Deadline, Effect, Head, Input, Leased, OpenLinks, Read, Settings, Shard, requests,
+    Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
+    ShardFrame, requests,
 };
 use statekeeper::protocol::view::View;
 
@@ -16,7 +17,7 @@ use crate::model::net::{KEY, MAIN, Val, id, index};
 /// A whole frame, as the shard has filled it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Frame {
-    head: Head,
+    head: FrameHead,
     messages: Vec<Msg>,
 }
 
@@ -41,7 +42,7 @@ pub struct Watcher {
 
 /// The observable output of a node.
 #[derive(Debug)]
-pub enum Said {
+pub enum Output {
     /// A client or a watcher gets this state.
     Reply(Val),
     /// Another actor gets this state through a cast.
@@ -115,8 +116,12 @@ impl Node {
     /// Offers the actor for passivation. The shard decides.
     pub fn passivate(&mut self) {
         if let Some(server) = &self.server {
-            let (key, gen_, words) = (KEY.clone(), server.gen_, server.last_words());
-            self.handle(Input::Passivate { key, gen_, words });
+            let (key, gen_, snapshot) = (KEY.clone(), server.gen_, server.final_snapshot());
+            self.handle(Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            });
         }
     }
 
@@ -126,21 +131,25 @@ impl Node {
             return;
         };
         let (key, gen_, again) = (KEY.clone(), server.gen_, false);
-        if let Some(words) = server.last_words() {
+        if let Some(snapshot) = server.final_snapshot() {
             let key = key.clone();
-            self.handle(Input::LastWords { key, gen_, words });
+            self.handle(Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            });
         }
         self.handle(Input::Exited { key, gen_, again });
     }
 
-    pub fn take_in(&mut self, from: u8, frame: &Frame) {
-        let frame = Arrived {
+    pub fn receive_frame(&mut self, from: u8, frame: &Frame) {
+        let frame = ShardFrame {
             from: &id(from),
             cluster: MAIN,
             head: frame.head.clone(),
-            messages: frame.messages.iter().map(|msg| Ok(Read::from(msg))),
+            messages: frame.messages.iter().map(|msg| Ok(FrameMessage::from(msg))),
         };
-        let Ok(()) = self.shard.take_in::<Infallible>(self.lease(), frame);
+        let Ok(()) = self.shard.receive_frame::<Infallible>(self.lease(), frame);
     }
 
     /// The next frame, and its receiver.
@@ -151,12 +160,12 @@ impl Node {
     }
 
     /// Runs the shard, the actor and the watcher until all of them wait.
-    pub fn work(&mut self, calls: &[Call]) -> Vec<Said> {
-        let (mut said, mut inputs) = (Vec::new(), VecDeque::new());
+    pub fn work(&mut self, calls: &[Call]) -> Vec<Output> {
+        let (mut outputs, mut inputs) = (Vec::new(), VecDeque::new());
         loop {
             let token = self.free_token();
             if let Some(effect) = self.shard.next_effect() {
-                inputs.extend(self.carry_out(effect, &mut said));
+                inputs.extend(self.execute(effect, &mut outputs));
             } else if let Some(input) = inputs.pop_front() {
                 if let Input::AwaitBackup { token, .. } = input {
                     self.waiters.insert(token, Waiter::Handler);
@@ -175,49 +184,51 @@ impl Node {
             } else if self.shard.next_deadline() == Deadline::Now {
                 self.handle(Input::Repair);
             } else {
-                return said;
+                return outputs;
             }
         }
     }
 
     /// Executes an effect. Returns the input that follows from it.
-    fn carry_out(&mut self, effect: Effect, said: &mut Vec<Said>) -> Option<Input> {
+    fn execute(&mut self, effect: Effect, outputs: &mut Vec<Output>) -> Option<Input> {
         match effect {
             Effect::Start {
                 gen_, ver, data, ..
             } => self.server = Some(Server::start(gen_, ver, &data, self.planted)),
             Effect::Run { request, .. } => self.server.as_mut()?.queue.push_back(request),
             Effect::Stop { .. } => self.server = None,
-            Effect::Answer { token, answer } => said.extend(self.answer(token, &answer)),
+            Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {
                 return Some(self.call_of(Waiter::Timer, cast.request));
             }
-            Effect::Cast(cast) => said.push(Said::Cast(Val::decode(cast.request.call()))),
+            Effect::Cast(cast) => outputs.push(Output::Cast(Val::decode(cast.request.call()))),
             Effect::BackedUp { token } | Effect::NotBackedUp { token }
                 if self.waiters.get(&token) != Some(&Waiter::Handler) =>
             {
-                said.push(Said::Broken)
+                outputs.push(Output::Broken)
             }
             Effect::BackedUp { token } => {
                 self.waiters.remove(&token);
                 let server = self.server.as_mut()?;
                 let ran = server.resume(token)?;
-                said.push(Said::Call(server.state()));
+                outputs.push(Output::Call(server.state()));
                 return Some(ran);
             }
             // The handler has ended with its actor.
             Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
-            Effect::Progress(epoch, Progress::Complete) => return Some(Input::Synced(epoch)),
+            Effect::Progress(epoch, BarrierProgress::Complete) => {
+                return Some(Input::Synced(epoch));
+            }
             Effect::Broken(_)
             | Effect::Refused { .. }
             | Effect::CastsDropped(_)
             | Effect::Found { .. }
-            | Effect::Listed { .. } => said.push(Said::Broken),
-            Effect::Progress(_, Progress::Sent)
+            | Effect::Listed { .. } => outputs.push(Output::Broken),
+            Effect::Progress(_, BarrierProgress::Sent)
             | Effect::Readable { .. }
             | Effect::Stateless { .. }
-            | Effect::GaveUp(_)
+            | Effect::FrameTimedOut(_)
             | Effect::ShowView(_)
             | Effect::WantView(_)
             | Effect::Renew(_)
@@ -226,19 +237,19 @@ impl Node {
         None
     }
 
-    fn answer(&mut self, token: u64, answer: &Answer) -> Option<Said> {
+    fn answer(&mut self, token: u64, answer: &CallAnswer) -> Option<Output> {
         let is_leaving = self.shard.engine().view().leaving.contains(&id(self.me));
         match (self.waiters.remove(&token), answer) {
-            (Some(waiter), Answer::Reply(reply)) => {
+            (Some(waiter), CallAnswer::Reply(reply)) => {
                 let state = Val::decode(reply);
                 if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {
                     watcher.knows = state;
                 }
-                Some(Said::Reply(state))
+                Some(Output::Reply(state))
             }
             // A leaving node gives up its actors, with the calls that they have handled.
-            (Some(_), Answer::Unknown) if is_leaving => None,
-            _ => Some(Said::Broken),
+            (Some(_), CallAnswer::Unknown) if is_leaving => None,
+            _ => Some(Output::Broken),
         }
     }
 

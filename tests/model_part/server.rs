@@ -7,11 +7,11 @@ use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Ran, Request};
 use statekeeper::protocol::part::{
-    Backup, Cast, Change, Failure, Input, LastWords, Retry, TimerChange, requests,
+    Backup, Cast, FailureKind, FinalSnapshot, Input, Retry, StateChange, TimerChange, requests,
 };
 use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
-use statekeeper::protocol::snapshot::Timer;
-use statekeeper::protocol::types::{Epoch, Key, Kind};
+use statekeeper::protocol::snapshot::StoredTimer;
+use statekeeper::protocol::types::{ActorKind, Epoch, Key};
 
 use crate::model::net::{KEY, Val};
 
@@ -81,8 +81,8 @@ impl Server {
         state_of(&self.backup)
     }
 
-    pub fn last_words(&self) -> Option<LastWords> {
-        self.backup.last_words(|| 0)
+    pub fn final_snapshot(&self) -> Option<FinalSnapshot> {
+        self.backup.final_snapshot(|| 0)
     }
 
     /// Handles the next request, unless a handler is waiting. Returns the inputs for the shard. A
@@ -92,10 +92,10 @@ impl Server {
             return None;
         }
         let request = self.queue.pop_front()?;
-        let input = if let Some(retry) = self.backup.of_retry(&request) {
+        let input = if let Some(retry) = self.backup.deduplicate(&request) {
             self.ran(match retry {
                 Retry::Replied(reply) => Ran::Done { reply, data: None },
-                Retry::CarriedOut | Retry::Failed | Retry::Unknown => Ran::Unknown,
+                Retry::Executed | Retry::Failed | Retry::Unknown => Ran::Unknown,
             })
         } else if requests::time_of(request.call()).is_some() {
             return Some(self.fire(&request));
@@ -119,7 +119,7 @@ impl Server {
             Call::Add => vec![self.reply(&request, Some(op), Vec::new())],
             Call::AddAndCast => {
                 let ran = self.reply(&request, Some(op), Vec::new());
-                let other = Key::new(Kind::of("model"), "other");
+                let other = Key::new(ActorKind::of("model"), "other");
                 vec![
                     ran,
                     self.cast(other, requests::plain(self.state().encode())),
@@ -127,17 +127,17 @@ impl Server {
             }
             Call::AddAndSetTimers => {
                 let set = |(name, op, every): (&str, u8, u64)| {
-                    TimerChange::Set(Timer {
+                    TimerChange::Set(StoredTimer {
                         name: name.into(),
                         every,
-                        ..Timer::new(DUE_MS - 1, DUE_MS, Blob::from(&[op]))
+                        ..StoredTimer::new(DUE_MS - 1, DUE_MS, Blob::from(&[op]))
                     })
                 };
                 let timers = [("once", FIRED, 0), ("rounds", ROUND, DUE_MS)].map(set);
                 vec![self.reply(&request, Some(op), timers.into())]
             }
             Call::AddAndSetTimer => {
-                let timer = Timer::new(DUE_MS, DUE_MS, Blob::from(&[FIRED]));
+                let timer = StoredTimer::new(DUE_MS, DUE_MS, Blob::from(&[FIRED]));
                 vec![self.reply(&request, Some(op), vec![TimerChange::Set(timer)])]
             }
             Call::Tell => {
@@ -161,7 +161,7 @@ impl Server {
         let ran = match timer.call[0] {
             ROUND if timer.time() < DUE_MS => {
                 let reply = self.state().encode();
-                let data = self.backup.fail(request, &reply, Failure::Final, || 0);
+                let data = self.backup.fail(request, &reply, FailureKind::Final, || 0);
                 self.ran(Ran::Done { reply, data })
             }
             ROUND => self.reply(request, Some(ROUND), vec![TimerChange::Cancel(timer.name)]),
@@ -188,9 +188,9 @@ impl Server {
     /// Counts `op`, if there is one, and replies with the state.
     fn reply(&mut self, request: &Request, op: Option<u8>, timer: Vec<TimerChange>) -> Input {
         let mut state = self.state();
-        let change = op.map_or(Change::None, |op| {
+        let change = op.map_or(StateChange::None, |op| {
             state.add(op);
-            Change::State(state.encode())
+            StateChange::State(state.encode())
         });
         let reply = state.encode();
         let written = self.backup.write(request, &reply, change, timer, || 0);

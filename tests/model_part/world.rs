@@ -9,7 +9,7 @@ use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::ClusterId;
 use statekeeper::protocol::view::View;
 
-use super::node::{Frame, Node, Said, Waiter, Watcher};
+use super::node::{Frame, Node, Output, Waiter, Watcher};
 use super::server::{Call, DUE_MS, state_in};
 use crate::model::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, iter};
 
@@ -234,7 +234,7 @@ impl World {
             Action::Deliver { from, to } => {
                 let at = self.mail.partition_point(|(link, _)| *link < (from, to));
                 let (_, frame) = self.mail.remove(at);
-                self.step(to, |node| node.take_in(from, &frame.1));
+                self.step(to, |node| node.receive_frame(from, &frame.1));
             }
             Action::DeliverAll => self.deliver_all(),
             Action::Call(n) => {
@@ -323,8 +323,8 @@ impl World {
     fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
         let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
         event(&mut node);
-        for said in node.work(self.left.calls) {
-            self.ledger.record(said, node.is_leased);
+        for output in node.work(self.left.calls) {
+            self.ledger.record(output, node.is_leased);
         }
         while let Some((to, frame)) = node.next_frame() {
             if self.nodes.contains_key(&to) {
@@ -337,17 +337,17 @@ impl World {
 }
 
 impl Ledger {
-    fn record(&mut self, said: Said, is_leased: bool) {
-        if let Said::Cast(state) = said {
+    fn record(&mut self, output: Output, is_leased: bool) {
+        if let Output::Cast(state) = output {
             self.casts.push(state);
         }
-        match said {
-            Said::Reply(state) => self.replied |= state.operations(),
-            Said::Cast(state) | Said::Call(state) => {
+        match output {
+            Output::Reply(state) => self.replied |= state.operations(),
+            Output::Cast(state) | Output::Call(state) => {
                 self.heard |= state.operations();
                 self.is_unleased |= !is_leased;
             }
-            Said::Broken => self.is_broken = true,
+            Output::Broken => self.is_broken = true,
         }
     }
 }

@@ -51,11 +51,11 @@ fn nodes_whose_host_names_nobody_else_knows_are_reached_where_they_were_seen() {
     // The others learn of a crash at once, because the guardian notifies them at these addresses.
     cluster.kill9("b");
     cluster.wait_members(&["a", "c", "d"]);
-    let told = |name| {
+    let reported = |name| {
         let log = cluster.sandbox.log(name);
         log.contains("its process has ended, says its guardian")
     };
-    assert!(["a", "c", "d"].into_iter().any(told));
+    assert!(["a", "c", "d"].into_iter().any(reported));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use statekeeper::door::{Answer, Question};
 use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
 
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, Killed, Sandbox};
+use crate::support::sandbox::{Ended, KillOnDrop, Sandbox};
 use crate::support::{own, wait_until};
 
 /// Runs one command in a running node.
@@ -95,7 +95,7 @@ fn the_socket_is_its_users_alone_and_goes_with_the_node() {
     );
     let a = cluster.restart(&a);
     assert_eq!(eval(&cluster.sandbox, "a", "view").code, Some(0));
-    assert_eq!(a.last_words("quit"), "left");
+    assert_eq!(a.ask_to_exit("quit"), "left");
     a.wait_for_end();
     assert!(sockets(&cluster.sandbox).is_empty());
 }
@@ -198,7 +198,7 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
     let sandbox = &cluster.sandbox;
     let mut program = sandbox.isolate(own::again(concat!(module_path!(), "::program_of_its_own")));
     program.stdin(Stdio::null()).stdout(Stdio::null());
-    let mut program = Killed(program.spawn().expect("a program"));
+    let mut program = KillOnDrop(program.spawn().expect("a program"));
     wait_until("it serves", || {
         eval(sandbox, "own", "view")
             .stdout

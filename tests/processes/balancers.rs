@@ -15,8 +15,10 @@ use nix::unistd::geteuid;
 use serde_json::json;
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, Response, SITE, TOKEN, door, make_certificate, with_door};
-use crate::support::sandbox::{Killed, Sandbox, run};
+use crate::support::http::{
+    Request, Response, SITE, TOKEN, http_addr, make_certificate, with_http,
+};
+use crate::support::sandbox::{KillOnDrop, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
 
@@ -73,7 +75,7 @@ fn haproxy_passes_on_what_a_browser_needs_and_logs_no_token() {
 }
 
 /// Runs a scenario with three nodes that share a token, if that load balancer is installed.
-fn with_nodes(kind: Kind, story: fn(Kind, &Cluster)) {
+fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
     for program in [kind.program(), "openssl", "curl"] {
         if Command::new(program).arg("-h").output().is_err() {
             return skipped("a balancer", &format!("{program} is not installed"));
@@ -81,17 +83,17 @@ fn with_nodes(kind: Kind, story: fn(Kind, &Cluster)) {
     }
     // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
     let cluster = Cluster::empty(Sandbox::lenient());
-    let spec = |name| with_door(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
+    let spec = |name| with_http(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
     let nodes = cluster.add_all(NODES.map(spec));
     for other in &NODES[1..] {
         assert_eq!(nodes[0].ask(&format!("connect {other}")), "true");
     }
     cluster.wait_serving();
-    story(kind, &cluster);
+    scenario(kind, &cluster);
 }
 
 fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
-    let balancer = Balancer::start(kind, &cluster.sandbox, doors(cluster));
+    let balancer = Balancer::start(kind, &cluster.sandbox, upstreams(cluster));
     let stop = AtomicBool::new(false);
     let all_get_requests = || {
         for node in cluster.nodes() {
@@ -104,7 +106,7 @@ fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
     };
     thread::scope(|scope| {
         // Stop the clients also if this thread panics, because the scope waits for them.
-        let _stopped = Stopped(&stop);
+        let _stopped = StopOnDrop(&stop);
         for number in 0..CLIENTS {
             let (balancer, stop) = (&balancer, &stop);
             scope.spawn(move || count(balancer, &format!("client{number}"), stop));
@@ -128,7 +130,7 @@ fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
 
 /// Rewards a player until the test stops. This client sends no idempotency keys, and never retries.
 fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
-    let _stopped = Stopped(stop);
+    let _stopped = StopOnDrop(stop);
     for total in (1..).take_while(|_| !stop.load(Relaxed)) {
         balancer.rewards(&reward(player), total);
         thread::sleep(PAUSE);
@@ -139,12 +141,12 @@ fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
 /// answers 503.
 fn reward_past_bad_nodes(kind: Kind, cluster: &Cluster) {
     let sandbox = &cluster.sandbox;
-    let (lossy, lost) = lose_answers(sandbox, door(sandbox, "a"));
-    cluster.add_as(with_door(sandbox, cluster.spec("d")));
+    let (lossy, lost) = lose_answers(sandbox, http_addr(sandbox, "a"));
+    cluster.add_as(with_http(sandbox, cluster.spec("d")));
     let balancer = Balancer::start(
         kind,
         sandbox,
-        [lossy, door(sandbox, "d"), door(sandbox, "b")],
+        [lossy, http_addr(sandbox, "d"), http_addr(sandbox, "b")],
     );
     if kind == Kind::Haproxy {
         let is_out = |line: &str| line.contains("node2 is DOWN") && line.contains("code: 503");
@@ -167,7 +169,7 @@ fn reward_past_bad_nodes(kind: Kind, cluster: &Cluster) {
 
 fn browse(kind: Kind, cluster: &Cluster) {
     let sandbox = &cluster.sandbox;
-    let balancer = Balancer::start(kind, sandbox, doors(cluster));
+    let balancer = Balancer::start(kind, sandbox, upstreams(cluster));
     let site = format!("{SITE}:{TLS_PORT}");
     let follow = Request::new(&format!("GET /servers/player/a%2Fb/changes?token={TOKEN}"));
     let mut events = balancer.send(&follow.without("authorization"));
@@ -197,16 +199,16 @@ fn browse(kind: Kind, cluster: &Cluster) {
 /// A running load balancer. It logs to the sandbox.
 struct Balancer {
     addr: SocketAddr,
-    _process: Killed,
+    _process: KillOnDrop,
 }
 
 impl Balancer {
-    fn start(kind: Kind, sandbox: &Sandbox, doors: [SocketAddr; 3]) -> Self {
+    fn start(kind: Kind, sandbox: &Sandbox, upstreams: [SocketAddr; 3]) -> Self {
         make_certificate(sandbox);
         let (addr, dir) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
         let mut config = kind.config(sandbox);
-        for (number, door) in (1..).zip(doors) {
-            config = replaced(&config, &format!("host{number}:21580"), door);
+        for (number, upstream) in (1..).zip(upstreams) {
+            config = replaced(&config, &format!("host{number}:21580"), upstream);
         }
         config = replaced(&config, "127.0.0.1:8080", addr);
         config = replaced(&config, "/etc/ssl/", dir.display());
@@ -227,7 +229,7 @@ impl Balancer {
             .append(true)
             .open(sandbox.log_file("balancer"));
         command.current_dir(&dir).stderr(log.expect("a log"));
-        let mut process = Killed(command.spawn().expect("it starts"));
+        let mut process = KillOnDrop(command.spawn().expect("it starts"));
         wait_until("the balancer listens", || {
             assert_eq!(process.0.try_wait().expect("its status"), None);
             TcpStream::connect(addr).is_ok()
@@ -288,9 +290,9 @@ impl Kind {
     }
 }
 
-struct Stopped<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Stopped<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Relaxed);
     }
@@ -298,7 +300,7 @@ impl Drop for Stopped<'_> {
 
 /// A proxy in front of a node's HTTP API. When the node answers a `POST`, the proxy closes the
 /// connection instead, and counts that.
-fn lose_answers(sandbox: &Sandbox, door: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
+fn lose_answers(sandbox: &Sandbox, upstream: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
     let listener = TcpListener::bind(sandbox.addr(0)).expect("a port");
     let (addr, lost) = (
         listener.local_addr().expect("its address"),
@@ -306,7 +308,7 @@ fn lose_answers(sandbox: &Sandbox, door: SocketAddr) -> (SocketAddr, Arc<AtomicU
     );
     let counted = Arc::clone(&lost);
     let relay = move |client: TcpStream| -> io::Result<()> {
-        let (node, mut first) = (TcpStream::connect(door)?, [0]);
+        let (node, mut first) = (TcpStream::connect(upstream)?, [0]);
         client.peek(&mut first)?;
         thread::scope(|scope| {
             scope.spawn(|| {
@@ -334,13 +336,13 @@ fn reward(player: &str) -> Request {
     Request::new(&format!("POST /servers/player/{player}")).json(r#"{"Reward": [1]}"#)
 }
 
-fn doors(cluster: &Cluster) -> [SocketAddr; 3] {
-    NODES.map(|name| door(&cluster.sandbox, name))
+fn upstreams(cluster: &Cluster) -> [SocketAddr; 3] {
+    NODES.map(|name| http_addr(&cluster.sandbox, name))
 }
 
 /// How many calls the clients of that node have made.
 fn calls(cluster: &Cluster, node: &str) -> u64 {
-    let response = Request::new("GET /metrics").send(door(&cluster.sandbox, node));
+    let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, node));
     let metrics = response.and_then(|mut it| it.text()).expect("the metrics");
     let count = |line: &str| {
         line.strip_prefix("statekeeper_calls_total{type=\"player\"} ")?

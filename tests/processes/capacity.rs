@@ -26,9 +26,9 @@ fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     for player in &players {
         assert_eq!(a.reward(player, 0), "0");
     }
-    let book = Load::run(&cluster, &["a", "b", "c"], &players, |_| watch(&cluster));
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
-    check_totals(&book, &a);
+    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |_| watch(&cluster));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    check_totals(&ledger, &a);
 }
 
 /// Imports players whose states have an unused field of that many bytes. A node may refuse some.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::logging::{Logging, is_node, to_file};
+use super::logging::{LoggingNode, is_node, to_file};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
@@ -48,7 +48,7 @@ impl Clocks {
         self.sandbox.path(&format!("clock-{name}"))
     }
 
-    fn start(&self, name: &str, ahead: i64) -> Logging {
+    fn start(&self, name: &str, ahead: i64) -> LoggingNode {
         self.set(name, ahead);
         let file = self.file(name);
         let os = |path: &Path| path.as_os_str().to_owned();
@@ -58,16 +58,16 @@ impl Clocks {
             ("CLOCK_SHIFT", &os(&file)),
         ];
         let log = to_file(&self.sandbox, name);
-        Logging::start(&self.sandbox, self.test, name, &envs, log)
+        LoggingNode::start(&self.sandbox, self.test, name, &envs, log)
     }
 
     /// How often that text occurs in the log of a node.
-    fn told(&self, name: &str, text: &str) -> usize {
+    fn count_in_log(&self, name: &str, text: &str) -> usize {
         self.sandbox.log(name).matches(text).count()
     }
 }
 
-fn serves(node: &mut Logging) {
+fn serves(node: &mut LoggingNode) {
     wait_until("it serves", || node.ask("first").starts_with("Ok"));
 }
 
@@ -85,15 +85,21 @@ fn both_logs_tell_once_that_two_clocks_differ_and_that_they_agree_again() {
     let (ahead, behind) = ("clock is ahead of ours", "clock is behind ours");
     clocks.set("b", HOUR);
     wait_until("both tell", || {
-        clocks.told("a", ahead) + clocks.told("b", behind) == 2
+        clocks.count_in_log("a", ahead) + clocks.count_in_log("b", behind) == 2
     });
     clocks.set("b", 0);
     wait_until("both tell that it is over", || {
         let over = "the clocks agree again";
-        clocks.told("a", over) + clocks.told("b", over) == 2
+        clocks.count_in_log("a", over) + clocks.count_in_log("b", over) == 2
     });
-    assert_eq!(clocks.told("a", ahead) + clocks.told("b", behind), 2);
-    assert_eq!(clocks.told("a", behind) + clocks.told("b", ahead), 0);
+    assert_eq!(
+        clocks.count_in_log("a", ahead) + clocks.count_in_log("b", behind),
+        2
+    );
+    assert_eq!(
+        clocks.count_in_log("a", behind) + clocks.count_in_log("b", ahead),
+        0
+    );
 }
 
 #[test]

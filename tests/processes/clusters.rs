@@ -85,7 +85,7 @@ fn after_a_mistyped_connect_two_clusters_stay_two_through_all_restarts() {
 fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_back() {
     let cluster = two_clusters();
     let c = cluster.take("c");
-    c.last_words("leave");
+    c.ask_to_exit("leave");
     c.wait_for_end();
     // The others still have the node on their list, and dial it.
     cluster.add_as(spec(&cluster, "c", &THEIRS));
@@ -97,7 +97,7 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
     }
     // Now the first cluster has the later view.
     let c = cluster.take("c");
-    c.last_words("leave");
+    c.ask_to_exit("leave");
     c.wait_for_end();
     for _ in 0..4 {
         let b = cluster.take("b");

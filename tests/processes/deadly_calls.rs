@@ -16,8 +16,8 @@ use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
 
 use crate::support::depth::at_depth;
-use crate::support::sandbox::{Killed, Sandbox};
-use crate::support::{PATIENCE, own, wait_for, wait_until};
+use crate::support::sandbox::{KillOnDrop, Sandbox};
+use crate::support::{WAIT_TIMEOUT, own, wait_for, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The node of the clients. It hosts no actors.
@@ -89,13 +89,13 @@ fn endless(depth: u64) -> u64 {
 
 /// Runs the named test, in which `deaths` nodes crash. In a node's process, runs that node. The
 /// node without actors runs `clients`.
-fn play(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
+fn run_scenario(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
     let Some(name) = own::name() else {
         return drive(test, deaths);
     };
     own::run(async {
         let config = Config {
-            call_timeout: PATIENCE,
+            call_timeout: WAIT_TIMEOUT,
             ..own::config(&name, &ALL)
         };
         let builder = Node::builder(config);
@@ -121,7 +121,7 @@ fn drive(test: &str, deaths: usize) {
     let start = |name| own::start(&sandbox, &test, name);
     let mut hosts = HOSTS.map(start);
     let mut front = start(FRONT);
-    let ended = |process: &mut Killed| process.0.try_wait().expect("its status");
+    let ended = |process: &mut KillOnDrop| process.0.try_wait().expect("its status");
     let status = wait_for("the clients are through", || ended(&mut front));
     assert!(status.success(), "{status}");
     let names_the_call = |name: &str| {
@@ -202,7 +202,7 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 
 #[test]
 fn endless_recursion_ends_two_nodes_and_no_third() {
-    play(
+    run_scenario(
         "endless_recursion_ends_two_nodes_and_no_third",
         2,
         async |node| {
@@ -217,7 +217,7 @@ fn endless_recursion_ends_two_nodes_and_no_third() {
 
 #[test]
 fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
-    play(
+    run_scenario(
         "a_handler_that_aborts_ends_two_nodes_and_no_third",
         2,
         async |node| {
@@ -234,7 +234,7 @@ fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
 #[test]
 fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
     let test = "a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third";
-    play(test, 2, async |node| {
+    run_scenario(test, 2, async |node| {
         let key = with_its_home(node).await;
         let deadly = async {
             let server = node.server::<Sum>(&key);
@@ -251,7 +251,7 @@ fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
 #[test]
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     let test = "calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever";
-    play(test, 1, async |node| {
+    run_scenario(test, 1, async |node| {
         let pid = async |number: u64| {
             let server = node.server::<Sum>(&format!("server{number}"));
             let pid = server.call(Call::Pid).await.expect("it answers");

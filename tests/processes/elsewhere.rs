@@ -72,12 +72,12 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
 fn an_unknown_name_and_a_lost_node_are_told_with_what_is_known() {
     let cluster = machines(Sandbox::new());
     let nobody = eval(&cluster, "nobody", "view");
-    let told = [
+    let reported = [
         "no node called nobody runs here; there are: a@",
         "; none of these is linked to one",
     ];
     assert!(
-        nobody.code == Some(1) && told.iter().all(|it| nobody.stderr.contains(it)),
+        nobody.code == Some(1) && reported.iter().all(|it| nobody.stderr.contains(it)),
         "{nobody:?}"
     );
     cluster.kill9("b");

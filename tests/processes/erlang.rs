@@ -9,13 +9,13 @@ use crate::support::cluster::Cluster;
 use crate::support::erlang::{Epmd, Shell, has, write_cookie};
 use crate::support::namespaces;
 use crate::support::node::Spec;
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
 const README: &str = include_str!("../../README.md");
 
-fn with_door(epmd: &Epmd, spec: Spec) -> Spec {
+fn with_listener(epmd: &Epmd, spec: Spec) -> Spec {
     spec.flag("--erlang")
         .env("ERL_EPMD_PORT", &epmd.port.to_string())
 }
@@ -29,14 +29,14 @@ fn shell(epmd: &Epmd, sandbox: &Sandbox) -> Shell {
 }
 
 /// Starts `--cluster 3 --erlang`, and returns the Erlang line that it suggests.
-fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (Killed, String) {
+fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDrop, String) {
     let log = File::create(sandbox.log_file("cluster")).expect("a log");
     let mut command = epmd.command(sandbox, PROGRAM);
     command
         .args(["--cluster", "3", "--erlang", "--no-http"])
         .args(options);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
+    let cluster = KillOnDrop(command.stderr(log).spawn().expect("the program starts"));
     let line = wait_for("the program tells the line to type", || {
         let log = sandbox.log("cluster");
         let (_, tail) = log.split_once("from Erlang: start 'erl -sname shell', and type: ")?;
@@ -96,7 +96,7 @@ fn the_line_that_a_cluster_says_works_with_a_cookie_file_which_all_its_nodes_get
 #[test]
 fn the_interface_answers_as_in_erlang_on_any_node() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("I = fun(N, F, Args) -> rpc:call(N, interface, F, Args) end, I(A, cluster, []) =:= [A, B, C]", "true"),
@@ -137,7 +137,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
     let Some(epmd) = Epmd::start().filter(|_| has("elixir")) else {
         return;
     };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, |spec| with_listener(&epmd, spec));
     let script = r#"players = {:player, :"a@#{node() |> to_string() |> String.split("@") |> List.last()}"}
         IO.inspect(GenServer.call(players, {"player1", {:reward, 5}}, :infinity))
         GenServer.call(players, {"player1", {:reward, :a}}, :infinity)"#;
@@ -154,7 +154,7 @@ fn elixir_names_the_error_of_a_bad_amount() {
 #[test]
 fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it_is_back() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
     let mut shell = shell(&epmd, &cluster.sandbox);
     shell.check(&[
         ("rpc:call(B, interface, reward_player, [ann, 5])", "5"),
@@ -173,7 +173,7 @@ fn a_shell_sees_a_node_die_finds_its_player_elsewhere_and_the_node_again_when_it
 #[test]
 fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_has_not() {
     let Some(epmd) = Epmd::start() else { return };
-    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_door(&epmd, spec));
+    let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| with_listener(&epmd, spec));
     let casts = "[gen_server:cast({player, A}, {ann, {reward, 1}}) || _ <- lists:seq(1, 500)], net_adm:ping(A)";
     assert_eq!(shell(&epmd, &cluster.sandbox).ask(casts), "pong");
     let a = cluster.take("a");
@@ -194,7 +194,7 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
 #[test]
 fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     let Some(epmd) = Epmd::start() else { return };
-    let options = |spec| with_door(&epmd, spec).option("--call-timeout", "500");
+    let options = |spec| with_listener(&epmd, spec).option("--call-timeout", "500");
     let cluster = Cluster::start_with(Sandbox::lenient(), 2, options);
     let mut shell = shell(&epmd, &cluster.sandbox);
     let reward = "rpc:call(A, interface, reward_player, [ann, 5, first])";
@@ -214,13 +214,13 @@ fn an_unknown_outcome_is_a_timeout_and_what_was_not_carried_out_says_so() {
     cluster.node("b").signal(Signal::SIGCONT);
     wait_until("the retry has an answer", || shell.ask(reward) == "5");
 
-    cluster.add_as(with_door(&epmd, cluster.spec("c")));
+    cluster.add_as(with_listener(&epmd, cluster.spec("c")));
     let alone = r#"{badrpc,{'EXIT',{not_done,not_serving,<<"this node is alone…"#;
     shell.check(&[(&reward.replace("(A", "(C"), alone)]);
 }
 
 #[test]
-fn there_is_no_door_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
+fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster() {
     let sandbox = Sandbox::lenient();
     let start = |options: &[&str]| {
         let mut command = sandbox.command(PROGRAM);
@@ -251,7 +251,7 @@ fn there_is_no_door_unless_it_is_wanted_and_none_with_the_cookie_of_the_cluster(
 }
 
 #[test]
-fn another_machine_is_not_even_greeted() {
+fn another_machine_gets_no_handshake() {
     const HANDSHAKE: &str = r#"
 import socket, sys
 host, port = sys.argv[1].split(":")

@@ -20,8 +20,8 @@ use statekeeper::{
 
 use crate::support::cluster::Cluster;
 use crate::support::load::{self, Load, Outcome};
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::{WAIT_TIMEOUT, wait_until};
 
 type Res = Result<(), BoxError>;
 
@@ -103,8 +103,8 @@ fn players_move_into_another_cluster_and_those_that_exist_there_stay() {
 #[test]
 fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> Res {
     let cluster = Cluster::lenient(3);
-    let (resting, busy) = (load::players("resting", 5_000), load::players("busy", 12));
-    let lines: String = resting
+    let (passivated, busy) = (load::players("resting", 5_000), load::players("busy", 12));
+    let lines: String = passivated
         .iter()
         .enumerate()
         .map(|(at, key)| player(key, at))
@@ -115,13 +115,13 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
     );
 
     let (mut lines, mut begun) = (String::new(), None);
-    let book = Load::run(&cluster, &["a", "b"], &busy, |_| {
+    let ledger = Load::run(&cluster, &["a", "b"], &busy, |_| {
         begun = Some(std::time::Instant::now());
         let mut command = cluster.sandbox.command(PROGRAM);
         command
             .args(["--remsh", "a", "--eval", "export -"])
             .stdout(Stdio::piped());
-        let mut shell = Killed(command.spawn().expect("it starts"));
+        let mut shell = KillOnDrop(command.spawn().expect("it starts"));
         let output = BufReader::new(shell.0.stdout.take().expect("a pipe"));
         for line in output.lines() {
             // The first shard does not fit into the pipe, so the other shards are still to come.
@@ -140,12 +140,12 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
             .and_then(|it| it["state"]["points"].as_i64())
     };
     assert!(
-        resting
+        passivated
             .iter()
             .zip(0..)
             .all(|(key, at)| points(key) == Some(at))
     );
-    for reward in book.iter().filter(|it| Some(it.answered) < begun) {
+    for reward in ledger.iter().filter(|it| Some(it.answered) < begun) {
         if let Outcome::Total(total) = reward.outcome {
             assert!(points(&reward.player) >= Some(total), "{reward:?}");
         }
@@ -206,7 +206,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     // signal arrives.
     let interrupted = || -> Result<bool, BoxError> {
         let mut command = cluster.sandbox.command(PROGRAM);
-        let mut shell = Killed(
+        let mut shell = KillOnDrop(
             command
                 .args(["--remsh", "a", "--eval", "export ~/all.jsonl"])
                 .spawn()?,
@@ -302,7 +302,7 @@ pub(super) async fn program<const N: usize>(
             listen: Some(([127, 0, 0, 1], 0).into()),
             data: Some(sandbox.path("run")),
             cookie_file: Some(cookie.clone()),
-            call_timeout: PATIENCE,
+            call_timeout: WAIT_TIMEOUT,
             ..Config::new(name)
         };
         // A busy machine must not trigger the failure detector.

@@ -33,7 +33,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
         spec.option("--call-timeout", "4000")
     });
     let players = load::players("player", 12);
-    let book = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         let owner = cluster.whereis("a", "player0").node;
         let killed_first = cluster.kill9(&owner);
         load.wait_progress();
@@ -56,7 +56,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(
             !node.view().possible_loss,
             "no more than one node was lost between two syncs"
@@ -68,7 +68,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
 fn four_nodes_lose_one_after_the_other_down_to_two_and_go_on() {
     let cluster = Cluster::start(4);
     let players = load::players("player", 12);
-    let book = Load::run(&cluster, &["a", "b", "c", "d"], &players, |load| {
+    let ledger = Load::run(&cluster, &["a", "b", "c", "d"], &players, |load| {
         for name in ["a", "c"] {
             cluster.kill9(name);
             load.wait_progress();
@@ -77,7 +77,7 @@ fn four_nodes_lose_one_after_the_other_down_to_two_and_go_on() {
         load.wait_acknowledged(100, |reward| reward.node == "d");
     });
     for name in ["b", "d"] {
-        check_totals(&book, &cluster.node(name));
+        check_totals(&ledger, &cluster.node(name));
     }
 }
 
@@ -164,7 +164,7 @@ fn a_request_during_a_failover_waits_for_it() {
 fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 10);
-    let book = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b", "c", "a"] {
             let dead = cluster.kill9(name);
             // Restart at once: the others may not have detected the failure yet.
@@ -174,7 +174,7 @@ fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
     }
 }
 

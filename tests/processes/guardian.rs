@@ -19,11 +19,11 @@ fn is_alive(pid: Pid) -> bool {
 }
 
 /// Nodes whose lease is longer than the call timeout.
-fn patient(count: u8) -> Cluster {
-    Cluster::start_with(Sandbox::new(), count, with_patience)
+fn start_with_long_lease(count: u8) -> Cluster {
+    Cluster::start_with(Sandbox::new(), count, with_long_lease)
 }
 
-fn with_patience(spec: Spec) -> Spec {
+fn with_long_lease(spec: Spec) -> Spec {
     let spec = spec
         .option("--lease", "300000")
         .option("--suspicion", "300000");
@@ -32,7 +32,7 @@ fn with_patience(spec: Spec) -> Spec {
 
 #[test]
 fn after_a_witnessed_death_nobody_waits_for_the_lease() {
-    let cluster = patient(3);
+    let cluster = start_with_long_lease(3);
     let player = cluster.player_on("a", "b");
     let a = cluster.kill9("a");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
@@ -47,12 +47,12 @@ fn after_a_witnessed_death_nobody_waits_for_the_lease() {
 
 #[test]
 fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
-    let cluster = patient(2);
+    let cluster = start_with_long_lease(2);
     let player = cluster.player_on("a", "b");
     cluster.kill9("a");
     let b = cluster.node("b");
     wait_until("b is alone", || b.view().state == "alone");
-    cluster.add_as(with_patience(cluster.spec("c")));
+    cluster.add_as(with_long_lease(cluster.spec("c")));
     assert_eq!(b.ask("connect c"), "true");
     cluster.wait_serving();
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
@@ -72,8 +72,8 @@ fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
 }
 
 #[test]
-fn a_guardian_that_is_lost_is_replaced_and_its_successor_knows_the_will() {
-    let cluster = patient(3);
+fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
+    let cluster = start_with_long_lease(3);
     let player = cluster.player_on("a", "b");
     let a = cluster.node("a");
     let first = a.guardian();
@@ -102,7 +102,7 @@ fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
     cluster.wait_serving();
     let leaver = cluster.take("c");
     let guardian = leaver.guardian();
-    assert_eq!(leaver.last_words("leave"), "left");
+    assert_eq!(leaver.ask_to_exit("leave"), "left");
     wait_until("the guardian ends with its node", || !is_alive(guardian));
     cluster.wait_serving();
     assert!(!cluster.sandbox.log("a").contains("says its guardian"));

@@ -3,7 +3,7 @@
 use std::fs;
 
 use statekeeper::door::Question;
-use statekeeper::transfer::{self, Order, Reply};
+use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use statekeeper::{BoxError, Node};
 
 use super::exports::{RECORDED, Safe, eval, import, player, program, servers};
@@ -41,9 +41,9 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 
     let pipe = |line, input| sandbox.run(&["--remsh", "a", "--eval", line], input);
     let piped = pipe("import -", lines[0]);
-    let told = "error: imported 1 server; standard input is incomplete: ";
+    let reported = "error: imported 1 server; standard input is incomplete: ";
     assert!(
-        piped.code == Some(1) && piped.stderr.starts_with(told),
+        piped.code == Some(1) && piped.stderr.starts_with(reported),
         "{piped:?}"
     );
     let piped = pipe("import --allow-incomplete -", lines[0]);
@@ -80,23 +80,23 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
 /// Answers like a node whose first export page lacks the actors of two missing nodes.
 async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door::Answer {
     let order = match &question {
-        Question::Run { line, .. } => line.strip_prefix(transfer::ORDER),
+        Question::Run { line, .. } => line.strip_prefix(transfer::REQUEST_PREFIX),
         Question::Complete { .. } => None,
     };
-    let order = order.map(|word| transfer::of_word(word.trim()));
+    let order = order.map(|word| transfer::decode(word.trim()));
     let answer = node.answer(question).await?;
-    let Some(Ok(Order::Export {
+    let Some(Ok(TransferRequest::Export {
         from: None,
         allows_incomplete: true,
     })) = order
     else {
         return Ok(answer);
     };
-    let mut reply: Reply = transfer::of_word(&answer[0])?;
-    if let Reply::Exported { missing, .. } = &mut reply {
+    let mut reply: TransferReply = transfer::decode(&answer[0])?;
+    if let TransferReply::Exported { missing, .. } = &mut reply {
         *missing = vec!["app@h2".to_owned(), "app@h3".to_owned()];
     }
-    Ok(vec![transfer::word(&reply)])
+    Ok(vec![transfer::encode(&reply)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,11 +109,11 @@ async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_impor
     import(&sandbox, "a", RECORDED, "")?;
     for (file, to) in [("-", "standard output"), ("all.jsonl", "all.jsonl")] {
         let error = eval(&sandbox, "a", &format!("export {file}")).expect_err("it is incomplete");
-        let told = format!(
+        let reported = format!(
             "error: exported 1 server to {to}, but the export is incomplete: these nodes are missing: app@h2, app@h3; start them"
         );
         assert!(
-            error.starts_with(&told) && error.contains("--export-stores"),
+            error.starts_with(&reported) && error.contains("--export-stores"),
             "{error}"
         );
     }

@@ -7,7 +7,7 @@ use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
 
 #[test]
-fn a_first_try_to_delete_that_wakes_up_late_takes_nothing_that_was_written_since() {
+fn a_first_try_to_delete_that_arrives_late_takes_nothing_that_was_written_since() {
     // The others evict the frozen node in the first case, and wait for it in the second.
     for suspicion in ["1500", "60000"] {
         let timings = |spec: Spec| spec.option("--suspicion", suspicion);

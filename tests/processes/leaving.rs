@@ -12,7 +12,7 @@ use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::{Node, Spec};
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
 use crate::support::{wait_for, wait_until};
 
 /// `docker stop` kills a process this long after SIGTERM.
@@ -27,23 +27,23 @@ fn no_request_fails_when_a_node_leaves(leave: impl FnOnce(&Node)) {
         cluster.node("a").points(player);
     }
     assert_eq!(cluster.node("a").local_players().len(), players.len());
-    let book = Load::run(&cluster, &["b", "c"], &players, |load| {
+    let ledger = Load::run(&cluster, &["b", "c"], &players, |load| {
         let a = cluster.take("a");
         leave(&a);
         assert_eq!(a.wait_for_end().code(), Some(0));
         load.wait_progress();
     });
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
     cluster.wait_serving();
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
 
 #[test]
 fn no_request_fails_when_a_node_is_told_to_leave() {
-    no_request_fails_when_a_node_leaves(|node| assert_eq!(node.last_words("leave"), "left"));
+    no_request_fails_when_a_node_leaves(|node| assert_eq!(node.ask_to_exit("leave"), "left"));
 }
 
 #[test]
@@ -60,10 +60,10 @@ fn no_request_fails_when_a_nodes_input_ends() {
 fn a_node_that_left_comes_back_as_a_new_one() {
     let cluster = Cluster::lenient(3);
     let players = load::players("player", 10);
-    let book = Load::run(&cluster, &["b", "c"], &players, |load| {
+    let ledger = Load::run(&cluster, &["b", "c"], &players, |load| {
         for _ in 0..2 {
             let a = cluster.take("a");
-            assert_eq!(a.last_words("quit"), "left");
+            assert_eq!(a.ask_to_exit("quit"), "left");
             assert_eq!(a.wait_for_end().code(), Some(0));
             cluster.restart(&a);
             assert_eq!(cluster.node("a").ask("connect b"), "true");
@@ -71,8 +71,8 @@ fn a_node_that_left_comes_back_as_a_new_one() {
             load.wait_progress();
         }
     });
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
-    check_totals(&book, &cluster.node("a"));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    check_totals(&ledger, &cluster.node("a"));
 }
 
 /// Restarts all nodes of a cluster, and checks that no state is lost.
@@ -135,7 +135,7 @@ fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
         assert_eq!(cluster.node("b").reward(player, 5), "5");
     }
     let b = cluster.take("b");
-    b.last_words("leave");
+    b.ask_to_exit("leave");
     assert_eq!(b.wait_for_end().code(), Some(0));
     let refused = cluster.node("a").reward("player0", 1);
     assert!(refused.starts_with("error: "), "{refused}");
@@ -152,7 +152,7 @@ fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
 fn a_node_alone_leaves_at_once() {
     let cluster = Cluster::empty(Sandbox::lenient());
     let a = cluster.add("a");
-    assert_eq!(a.last_words("leave"), "left");
+    assert_eq!(a.ask_to_exit("leave"), "left");
     assert_eq!(a.wait_for_end().code(), Some(0));
 }
 
@@ -163,7 +163,7 @@ fn two_nodes_leave_at_the_same_time() {
     for player in &players {
         cluster.node("a").points(player);
     }
-    let book = Load::run(&cluster, &["b", "c"], &players, |_| {
+    let ledger = Load::run(&cluster, &["b", "c"], &players, |_| {
         let leavers = ["a", "d"].map(|name| cluster.take(name));
         for leaver in &leavers {
             leaver.signal(Signal::SIGTERM);
@@ -172,10 +172,10 @@ fn two_nodes_leave_at_the_same_time() {
             assert_eq!(leaver.wait_for_end().code(), Some(0));
         }
     });
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
     cluster.wait_serving();
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
@@ -274,7 +274,7 @@ fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log());
-        let mut node = Killed(command.spawn().expect("the program starts"));
+        let mut node = KillOnDrop(command.spawn().expect("the program starts"));
         let ended = wait_for("it ends", || node.0.try_wait().expect("its status"));
         let log = sandbox.log("a");
         assert_eq!(ended.code(), Some(1), "{options:?}: {log}");

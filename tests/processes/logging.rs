@@ -16,7 +16,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 
 use super::own_tls;
-use crate::support::sandbox::{Killed, Sandbox};
+use crate::support::sandbox::{KillOnDrop, Sandbox};
 use crate::support::{own, wait_for};
 
 /// The variable that names the node that a process is to run.
@@ -126,14 +126,14 @@ async fn serve(name: String) -> Result<(), BoxError> {
 }
 
 /// A process with a node that logs.
-pub(super) struct Logging {
-    process: Killed,
+pub(super) struct LoggingNode {
+    process: KillOnDrop,
     input: ChildStdin,
     answers: PathBuf,
     asked: usize,
 }
 
-impl Logging {
+impl LoggingNode {
     /// Re-executes the named test as a node. `log` holds its standard output and standard error.
     pub(super) fn start(
         sandbox: &Sandbox,
@@ -156,7 +156,7 @@ impl Logging {
             .stdin(Stdio::piped())
             .stdout(stdout)
             .stderr(stderr);
-        let mut process = Killed(command.spawn().expect("the program starts"));
+        let mut process = KillOnDrop(command.spawn().expect("the program starts"));
         let input = process.0.stdin.take().expect("a pipe");
         Self {
             process,

@@ -10,15 +10,15 @@ use crate::support::load::{self, Load, check_totals};
 const SEED: &str = "STATEKEEPER_TEST_SEED";
 
 /// A small RNG (splitmix64).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
-    fn below(&mut self, below: usize) -> usize {
+impl Rng {
+    fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut x = self.0;
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((x ^ (x >> 31)) % below as u64).expect("below a usize")
+        usize::try_from((x ^ (x >> 31)) % bound as u64).expect("below a usize")
     }
 }
 
@@ -56,16 +56,13 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
     let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
     // Shown when the test fails.
     eprintln!("to reproduce these faults: {SEED}={seed}");
-    let mut dice = Dice(seed);
+    let mut rng = Rng(seed);
     let names = ["a", "b", "c", "d"];
     let cluster = Cluster::start(4);
     let players = load::players("player", 16);
-    let book = Load::run(&cluster, &names, &players, |load| {
+    let ledger = Load::run(&cluster, &names, &players, |load| {
         for _ in 0..at_depth(4, 10, 10) {
-            let (fault, name) = (
-                KINDS[dice.below(KINDS.len())],
-                names[dice.below(names.len())],
-            );
+            let (fault, name) = (KINDS[rng.below(KINDS.len())], names[rng.below(names.len())]);
             let others: Vec<&str> = names.into_iter().filter(|other| *other != name).collect();
             eprintln!("{fault:?} {name}");
             match fault {
@@ -85,7 +82,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
                 }
                 Fault::Leave => {
                     let leaver = cluster.take(name);
-                    assert_eq!(leaver.last_words("leave"), "left");
+                    assert_eq!(leaver.ask_to_exit("leave"), "left");
                     assert_eq!(leaver.wait_for_end().code(), Some(0));
                     cluster.restart(&leaver);
                     assert_eq!(
@@ -119,7 +116,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }

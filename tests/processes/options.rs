@@ -12,10 +12,10 @@ use crate::support::wait_until;
 fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
     let listed = |spec: Spec| spec.option("--connect", "a,b,c");
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
-    let mut book = Vec::new();
+    let mut ledger = Vec::new();
     for (name, others) in [("a", ["b", "c"]), ("b", ["a", "c"]), ("c", ["a", "b"])] {
         let players = load::players(name, 10);
-        book.extend(Load::run(&cluster, &others, &players, |load| {
+        ledger.extend(Load::run(&cluster, &others, &players, |load| {
             let node = cluster.take(name);
             node.signal(Signal::SIGTERM);
             assert_eq!(node.wait_for_end().code(), Some(0));
@@ -24,11 +24,11 @@ fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
             load.wait_progress();
         }));
     }
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
-    check_totals(&book, &cluster.node("a"));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    check_totals(&ledger, &cluster.node("a"));
     let message = format!("all members were started with {option} {value}");
-    let is_told = || cluster.sandbox.log("b").contains(&message);
-    wait_until("the log says that it counts now", is_told);
+    let is_reported = || cluster.sandbox.log("b").contains(&message);
+    wait_until("the log says that it counts now", is_reported);
     cluster
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
-use super::logging::{Logging, NAME, is_node, to_file};
+use super::logging::{LoggingNode, NAME, is_node, to_file};
 use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
@@ -32,7 +32,7 @@ pub(super) fn hello() -> String {
 fn check(test: &str, expected: &str) {
     let sandbox = Sandbox::lenient();
     let envs = [("RUST_LOG", OsStr::new("info"))];
-    let start = |name| Logging::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
+    let start = |name| LoggingNode::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
     for node in &mut [start("a"), start("b")] {
         wait_until("the cluster serves", || node.ask("key").starts_with("Ok"));
         assert_eq!(node.ask("tls"), expected);

@@ -9,9 +9,9 @@ use std::thread;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
 
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
-use crate::support::{PATIENCE, wait_for, wait_until};
+use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// A key with characters that are special in HTML, in a URL and in a shell.
 const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
@@ -28,7 +28,7 @@ const COLUMNS_OF: &str = "(role => {
 })";
 
 #[test]
-fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
+fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     if Command::new("chromium").arg("--version").output().is_err() {
         return skipped("the page", "there is no 'chromium' on the PATH");
     }
@@ -38,7 +38,7 @@ fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     browser.wait(STATES, json!(["serving", "serving", "serving"]));
     browser.wait_text("#empty", "no server yet");
 
-    play_through_a_loss(&mut browser, &sandbox);
+    lose_nodes_under_load(&mut browser, &sandbox);
     call_an_odd_player(&mut browser, &sandbox, &address);
     show_the_capacity(&mut browser);
     fit_a_phone(&mut browser);
@@ -49,13 +49,13 @@ fn the_page_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
 }
 
 /// Starts three nodes, and returns the address of their dashboard.
-fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
+fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
     let log = File::create(sandbox.log_file("cluster")).expect("a log");
     let mut command = sandbox.command(PROGRAM);
     command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
     command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let cluster = Killed(command.stderr(log).spawn().expect("the program starts"));
+    let cluster = KillOnDrop(command.stderr(log).spawn().expect("the program starts"));
     let address = wait_for("the program tells the address of its dashboard", || {
         let log = sandbox.log("cluster");
         let (line, _) = log.split_once("the page: ")?.1.split_once('\n')?;
@@ -64,7 +64,7 @@ fn start_cluster(sandbox: &Sandbox) -> (Killed, String) {
     (cluster, address)
 }
 
-fn play_through_a_loss(browser: &mut Browser, sandbox: &Sandbox) {
+fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
     let [owners, keepers] = ["owner", "keeper"].map(|role| format!("{COLUMNS_OF}('{role}')"));
     let reward = ["--remsh", "app_node2", "--eval", "reward_player ann 5"];
     assert_eq!(sandbox.run(&reward, "").stdout, "5\n");
@@ -170,7 +170,7 @@ struct Browser {
     complaints: Vec<String>,
     /// The value of the last expression.
     last_seen: Value,
-    _process: Killed,
+    _process: KillOnDrop,
 }
 
 impl Browser {
@@ -279,7 +279,7 @@ impl Drop for Browser {
     }
 }
 
-fn start_chromium(sandbox: &Sandbox) -> (Killed, WebSocket<TcpStream>) {
+fn start_chromium(sandbox: &Sandbox) -> (KillOnDrop, WebSocket<TcpStream>) {
     let dir = sandbox.path("browser");
     let mut command = sandbox.command("chromium");
     command.args([
@@ -296,12 +296,12 @@ fn start_chromium(sandbox: &Sandbox) -> (Killed, WebSocket<TcpStream>) {
     }
     command.arg(format!("--user-data-dir={}", dir.display()));
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let process = Killed(command.spawn().expect("the browser starts"));
+    let process = KillOnDrop(command.spawn().expect("the browser starts"));
     let socket = wait_for("the browser takes a driver", || {
         let address = fs::read_to_string(dir.join("DevToolsActivePort")).ok()?;
         let (port, path) = address.split_once('\n')?;
         let stream = TcpStream::connect(format!("127.0.0.1:{port}")).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).ok()?;
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
         let (socket, _) = client(format!("ws://127.0.0.1:{port}{path}"), stream).ok()?;
         Some(socket)
     });

@@ -19,7 +19,7 @@ const SILENT_AFTER: Duration = Duration::from_secs(4);
 fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 12);
-    let book = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b"] {
             let others: Vec<&str> = ["a", "b", "c"]
                 .into_iter()
@@ -34,7 +34,7 @@ fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
@@ -57,8 +57,8 @@ fn a_node_that_is_frozen_only_for_a_moment_is_not_left_behind() {
 /// permitted.
 fn machines(names: &[&str]) -> Option<(Namespaces, Cluster)> {
     // When a machine is unplugged, its pending requests wait this long, and block the shell.
-    let patience = |spec: Spec| spec.option("--call-timeout", "4000");
-    Cluster::on_machines(names, patience)
+    let short_timeout = |spec: Spec| spec.option("--call-timeout", "4000");
+    Cluster::on_machines(names, short_timeout)
         .inspect_err(|reason| skipped("network namespaces, which need root", reason))
         .ok()
 }
@@ -71,7 +71,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
     };
     let players = load::players("player", 12);
     let (mut silent, mut healed) = (None, None);
-    let book = Load::run(&cluster, &names, &players, |load| {
+    let ledger = Load::run(&cluster, &names, &players, |load| {
         machines.unplug("a");
         let partitioned_at = Instant::now();
         silent = Some(partitioned_at + SILENT_AFTER);
@@ -97,7 +97,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
         silent.expect("the partition's time"),
         healed.expect("the heal's time"),
     );
-    for reward in book.iter().filter(|reward| reward.node == "a") {
+    for reward in ledger.iter().filter(|reward| reward.node == "a") {
         let meanwhile = reward.asked > silent && reward.answered < healed;
         assert!(
             !meanwhile || !matches!(reward.outcome, Outcome::Total(_)),
@@ -105,7 +105,7 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
         );
     }
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
@@ -118,7 +118,7 @@ fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
     };
     let players = load::players("player", 12);
     let before = cluster.node("c").view();
-    let book = Load::run(&cluster, &names, &players, |load| {
+    let ledger = Load::run(&cluster, &names, &players, |load| {
         machines.partition_between("a", "b");
         let partitioned_at = Instant::now();
         wait_until("one of the two would have had to go", || {
@@ -133,7 +133,7 @@ fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         let after = node.view();
         assert_eq!(
             (after.epoch, after.state.as_str()),
@@ -149,7 +149,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
         return;
     };
     let players = load::players("player", 12);
-    let book = Load::run(&cluster, &names, &players, |load| {
+    let ledger = Load::run(&cluster, &names, &players, |load| {
         for name in names {
             machines.unplug(name);
         }
@@ -167,7 +167,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
         assert!(!node.view().possible_loss);
     }
 }
@@ -183,7 +183,7 @@ fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
     // A player whose actor and only backup are in the minority is lost when the minority is
     // evicted.
     players.retain(|player| a.points(player) == 0 && cluster.whereis("a", player).keeper != "b");
-    let book = Load::run(&cluster, &names, &players, |load| {
+    let ledger = Load::run(&cluster, &names, &players, |load| {
         for (one, others) in [("a", ["c", "d", "e"]), ("b", ["c", "d", "e"])] {
             for other in others {
                 machines.partition_between(one, other);
@@ -204,5 +204,5 @@ fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
             load.wait_acknowledged(20, |reward| reward.node == name);
         }
     });
-    check_totals(&book, &cluster.node("a"));
+    check_totals(&ledger, &cluster.node("a"));
 }

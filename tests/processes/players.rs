@@ -118,7 +118,7 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
         for player in &neighbours {
             node.points(player);
         }
-        let book = Load::run(&cluster, &["b", "c"], &neighbours, |_| {
+        let ledger = Load::run(&cluster, &["b", "c"], &neighbours, |_| {
             let begun = Instant::now();
             for _ in 0..40 {
                 let crash = node.ask(&format!("reward_player {bad} x"));
@@ -127,8 +127,8 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
             // With a backoff before each restart, this would take minutes.
             assert!(begun.elapsed() < Duration::from_secs(10));
         });
-        assert!(failures(&book).is_empty(), "{:?}", failures(&book));
-        check_totals(&book, &node);
+        assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+        check_totals(&ledger, &node);
         assert_eq!(node.reward(&bad, 2), "7");
     }
 }
@@ -182,7 +182,7 @@ fn every_node_answers_the_same_whichever_is_asked() {
 #[test]
 fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
     let cluster = Cluster::lenient(3);
-    let book = Load::run(
+    let ledger = Load::run(
         &cluster,
         &["a", "b", "c", "a", "b", "c"],
         &load::players("player", 3),
@@ -190,9 +190,9 @@ fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
             load.wait_acknowledged(1_000, |_| true);
         },
     );
-    assert!(failures(&book).is_empty(), "{:?}", failures(&book));
+    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
     for node in cluster.nodes() {
-        check_totals(&book, &node);
+        check_totals(&ledger, &node);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::support::sandbox::Sandbox;
 use crate::support::{wait_for, wait_until};
 
 /// Three nodes with a short idle timeout.
-fn drowsy(sandbox: Sandbox) -> Cluster {
+fn start_with_short_idle(sandbox: Sandbox) -> Cluster {
     Cluster::start_with(sandbox, 3, |spec| spec.option("--idle", "300"))
 }
 
@@ -21,7 +21,7 @@ fn keepers_if_passivated(node: &Node, player: &str) -> Option<Vec<String>> {
 
 #[test]
 fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_called() {
-    let cluster = drowsy(Sandbox::lenient());
+    let cluster = start_with_short_idle(Sandbox::lenient());
     let (a, c) = (cluster.node("a"), cluster.node("c"));
     for (number, player) in (0..12).map(|n| (n, format!("player{n}"))) {
         assert_eq!(a.reward(&player, 5 + number), (5 + number).to_string());
@@ -45,17 +45,17 @@ fn an_idle_player_is_passivated_into_two_records_and_activated_where_it_is_calle
 #[test]
 fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
     for lost in 0..2 {
-        let cluster = drowsy(Sandbox::new());
+        let cluster = start_with_short_idle(Sandbox::new());
         let a = cluster.node("a");
         let players: Vec<String> = (0..20).map(|n| format!("player{n}")).collect();
         for player in &players {
             assert_eq!(a.reward(player, 5), "5");
         }
         let keepers = wait_for("all are passivated", || {
-            let resting = players
+            let passivated = players
                 .iter()
                 .map(|player| keepers_if_passivated(&a, player));
-            resting.collect::<Option<Vec<_>>>()
+            passivated.collect::<Option<Vec<_>>>()
         });
         let victim = &keepers[0][lost];
         cluster.kill9(victim);

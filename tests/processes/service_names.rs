@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use tempfile::{NamedTempFile, TempPath};
 
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
@@ -19,7 +19,7 @@ const ORDERS: [[usize; 4]; 4] = [[1, 0, 2, 3], [0, 1, 2, 3], [3, 2, 1, 0], [2, 3
 struct Replica {
     machine: Sandbox,
     name: String,
-    process: Option<Killed>,
+    process: Option<KillOnDrop>,
 }
 
 impl Replica {
@@ -35,7 +35,7 @@ impl Replica {
         self.machine.addr(21_500).ip().to_string()
     }
 
-    fn know(&self, addresses: &[String]) {
+    fn set_addresses(&self, addresses: &[String]) {
         let lines = addresses.iter().map(|ip| format!("{ip} tasks\n"));
         fs::write(self.machine.path("hosts"), String::from_iter(lines)).expect("a file");
     }
@@ -68,7 +68,7 @@ impl Replica {
             .env("STATEKEEPER_POWER_CUTS", "1000")
             .stdin(Stdio::null())
             .stderr(log);
-        self.process = Some(Killed(command.spawn().expect("the program starts")));
+        self.process = Some(KillOnDrop(command.spawn().expect("the program starts")));
     }
 
     fn ask(&self, line: &str) -> String {
@@ -89,7 +89,7 @@ impl Replica {
 
 /// The secret that all replicas share. None if they cannot have their own hosts files.
 fn cookie(replica: &Replica) -> Option<TempPath> {
-    replica.know(&[]);
+    replica.set_addresses(&[]);
     let mut trial = replica.command();
     trial.arg("true");
     let tried = run(trial, "");
@@ -110,7 +110,7 @@ fn replicas_that_find_each_other_by_the_name_of_their_service_are_one_cluster() 
     };
     let addresses = replicas.each_ref().map(Replica::address);
     for (replica, order) in replicas.iter_mut().zip(ORDERS) {
-        replica.know(&order.map(|number| addresses[number].clone()));
+        replica.set_addresses(&order.map(|number| addresses[number].clone()));
         replica.start(&cookie, &[]);
     }
     for (number, replica) in replicas.iter().enumerate() {
@@ -133,11 +133,13 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
     let by_number = ["--begin-with", "3", "--give-up-after", "1000"];
     let tell_all = |replicas: &[Replica]| {
         let addresses = Vec::from_iter(replicas.iter().map(Replica::address));
-        replicas.iter().for_each(|replica| replica.know(&addresses));
+        replicas
+            .iter()
+            .for_each(|replica| replica.set_addresses(&addresses));
     };
     for replica in &mut replicas {
         // At first, the name resolves only to the replica itself.
-        replica.know(&[replica.address()]);
+        replica.set_addresses(&[replica.address()]);
         replica.start(&cookie, &by_number);
     }
     for replica in &replicas {

@@ -9,11 +9,11 @@ use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox};
-use crate::support::{PATIENCE, wait_for, wait_until};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// Starts a node that logs like a service, and has no input.
-fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> Killed {
+fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> KillOnDrop {
     let mut command = sandbox.command(PROGRAM);
     let log = fs::File::create(sandbox.log_file(name)).expect("a log");
     command
@@ -22,10 +22,10 @@ fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> K
         .stdout(Stdio::null())
         .stderr(log);
     prepare(&mut command);
-    Killed(command.spawn().expect("the program starts"))
+    KillOnDrop(command.spawn().expect("the program starts"))
 }
 
-fn terminate(service: &mut Killed) -> Option<i32> {
+fn terminate(service: &mut KillOnDrop) -> Option<i32> {
     let pid = Pid::from_raw(i32::try_from(service.0.id()).expect("a number"));
     signal::kill(pid, Signal::SIGTERM).expect("a signal to a child");
     wait_for("the service ends", || {
@@ -51,8 +51,10 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
     let cluster = Cluster::lenient(2);
     let socket = cluster.sandbox.path("notify");
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a time");
-    let told = |word: &str| {
+    systemd
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a time");
+    let reported = |word: &str| {
         let mut buffer = [0; 4096];
         loop {
             let length = systemd.recv(&mut buffer).expect("a message");
@@ -65,11 +67,11 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
     let mut service = start(&cluster.sandbox, "c", |command| {
         command.env("NOTIFY_SOCKET", &socket);
     });
-    told("READY=1\nSTATUS=members: c@");
+    reported("READY=1\nSTATUS=members: c@");
     assert_eq!(cluster.node("a").ask("connect c"), "true");
-    told("state: serving");
+    reported("state: serving");
     assert_eq!(terminate(&mut service), Some(0));
-    told("STOPPING=1");
+    reported("STOPPING=1");
 }
 
 #[test]
@@ -77,7 +79,9 @@ fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
     let sandbox = Sandbox::lenient();
     let socket = sandbox.path("notify");
     let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd.set_read_timeout(Some(PATIENCE)).expect("a time");
+    systemd
+        .set_read_timeout(Some(WAIT_TIMEOUT))
+        .expect("a time");
     let nobody = format!("b@{}", sandbox.addr(9));
     let _service = start(&sandbox, "a", |command| {
         command.env("NOTIFY_SOCKET", &socket);
@@ -102,28 +106,28 @@ fn one_outage_can_be_told_from_the_log_alone() {
     wait_until("s has joined", || a.view().members == ["a", "b", "s"]);
     let log = || cluster.sandbox.log("s");
     let mut from = 0;
-    let mut told = |text: &str| {
+    let mut reported = |text: &str| {
         let at = wait_for(&format!("the log says '{text}'"), || {
             log()[from..].find(text)
         });
         from += at + text.len();
     };
-    told("this node is in a cluster now: a@");
-    told("this node answers requests");
+    reported("this node is in a cluster now: a@");
+    reported("this node answers requests");
     let dead = cluster.kill9("b");
-    told("b@");
-    told("was lost: its process ended");
+    reported("b@");
+    reported("was lost: its process ended");
     cluster.restart(&dead);
-    told("b@");
-    told(" joined");
+    reported("b@");
+    reported(" joined");
     wait_until("all serve", || a.view().state == "serving");
     // Frozen nodes are indistinguishable from partitioned ones.
     cluster.stop("a");
     cluster.stop("b");
-    told("this node answers nobody: it has no majority, and waits for a@");
+    reported("this node answers nobody: it has no majority, and waits for a@");
     cluster.cont("a");
     cluster.cont("b");
-    told("this node answers requests");
+    reported("this node answers requests");
     assert_eq!(terminate(&mut service), Some(0));
-    told("this node leaves");
+    reported("this node leaves");
 }

@@ -11,12 +11,12 @@ use nix::unistd::Pid;
 
 use super::starting::{built, start_sh};
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, Killed, PROGRAM, Sandbox, is_running};
+use crate::support::sandbox::{Ended, KillOnDrop, PROGRAM, Sandbox, is_running};
 use crate::support::{wait_for, wait_until};
 
 /// A terminal emulator that runs a shell.
 struct Window {
-    program: Killed,
+    program: KillOnDrop,
     /// The keys that the test types go in here.
     keys: ChildStdin,
     /// The file with the terminal's output.
@@ -27,13 +27,13 @@ impl Window {
     fn open(sandbox: &Sandbox, title: &str) -> Self {
         // `script` is the terminal emulator. Only it holds the master end of the pseudo terminal.
         let log = sandbox.log_file(title);
-        let mut command = undisturbed(sandbox, "script");
+        let mut command = with_default_signals(sandbox, "script");
         command
             .args(["-qfc", "exec bash --norc --noprofile -i", "/dev/null"])
             .env("TERM", "xterm")
             .stdin(Stdio::piped())
             .stdout(File::create(&log).expect("a log"));
-        let mut program = Killed(command.spawn().expect("a terminal"));
+        let mut program = KillOnDrop(command.spawn().expect("a terminal"));
         let keys = program.0.stdin.take().expect("a pipe");
         Self { program, keys, log }
     }
@@ -60,7 +60,7 @@ impl Window {
 }
 
 /// A command that ignores no signal, however this test was started.
-fn undisturbed(sandbox: &Sandbox, program: &str) -> Command {
+fn with_default_signals(sandbox: &Sandbox, program: &str) -> Command {
     let mut command = sandbox.command("env");
     command.args(["--default-signal=HUP,INT,TERM", program]);
     command
@@ -150,11 +150,11 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
 #[test]
 fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     let cluster = Cluster::lenient(2);
-    let mut command = undisturbed(&cluster.sandbox, PROGRAM);
+    let mut command = with_default_signals(&cluster.sandbox, PROGRAM);
     command
         .args(["c", "--connect", "a", "--no-shell"])
         .stderr(File::create(cluster.sandbox.log_file("c")).expect("a log"));
-    let mut c = Killed(command.spawn().expect("the program starts"));
+    let mut c = KillOnDrop(command.spawn().expect("the program starts"));
     let a = cluster.node("a");
     wait_until("c has joined", || {
         let view = a.view();
@@ -183,7 +183,7 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
     command
         .args(["-c", script, PROGRAM])
         .stderr(File::create(sandbox.log_file("cluster")).expect("a log"));
-    let mut cluster = Killed(command.spawn().expect("the program starts"));
+    let mut cluster = KillOnDrop(command.spawn().expect("the program starts"));
     wait_until("the cluster serves", || {
         sandbox.log("cluster").contains("serve as one cluster")
     });

@@ -26,8 +26,8 @@ fn export_stores(dirs: &[&Path]) -> Ended {
 fn assert_refused(dirs: &[&Path], words: &str) {
     let ended = export_stores(dirs);
     assert_eq!((ended.code, &*ended.stdout), (Some(1), ""), "{ended:?}");
-    let is_told = ended.stderr.starts_with("error: nothing was exported: ");
-    assert!(is_told && ended.stderr.contains(words), "{ended:?}");
+    let is_reported = ended.stderr.starts_with("error: nothing was exported: ");
+    assert!(is_reported && ended.stderr.contains(words), "{ended:?}");
 }
 
 fn contents(dir: &Path) -> Vec<(Option<Vec<u8>>, PathBuf)> {

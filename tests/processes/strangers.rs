@@ -199,7 +199,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
         for (name, file) in ["a", "b", "c"].iter().zip(&files) {
             let others: Vec<&str> = ["a", "b", "c"].into_iter().filter(|n| n != name).collect();
             let players = load::players(&format!("player-{round}-{name}-"), 10);
-            let book = Load::run(&cluster, &others, &players, |load| {
+            let ledger = Load::run(&cluster, &others, &players, |load| {
                 fs::write(file, secrets).expect("a cookie file");
                 let node = cluster.take(name);
                 node.signal(Signal::SIGTERM);
@@ -208,8 +208,8 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
                 cluster.wait_serving();
                 load.wait_progress();
             });
-            assert!(failures(&book).is_empty(), "{:?}", failures(&book));
-            check_totals(&book, &cluster.node(name));
+            assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+            check_totals(&ledger, &cluster.node(name));
         }
     }
     let leaked = cookie(&cluster.sandbox, "leaked", old, 0o600);
@@ -219,7 +219,7 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
 
 /// The connections send nothing, half a TLS handshake, or garbage.
 #[test]
-fn a_flood_of_strangers_keeps_nobody_out_and_takes_no_memory() {
+fn a_flood_of_unauthenticated_connections_keeps_nobody_out_and_takes_no_memory() {
     let cluster = Cluster::lenient(2);
     let a = cluster.node("a");
     let before = a.memory();

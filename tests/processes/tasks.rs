@@ -197,13 +197,13 @@ fn a_node_whose_list_is_misspelt_tells_which_nodes_run() {
     node.args(["c", "--connect", "aa"]);
     let ended = run(node, "nodes\n");
     assert_eq!(ended.stdout, "(none)\n", "{ended:?}");
-    let told = ended
+    let reported = ended
         .stderr
         .lines()
         .find(|line| line.contains("nobody else of its list"));
-    let told = told.expect("a hint");
+    let reported = reported.expect("a hint");
     for text in ["c@", "(aa)", " a@", ", b@"] {
-        assert!(told.contains(text), "{text}: {told}");
+        assert!(reported.contains(text), "{text}: {reported}");
     }
 }
 

@@ -7,7 +7,7 @@ use rexpect::session::{PtySession, spawn_with_options};
 
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{WAIT_TIMEOUT, wait_until};
 
 /// A node in its own terminal.
 struct Terminal {
@@ -29,7 +29,9 @@ impl Terminal {
         let mut command: Command = sandbox.command(PROGRAM);
         command.args(arguments).env("TERM", "xterm");
         let options = Options::new()
-            .timeout_ms(Some(u64::try_from(PATIENCE.as_millis()).expect("a minute")))
+            .timeout_ms(Some(
+                u64::try_from(WAIT_TIMEOUT.as_millis()).expect("a minute"),
+            ))
             .strip_ansi_escape_codes(true);
         let mut session =
             spawn_with_options(command, options).expect("the program starts in a terminal");

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 
 use nix::sys::signal::Signal;
 
-use super::logging::{Logging, is_node, to_file};
+use super::logging::{LoggingNode, is_node, to_file};
 use crate::support::cluster::Cluster;
 use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
@@ -75,8 +75,8 @@ fn a_node_that_could_not_hand_over_says_to_whom() {
     a.signal(Signal::SIGTERM);
     a.wait_for_end();
     let log = cluster.sandbox.log("a");
-    let told = "without handing over: no answer in time from b@";
-    assert!(log.contains(told), "{log}");
+    let reported = "without handing over: no answer in time from b@";
+    assert!(log.contains(reported), "{log}");
     cluster.cont("b");
 }
 
@@ -115,16 +115,16 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
         ("RUST_LOG", OsStr::new("info")),
         ("TOKIO_WORKER_THREADS", OsStr::new("1")),
     ];
-    let start = |name| Logging::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
+    let start = |name| LoggingNode::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
     let (mut a, _b) = (start("a"), start("b"));
     wait_until("they serve", || a.ask("key").starts_with("Ok"));
     assert_eq!(a.ask("key 3000 block"), "it blocks");
-    for told in [
+    for reported in [
         "the threads of this node do not run",
         "the threads of this node run again, after ",
         "a handler of 'sum' blocked its thread for",
     ] {
-        wait_until(told, || sandbox.log("a").contains(told));
+        wait_until(reported, || sandbox.log("a").contains(reported));
     }
 }
 

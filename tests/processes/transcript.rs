@@ -39,7 +39,7 @@ fn the_transcript_of_the_readme_holds_line_by_line() {
         node.lines("nodes"),
         [format!("app_node2@{host}"), format!("app_node3@{host}")]
     );
-    assert_eq!(node.last_words("quit"), "left");
+    assert_eq!(node.ask_to_exit("quit"), "left");
     assert!(node.wait_for_end().success());
 }
 
@@ -74,7 +74,7 @@ fn the_lines_of_the_erlang_original_can_be_pasted() {
         "7"
     );
     assert_eq!(node.ask("interface:local_players()."), "player1 7");
-    assert_eq!(node.last_words("q()."), "left");
+    assert_eq!(node.ask_to_exit("q()."), "left");
     assert!(node.wait_for_end().success());
 }
 

@@ -141,17 +141,17 @@ fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_n
     wait_until("they have met again and again", || {
         refusals(&b) >= 4 && refusals(&stranger) >= 4
     });
-    let told = |name: &str| {
+    let reported = |name: &str| {
         let log = cluster.sandbox.log(name);
         let lines = log
             .lines()
             .filter(|line| line.contains(" WARN ") && line.contains("cookie"));
         Vec::from_iter(lines.map(str::to_owned))
     };
-    let lines = told("b");
+    let lines = reported("b");
     assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines[0].contains("no link to a@"), "{lines:?}");
-    assert_eq!(told("t").len(), 1, "the stranger says it once, too");
+    assert_eq!(reported("t").len(), 1, "the stranger says it once, too");
 }
 
 #[test]

@@ -25,9 +25,9 @@ fn a_node_starts_again_after_its_cookie_and_its_data_were_mounted_anew() {
     for start in 1..=3 {
         let ended = sandbox.run(&["a"], "nodes\n");
         assert_eq!(ended.code, Some(0), "start {start}: {ended:?}");
-        let told = ended.stderr.matches("has taken that right away").count();
+        let reported = ended.stderr.matches("has taken that right away").count();
         // One message for the cookie, and one for the data directory.
-        assert_eq!(told, if start == 1 { 0 } else { 2 }, "{ended:?}");
+        assert_eq!(reported, if start == 1 { 0 } else { 2 }, "{ended:?}");
         let data = sandbox.path("run");
         let files = fs::read_dir(&data).expect("its data").count();
         assert!(files > 0, "the node has left its address");

@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, SITE, TOKEN, door, make_certificate, with_door};
+use crate::support::http::{Request, SITE, TOKEN, http_addr, make_certificate, with_http};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::skipped::skipped;
@@ -41,7 +41,7 @@ fn has(program: &str) -> bool {
 }
 
 fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
-    let response = Request::new(line).send(door(sandbox, node));
+    let response = Request::new(line).send(http_addr(sandbox, node));
     response.ok().map(|it| it.status)
 }
 
@@ -50,7 +50,7 @@ fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
     let cluster = Cluster::empty(Sandbox::lenient());
     let first = options(
         &cluster.sandbox,
-        with_door(&cluster.sandbox, cluster.spec("a")),
+        with_http(&cluster.sandbox, cluster.spec("a")),
     );
     cluster.add_all([first, cluster.spec("b")]);
     assert_eq!(cluster.node("a").ask("connect b"), "true");
@@ -59,12 +59,12 @@ fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
 }
 
 #[test]
-fn a_cluster_opens_a_door_by_itself_and_its_lines_work() {
+fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
     let cluster = Cluster::empty(Sandbox::lenient());
     let sandbox = &cluster.sandbox;
     let node = Node::start(sandbox, Spec::new("--cluster=3"));
-    let page = logged(sandbox, node.name(), "the page: http://");
-    let (addr, target) = page.split_at(page.find('/').expect("a path"));
+    let dashboard = logged(sandbox, node.name(), "the page: http://");
+    let (addr, target) = dashboard.split_at(dashboard.find('/').expect("a path"));
     let addr = addr.parse().expect("an address");
     let open = Request::new(&format!("GET {target}"))
         .without("authorization")
@@ -102,7 +102,7 @@ fn a_cluster_opens_a_door_by_itself_and_its_lines_work() {
 }
 
 #[test]
-fn a_wrong_option_of_the_door_ends_the_program_before_its_node_starts() {
+fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
     let sandbox = Sandbox::new();
     let (addr, junk) = (sandbox.addr(21580).to_string(), sandbox.path("junk"));
     fs::write(&junk, "junk").expect("a file");
@@ -137,7 +137,8 @@ fn a_wrong_option_of_the_door_ends_the_program_before_its_node_starts() {
 }
 
 #[test]
-fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log() {
+fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log()
+ {
     if !has("openssl") || !has("curl") {
         return skipped("the HTTP API with TLS", "openssl or curl is not installed");
     }
@@ -148,7 +149,7 @@ fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token
             .option("--http-key", &file("statekeeper.pem.key"))
     });
     let sandbox = &cluster.sandbox;
-    let (addr, line) = (door(sandbox, "a"), logged(sandbox, "a", "a reward: "));
+    let (addr, line) = (http_addr(sandbox, "a"), logged(sandbox, "a", "a reward: "));
     let (cert, port, ip) = (sandbox.path("statekeeper.pem"), addr.port(), addr.ip());
     let line = line.replace(&ip.to_string(), SITE);
     let line = format!(
@@ -161,7 +162,7 @@ fn with_a_certificate_the_door_speaks_tls_under_any_name_and_keeps_a_given_token
 }
 
 #[test]
-fn neither_slow_strangers_nor_many_streams_keep_others_out() {
+fn neither_slow_clients_nor_many_streams_keep_others_out() {
     const FILES: usize = 256;
     let cluster = pair(|sandbox, spec| {
         let script = sandbox.path("few-files");
@@ -171,17 +172,17 @@ fn neither_slow_strangers_nor_many_streams_keep_others_out() {
         ));
         spec.program(&script)
     });
-    let addr = door(&cluster.sandbox, "a");
+    let addr = http_addr(&cluster.sandbox, "a");
     let mut stream = Request::new("GET /servers/player/p/changes")
         .send(addr)
         .expect("a stream");
     assert!(stream.piece().expect("an event").contains("absent"));
-    let stranger = |number: usize| {
+    let slow_client = |number: usize| {
         let mut socket = TcpStream::connect(addr).expect("a connection");
         let _ = socket.write_all(&b"GET /readyz HTTP/1.1\r\nhost"[..number % 2 * 26]);
         socket
     };
-    let mut strangers = Vec::from_iter((0..FILES * 3 / 4).map(stranger));
+    let mut slow_clients = Vec::from_iter((0..FILES * 3 / 4).map(slow_client));
     let reward = Request::new("POST /servers/player/p").json(r#"{"Reward": [5]}"#);
     let answer = reward.send(addr).and_then(|mut it| it.json());
     assert_eq!(answer.expect("an answer"), json!({"Ok": 5}));
@@ -192,7 +193,7 @@ fn neither_slow_strangers_nor_many_streams_keep_others_out() {
             .contains(r#"{"points":5}"#)
     });
     assert_eq!(
-        strangers[0].read(&mut [0]).unwrap_or(0),
+        slow_clients[0].read(&mut [0]).unwrap_or(0),
         0,
         "the oldest one has made room"
     );

@@ -7,18 +7,18 @@ use std::process::{self, Command, Stdio};
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use crate::support::sandbox::{Killed, PROGRAM, Sandbox, run};
+use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
 /// An environment with an empty `/proc`. The path of its data directory is too long for a socket
 /// address.
-struct Place {
+struct NoProc {
     sandbox: Sandbox,
     data: PathBuf,
 }
 
-impl Place {
+impl NoProc {
     /// Returns None, and reports the test as skipped, if this system does not permit the mount.
     fn new() -> Option<Self> {
         let sandbox = Sandbox::new();
@@ -43,7 +43,7 @@ impl Place {
 
     /// Starts nodes that get no commands. Their lease is so long that only their guardians can
     /// report a crash.
-    fn start(&self, before: &str, arguments: &[&str], input: Stdio) -> Killed {
+    fn start(&self, before: &str, arguments: &[&str], input: Stdio) -> KillOnDrop {
         let log = File::options()
             .create(true)
             .append(true)
@@ -63,7 +63,7 @@ impl Place {
             .stdin(input)
             .stdout(Stdio::null())
             .stderr(log);
-        Killed(command.spawn().expect("the program starts"))
+        KillOnDrop(command.spawn().expect("the program starts"))
     }
 
     /// Retries a command on a node until it succeeds, and returns the answer.
@@ -106,7 +106,7 @@ fn ignores(process: i32, signal: Signal) -> bool {
 
 #[test]
 fn a_cluster_without_proc_answers_and_hears_of_a_crash_from_the_guardian() {
-    let Some(place) = Place::new() else { return };
+    let Some(place) = NoProc::new() else { return };
     let _cluster = place.start("true", &["--cluster", "3"], Stdio::piped());
     assert_eq!(place.ask("app_node2", "reward_player player1 5"), "5");
     let status = place.run(&["status"]);
@@ -121,7 +121,7 @@ fn a_cluster_without_proc_answers_and_hears_of_a_crash_from_the_guardian() {
 
 #[test]
 fn services_without_proc_find_each_other_and_ignore_what_they_were_told_to() {
-    let Some(place) = Place::new() else { return };
+    let Some(place) = NoProc::new() else { return };
     let _a = place.start("trap '' HUP", &["a"], Stdio::null());
     let _b = place.start("true", &["b", "--connect", "a"], Stdio::null());
     assert_eq!(place.ask("a", "reward_player player1 5"), "5");

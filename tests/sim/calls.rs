@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Answer, Request};
+use statekeeper::protocol::engine::{CallAnswer, Request};
 use statekeeper::protocol::part::requests;
-use statekeeper::protocol::types::{Key, Kind, RequestId};
+use statekeeper::protocol::types::{ActorKind, Key, RequestId};
 
 /// The first byte of a [`Call`]. The requests that a shard creates or parses itself begin with
 /// other bytes.
@@ -39,7 +39,7 @@ impl Sort {
     }
 
     /// The percentages of calls that read, and that fail.
-    pub fn habits(self) -> (u64, u64) {
+    pub fn call_mix(self) -> (u64, u64) {
         match self {
             Self::Ledger => (20, 3),
             Self::Board => (85, 1),
@@ -51,7 +51,7 @@ impl Sort {
 /// The key with that number. Actors of different types share names.
 pub fn key(n: usize) -> Key {
     let name = format!("k{}", n / Sort::ALL.len());
-    Key::new(Kind(Sort::of(n) as u32), name)
+    Key::new(ActorKind(Sort::of(n) as u32), name)
 }
 
 /// The shard that a key belongs to.
@@ -111,7 +111,7 @@ pub enum Extra {
         to: usize,
     },
     /// Receives the state from such a cast or call.
-    Hear(StateReport),
+    Receive(StateReport),
     /// Sets a timer, if the handler writes and its actor has no timer.
     Timer {
         after_ms: u64,
@@ -130,7 +130,7 @@ pub struct StateReport {
 
 /// The kind of a request to an actor.
 #[derive(Debug)]
-pub enum Asked {
+pub enum RequestKind {
     Call(Call),
     /// The timer's call.
     Timer,
@@ -138,7 +138,7 @@ pub enum Asked {
     Watch,
 }
 
-impl Asked {
+impl RequestKind {
     /// Parses a request, even a quarantined one.
     pub fn of(request: &Request) -> Self {
         match request
@@ -179,8 +179,8 @@ impl Reply {
     }
 
     /// The reply in an answer, if it has one.
-    pub fn of(answer: &Answer) -> Option<Self> {
-        let Answer::Reply(reply) = answer else {
+    pub fn of(answer: &CallAnswer) -> Option<Self> {
+        let CallAnswer::Reply(reply) = answer else {
             return None;
         };
         Some(Self::read(reply))

@@ -8,7 +8,7 @@ use super::cluster::{Cluster, Event};
 use super::process::{LATENCY_MAX, Leaving, Process};
 
 /// The interval between two checks for quiescence.
-const LOOK_MS: u64 = 200;
+const CHECK_INTERVAL_MS: u64 = 200;
 
 impl Cluster {
     /// Records a fault, a new view or the end of a link.
@@ -17,14 +17,14 @@ impl Cluster {
     }
 
     /// Records whether the cluster is quiescent, and if so checks the guarantees that hold then.
-    pub(super) fn look(&mut self) {
+    pub(super) fn check_quiescence(&mut self) {
         self.quiescent_since = self
             .is_quiescent()
             .then(|| self.quiescent_since.unwrap_or(self.now));
         if let Some(since) = self.quiescent_since {
             self.checker.is_quiescent(since, self.now);
         }
-        self.after(LOOK_MS, Event::Look);
+        self.after(CHECK_INTERVAL_MS, Event::CheckQuiescence);
     }
 
     fn is_quiescent(&self) -> bool {

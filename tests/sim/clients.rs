@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::engine::{Answer, Page};
+use statekeeper::protocol::engine::{CallAnswer, Page};
 use statekeeper::protocol::part::Input;
-use statekeeper::protocol::types::{Key, Kind, NodeId, RequestId};
+use statekeeper::protocol::types::{ActorKind, Key, NodeId, RequestId};
 
 use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, shard_of};
 use super::cluster::{Cluster, Event};
@@ -17,11 +17,11 @@ use super::plan::Plan;
 const WRITES_PER_KEY_MAX: usize = 28;
 
 /// The timeout of a client, in milliseconds.
-pub const PATIENCE: u64 = 1_500;
+pub const TIMEOUT_MS: u64 = 1_500;
 
 /// One attempt of an operation.
 #[derive(Clone, Debug)]
-struct Try {
+struct Attempt {
     client: usize,
     process: u64,
     call: Call,
@@ -58,7 +58,7 @@ impl Current {
 pub struct Clients {
     current: Vec<Option<Current>>,
     /// The attempts that wait for an answer.
-    tries: BTreeMap<u64, Try>,
+    tries: BTreeMap<u64, Attempt>,
     begun: BTreeMap<usize, usize>,
     /// The operations on which a handler has failed.
     pub failed: BTreeSet<OpId>,
@@ -113,17 +113,17 @@ impl Cluster {
     /// Runs a client's next step: a new operation, or a retry of its last one.
     pub fn client(&mut self, client: usize) {
         let pace = self.plan.client_pace;
-        let pause = self.dice.between(pace / 2, pace * 2);
+        let pause = self.rng.between(pace / 2, pace * 2);
         if self.clients.current[client].is_none() {
             if self.clients.stopped {
                 return;
             }
             if client >= self.plan.clients {
-                return self.go_on_with_mortal(client);
+                return self.step_mortal(client);
             }
-            let at = self.dice.between(0, self.plan.keys as u64) as usize;
-            let (reads, fails) = Sort::of(at).habits();
-            let (is_read, fails) = (self.dice.percent(reads), self.dice.percent(fails));
+            let at = self.rng.between(0, self.plan.keys as u64) as usize;
+            let (reads, fails) = Sort::of(at).call_mix();
+            let (is_read, fails) = (self.rng.percent(reads), self.rng.percent(fails));
             let begun = self.clients.begun.entry(at).or_default();
             let is_remembered = !is_read || fails || self.plan.reads_have_ids;
             if is_remembered && *begun >= WRITES_PER_KEY_MAX && self.plan.clients_retry() {
@@ -132,7 +132,7 @@ impl Cluster {
             *begun += usize::from(is_remembered);
             let op = self.clients.op();
             self.checker.begin(op, at, is_read);
-            let has_id = !self.dice.percent(self.plan.anonymous) && self.plan.clients_retry();
+            let has_id = !self.rng.percent(self.plan.anonymous) && self.plan.clients_retry();
             let id = (has_id && is_remembered).then_some(RequestId(op.into()));
             let call = Call {
                 key: at,
@@ -151,14 +151,14 @@ impl Cluster {
     /// The side effect of the next operation's handler. No timer is set after the faults have
     /// ended, so that the run need not wait for it.
     fn extra(&mut self) -> Extra {
-        if self.dice.percent(self.plan.casts) {
-            let to = self.dice.between(0, self.plan.keys as u64) as usize;
-            match self.dice.percent(50) {
+        if self.rng.percent(self.plan.casts) {
+            let to = self.rng.between(0, self.plan.keys as u64) as usize;
+            match self.rng.percent(50) {
                 true => Extra::Cast { to },
                 false => Extra::Call { to },
             }
-        } else if self.dice.percent(self.plan.timers) && !self.faults.stopped {
-            let after_ms = self.dice.between(0, 3_000);
+        } else if self.rng.percent(self.plan.timers) && !self.faults.stopped {
+            let after_ms = self.rng.between(0, 3_000);
             Extra::Timer { after_ms }
         } else {
             Extra::None
@@ -166,7 +166,7 @@ impl Cluster {
     }
 
     /// Runs the next step of a mortal key's client: write, read, delete, read.
-    fn go_on_with_mortal(&mut self, client: usize) {
+    fn step_mortal(&mut self, client: usize) {
         let at = self.plan.keys + client - self.plan.clients;
         let begun = self.clients.begun.entry(at).or_default();
         *begun += 1;
@@ -192,7 +192,7 @@ impl Cluster {
     /// Makes another attempt, at a random node.
     fn try_operation(&mut self, client: usize, pause: u64) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
-        let process = self.dice.pick(&running);
+        let process = self.rng.pick(&running);
         let token = self.clients.token();
         let Some(current) = &mut self.clients.current[client] else {
             return;
@@ -203,14 +203,14 @@ impl Cluster {
         current.tries += 1;
         current.token = Some(token);
         let (call, id) = (current.call.clone(), current.id);
-        let of = Try {
+        let of = Attempt {
             client,
             process,
             call: call.clone(),
             hint: self.hint(process, &key(call.key)),
         };
         self.clients.tries.insert(token, of);
-        self.after(PATIENCE, Event::GiveUp { client, token });
+        self.after(TIMEOUT_MS, Event::GiveUp { client, token });
         self.count("tries");
         self.ask(process, token, &call, id);
     }
@@ -258,14 +258,14 @@ impl Cluster {
             let verdict = hints::gives_up(
                 of.call.op,
                 of.hint.as_ref(),
-                self.now - PATIENCE,
+                self.now - TIMEOUT_MS,
                 self.quiescent_since,
             );
             self.checker.judge(verdict);
         }
         let key = key(of.call.key);
         self.shard(of.process, shard_of(&key), Input::Cancel { key, token });
-        self.go_on(client, true);
+        self.retry_or_give_up(client, true);
     }
 
     /// The handler has failed: the operation is not applied, and no attempt of it will be.
@@ -277,26 +277,22 @@ impl Cluster {
             // There is no retry.
             current.id = None;
         }
-        self.go_on(client, false);
+        self.retry_or_give_up(client, false);
     }
 
     /// The actor has evicted its reply, and knows only whether the operation failed.
     fn forgotten(&mut self, client: usize, op: OpId, failed: bool) {
         self.count("replies forgotten");
         if let Some(op) = self.checker.ops.get_mut(&op) {
-            op.end = if failed {
-                End::Refused
-            } else {
-                End::CarriedOut
-            };
+            op.end = if failed { End::Refused } else { End::Executed };
         }
         self.clients.current[client] = None;
         self.after(self.plan.client_pace, Event::Client(client));
     }
 
     /// Handles an attempt without a reply. `maybe`: it may have been executed anyway.
-    fn go_on(&mut self, client: usize, maybe: bool) {
-        let (enough, pause) = (self.dice.percent(10), self.dice.between(20, 300));
+    fn retry_or_give_up(&mut self, client: usize, maybe: bool) {
+        let (enough, pause) = (self.rng.percent(10), self.rng.between(20, 300));
         let stopped = self.clients.stopped;
         let Some(current) = &mut self.clients.current[client] else {
             return;
@@ -319,20 +315,20 @@ impl Cluster {
     }
 
     /// Delivers an answer to its client, if that still waits.
-    pub fn answer_client(&mut self, token: u64, answer: &Answer) {
+    pub fn answer_client(&mut self, token: u64, answer: &CallAnswer) {
         if let Some(probe) = self.clients.probes.get_mut(&token) {
             if let Some(Reply::Counted(counted)) = Reply::of(answer) {
                 *probe = Some(counted);
-            } else if *answer == Answer::Unavailable {
+            } else if *answer == CallAnswer::Unavailable {
                 self.clients.unavailable.insert(token);
             }
             return;
         }
-        let Some(Try { client, call, .. }) = self.clients.tries.remove(&token) else {
+        let Some(Attempt { client, call, .. }) = self.clients.tries.remove(&token) else {
             return;
         };
         match answer {
-            Answer::Reply(reply) => {
+            CallAnswer::Reply(reply) => {
                 let counted = match Reply::read(reply) {
                     Reply::Counted(counted) => counted,
                     Reply::Bare { failed } => return self.forgotten(client, call.op, failed),
@@ -365,33 +361,33 @@ impl Cluster {
                 }
                 self.clients.current[client] = None;
                 let pace = self.plan.client_pace;
-                let pause = self.dice.between(1, pace);
+                let pause = self.rng.between(1, pace);
                 self.after(pause, Event::Client(client));
             }
-            Answer::Overloaded
-            | Answer::Leaving
-            | Answer::NotServing
-            | Answer::Full
-            | Answer::Unavailable
-            | Answer::NotHosted => {
+            CallAnswer::Overloaded
+            | CallAnswer::Leaving
+            | CallAnswer::NotServing
+            | CallAnswer::Full
+            | CallAnswer::Unavailable
+            | CallAnswer::NotHosted => {
                 self.log(|| format!("client {client}: operation {}: {answer:?}", call.op));
-                self.go_on(client, false);
+                self.retry_or_give_up(client, false);
             }
-            Answer::Unknown => self.go_on(client, true),
-            Answer::Quarantined(_) => {
+            CallAnswer::Unknown => self.retry_or_give_up(client, true),
+            CallAnswer::Quarantined(_) => {
                 self.count("quarantined by the last node");
                 if let Some(current) = &mut self.clients.current[client] {
                     // No attempt was executed, and there is no retry.
                     (current.maybe, current.id) = (false, None);
                 }
-                self.go_on(client, false);
+                self.retry_or_give_up(client, false);
             }
-            Answer::Elsewhere(_) => self.checker.violate("a client is sent elsewhere"),
+            CallAnswer::Elsewhere(_) => self.checker.violate("a client is sent elsewhere"),
         }
     }
 
     /// Lists keys at a node, after healing.
-    pub fn list(&mut self, process: u64, shard: usize, kind: Kind, from: u64) -> u64 {
+    pub fn list(&mut self, process: u64, shard: usize, kind: ActorKind, from: u64) -> u64 {
         let token = self.clients.token();
         self.shard(
             process,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::members::{self, Memory, OnPossibleLoss};
+use statekeeper::protocol::members::{self, MembershipRecord, OnPossibleLoss};
 use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::types::{Epoch, Key, Member, NodeId, NodeName};
 
@@ -16,7 +16,7 @@ use super::invariants::Invariants;
 use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
 use super::process::Process;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// The wall-clock time of all nodes when a run begins, as Unix time in milliseconds.
 const BEGIN_MS: u64 = 1_700_000_000_000;
@@ -38,7 +38,7 @@ pub enum Event {
     /// The operator asks for some backups.
     Export,
     /// Checks whether the cluster is quiescent.
-    Look,
+    CheckQuiescence,
     Arrive(Arrival),
     Dialled {
         process: u64,
@@ -77,7 +77,7 @@ pub enum Event {
         shard: usize,
     },
     /// A death notice: a witness reports that an incarnation has ended.
-    Obituary {
+    DeathNotice {
         process: u64,
         of: NodeId,
     },
@@ -88,7 +88,7 @@ pub enum Event {
     },
     Fault,
     /// A fault ends.
-    Mend(Mend),
+    FaultEnd(FaultEnd),
     /// A process that has left ends.
     Depart(u64),
     /// One end of the connection has closed it.
@@ -97,7 +97,7 @@ pub enum Event {
 
 /// The end of a fault.
 #[derive(Clone, Debug)]
-pub enum Mend {
+pub enum FaultEnd {
     Partition(Vec<(Place, Place)>),
     Boot(Place),
     Forget(NodeName),
@@ -105,7 +105,7 @@ pub enum Mend {
     ForgetStore(NodeName),
     AcceptLoss(u64),
     SlowNetwork,
-    Quick(u64),
+    SlowNode(u64),
 }
 
 #[derive(Debug)]
@@ -125,9 +125,9 @@ pub struct Cluster {
     pub now: u64,
     pub(super) sequence: u64,
     pub(super) events: BTreeMap<(u64, u64), Event>,
-    pub dice: Dice,
+    pub rng: Rng,
     /// A second RNG, for passivations and other choices that must not disturb the first.
-    pub(super) naps: Dice,
+    pub(super) side_rng: Rng,
     pub plan: Plan,
     pub network: Network,
     pub processes: BTreeMap<u64, Process>,
@@ -135,7 +135,7 @@ pub struct Cluster {
     /// The last incarnation at each place.
     pub incarnations: BTreeMap<Place, u64>,
     /// The membership record at each place.
-    pub files: BTreeMap<Place, Memory>,
+    pub files: BTreeMap<Place, MembershipRecord>,
     /// The store at each place.
     pub disks: BTreeMap<Place, Disk>,
     /// Whether a store was lost, swapped or full, or an operator or an operator's option may have
@@ -163,14 +163,14 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(seed: u64, planted: Planted, traced: bool) -> Self {
-        let mut dice = Dice::new(seed);
-        let mut plan = Plan::new(&mut dice, planted);
+        let mut rng = Rng::new(seed);
+        let mut plan = Plan::new(&mut rng, planted);
         // From a separate RNG, so that these choices do not change the remainder of the plan.
-        let mut naps = Dice::new(seed ^ 0x7e570f);
-        plan.passivations = naps.pick(&PASSIVATION_PERCENTS).unwrap_or_default();
-        plan.casts = if naps.percent(30) { 30 } else { 0 };
-        plan.timers = if naps.percent(30) { 50 } else { 0 };
-        plan.has_watchers = naps.percent(25);
+        let mut side_rng = Rng::new(seed ^ 0x7e570f);
+        plan.passivations = side_rng.pick(&PASSIVATION_PERCENTS).unwrap_or_default();
+        plan.casts = if side_rng.percent(30) { 30 } else { 0 };
+        plan.timers = if side_rng.percent(30) { 50 } else { 0 };
+        plan.has_watchers = side_rng.percent(25);
         plan.has_exports = seed % 16 == 3;
         if seed % 4 == 2 {
             plan.anonymous = 60;
@@ -186,7 +186,7 @@ impl Cluster {
             plan.keeps_files = true;
         }
         if seed % 8 == 1 {
-            plan.naps = 60;
+            plan.pauses = 60;
         }
         plan.has_frontends = seed % 8 == 6;
         if seed.is_multiple_of(2) {
@@ -197,8 +197,8 @@ impl Cluster {
             now: 0,
             sequence: 0,
             events: BTreeMap::new(),
-            dice,
-            naps,
+            rng,
+            side_rng,
             network: Network::new(),
             processes: BTreeMap::new(),
             next_process: 1,
@@ -275,7 +275,7 @@ impl Cluster {
                 let now_ms = self.wall_clock_ms();
                 for shard in 0..SHARDS {
                     self.shard(p, shard, Input::Tick { now_ms });
-                    self.doze(p, shard);
+                    self.offer_passivation(p, shard);
                     self.move_actors(p, shard);
                 }
                 self.sample_memory(p);
@@ -286,7 +286,7 @@ impl Cluster {
             Event::Follow(p) => self.follow(p),
             Event::Disk(p) => self.write_disk(p),
             Event::Export => self.export(),
-            Event::Look => self.look(),
+            Event::CheckQuiescence => self.check_quiescence(),
             Event::Arrive(arrival) => {
                 if let Some((to, from, payload)) = self.network.arrive(arrival) {
                     self.receive(&to, from, payload);
@@ -329,14 +329,14 @@ impl Cluster {
                 instance,
             } => self.run_server(process, key, instance),
             Event::Flush { process, shard } => self.flush(process, shard),
-            Event::Obituary { process, of } => {
+            Event::DeathNotice { process, of } => {
                 self.log_fault(|| format!("process {process} hears that {of} is dead"));
                 self.members(process, members::Input::Died(of));
             }
             Event::Client(client) => self.client(client),
             Event::GiveUp { client, token } => self.give_up(client, token),
             Event::Fault => self.fault(),
-            Event::Mend(mend) => self.mend(mend),
+            Event::FaultEnd(fault) => self.end_fault(fault),
             Event::Depart(p) => {
                 self.close_disk(p);
                 self.processes.remove(&p);
@@ -381,14 +381,14 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::Follow(process)
         | Event::Disk(process)
         | Event::Flush { process, .. }
-        | Event::Obituary { process, .. } => Some(*process),
+        | Event::DeathNotice { process, .. } => Some(*process),
         Event::Arrive(_)
         | Event::Client(_)
         | Event::GiveUp { .. }
         | Event::Export
-        | Event::Look
+        | Event::CheckQuiescence
         | Event::Fault
-        | Event::Mend(_)
+        | Event::FaultEnd(_)
         | Event::Depart(_)
         | Event::Close(_) => None,
     }

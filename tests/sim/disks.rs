@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use statekeeper::protocol::disks::{
-    Checkpoint, Compaction, Effect, Found, Input, Manifest, StoreInfo,
+    Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary,
 };
-use statekeeper::protocol::engine::{CheckpointEnd, Records, RecoveredRecords};
-use statekeeper::protocol::types::{Epoch, Key, Kind, StoreId};
+use statekeeper::protocol::engine::{CheckpointEnd, RecordSink, RecoveredRecords};
+use statekeeper::protocol::types::{ActorKind, Epoch, Key, StoreId};
 use statekeeper::protocol::{SHARDS, members, part};
 
 use super::calls::shard_of;
@@ -59,10 +59,10 @@ impl Disk {
     }
 
     /// Loses some of the entries that are not fsynced.
-    pub fn lose_power(&mut self, dice: u64) {
+    pub fn lose_power(&mut self, random: u64) {
         let unsynced = (self.log.len() - self.synced) as u64;
         self.log
-            .truncate(self.synced + (dice % (unsynced + 1)) as usize);
+            .truncate(self.synced + (random % (unsynced + 1)) as usize);
     }
 
     /// Opens the store, and returns what a process finds in it.
@@ -86,13 +86,13 @@ impl Disk {
         (self.synced, self.has_refused) = (1, false);
     }
 
-    fn found(&self) -> Found {
+    fn found(&self) -> StoreSummary {
         let purged =
             |log: &Vec<Entry>| last_manifest(log).map_or(Epoch(0), |manifest| manifest.purged);
-        let mut found = Found {
+        let mut found = StoreSummary {
             has_refused: self.has_refused,
             previous: self.previous.iter().map(purged).min(),
-            ..Found::default()
+            ..StoreSummary::default()
         };
         for entry in &self.log {
             match entry {
@@ -137,13 +137,13 @@ fn recovered(log: &[Entry]) -> Vec<RecoveredRecords> {
 /// A batch. One record fills it, so that a shard often needs several.
 struct Batch(Vec<Entry>);
 
-impl Records for Batch {
-    fn put(&mut self, kind: Kind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
+impl RecordSink for Batch {
+    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
         let key = Key::new(kind, name);
         self.0.push(Entry::Record(key, gen_, ver, data.to_vec()));
     }
 
-    fn remove(&mut self, kind: Kind, name: &str) {
+    fn remove(&mut self, kind: ActorKind, name: &str) {
         self.0.push(Entry::Removal(Key::new(kind, name)));
     }
 
@@ -166,7 +166,7 @@ pub struct Writer {
     recovered: Vec<RecoveredRecords>,
     /// The recovered records of each previous store.
     previous: Vec<Vec<RecoveredRecords>>,
-    is_busy: bool,
+    is_scheduled: bool,
 }
 
 impl Writer {
@@ -184,7 +184,7 @@ struct RunningCheckpoint {
     /// The shards that have begun the checkpoint, and the outcome of each that has finished.
     shards: BTreeMap<usize, Option<CheckpointEnd>>,
     /// Whether the manifest is written, and only the fsync is left.
-    is_noted: bool,
+    has_manifest: bool,
 }
 
 impl Cluster {
@@ -196,7 +196,7 @@ impl Cluster {
         match effect {
             Effect::Read | Effect::Clear { .. } | Effect::Checkpoint(_) => {
                 process.writer.orders.push_back(effect);
-                if !std::mem::replace(&mut process.writer.is_busy, true) {
+                if !std::mem::replace(&mut process.writer.is_scheduled, true) {
                     // The inputs that the membership gave the shards earlier arrive first.
                     self.pass(p, Event::Disk(p));
                 }
@@ -233,7 +233,7 @@ impl Cluster {
                 disk.and_modify(|disk| disk.has_refused = true);
                 self.count("stalled disks");
             }
-            Effect::AwaitQuiet | Effect::End(_) => {
+            Effect::AwaitDrained | Effect::End(_) => {
                 self.checker.violate("a node stops without being asked to")
             }
         }
@@ -249,7 +249,7 @@ impl Cluster {
             true => self.continue_checkpoint(p, place),
             false => match process.writer.orders.pop_front() {
                 Some(order) => self.begin_order(p, place, order),
-                None => return process.writer.is_busy = false,
+                None => return process.writer.is_scheduled = false,
             },
         };
         if let Some(answer) = answer {
@@ -258,7 +258,7 @@ impl Cluster {
         let Some(process) = self.processes.get(&p) else {
             return;
         };
-        let lag = self.dice.between(0, self.disks[&place].lag + 1);
+        let lag = self.rng.between(0, self.disks[&place].lag + 1);
         let delay = lag.max(process.passed.saturating_sub(self.now) + 1);
         self.after(delay, Event::Disk(p));
     }
@@ -270,12 +270,12 @@ impl Cluster {
         };
         let (place, last) = (process.place, process.writer.last_checkpoint.take());
         let Some(mut checkpoint) = last else { return };
-        let noted = self.disks[&place]
+        let recorded = self.disks[&place]
             .manifest()
             .map_or(0, |manifest| manifest.changes);
         (checkpoint.number, checkpoint.manifest.changes) = (
             checkpoint.number + 1,
-            checkpoint.manifest.changes.max(noted),
+            checkpoint.manifest.changes.max(recorded),
         );
         let mut answer = self.begin_order(p, place, Effect::Checkpoint(Box::new(checkpoint)));
         while answer.is_none() {
@@ -327,7 +327,7 @@ impl Cluster {
             checkpoint: *checkpoint,
             began: self.now,
             shards: BTreeMap::new(),
-            is_noted: false,
+            has_manifest: false,
         });
         None
     }
@@ -364,7 +364,7 @@ impl Cluster {
         let ends: Vec<CheckpointEnd> = shards.values().flatten().copied().collect();
         let holds = ends.iter().any(|end| end.oldest_held.is_some());
         let written = checkpoint.written(writer.has_records, holds);
-        if !std::mem::replace(&mut in_progress.is_noted, true) {
+        if !std::mem::replace(&mut in_progress.has_manifest, true) {
             disk.log.push(Entry::Manifest(written.manifest));
             writer.in_progress = Some(in_progress);
             return None;
@@ -375,14 +375,14 @@ impl Cluster {
         let has_ended = |(compaction, _): &mut (Compaction, usize)| {
             compaction.ends_with(in_progress.checkpoint.number, &ends)
         };
-        let rewritten = writer.compaction.take_if(has_ended);
-        disk.log.drain(..rewritten.map_or(0, |(_, first)| first));
+        let compacted = writer.compaction.take_if(has_ended);
+        disk.log.drain(..compacted.map_or(0, |(_, first)| first));
         (disk.synced, disk.complete) = (
             disk.log.len(),
             (in_progress.checkpoint.incarnation, in_progress.began),
         );
         writer.has_records = false;
-        if rewritten.is_some() {
+        if compacted.is_some() {
             self.count("compactions");
         }
         Some(Input::Written(Box::new(written)))

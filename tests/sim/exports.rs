@@ -4,7 +4,7 @@
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::{Page, Selection};
 use statekeeper::protocol::part::Input;
-use statekeeper::protocol::types::Kind;
+use statekeeper::protocol::types::ActorKind;
 
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
@@ -21,12 +21,12 @@ impl Cluster {
         }
         self.after(EVERY_MS, Event::Export);
         let running: Vec<u64> = self.processes.keys().copied().collect();
-        let Some(process) = self.naps.pick(&running) else {
+        let Some(process) = self.side_rng.pick(&running) else {
             return;
         };
         let (token, shard) = (
             self.clients.token(),
-            self.naps.between(0, SHARDS as u64) as usize,
+            self.side_rng.between(0, SHARDS as u64) as usize,
         );
         self.checker.export_begins(
             token,
@@ -38,7 +38,7 @@ impl Cluster {
             shard,
             Input::List {
                 token,
-                kind: Kind(0),
+                kind: ActorKind(0),
                 from: 0,
                 selection,
             },

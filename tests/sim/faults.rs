@@ -4,7 +4,7 @@
 use statekeeper::protocol::members::Status;
 use statekeeper::protocol::types::NodeId;
 
-use super::cluster::{Cluster, Event, Mend};
+use super::cluster::{Cluster, Event, FaultEnd};
 use super::network::{Payload, Place};
 use super::process::{Leaving, Process};
 
@@ -27,21 +27,21 @@ impl Cluster {
             return;
         }
         let pace = self.plan.fault_pace;
-        let next = self.dice.between(pace / 2, pace * 2);
+        let next = self.rng.between(pace / 2, pace * 2);
         self.after(next, Event::Fault);
-        let doomed = self.processes.values().any(|p| p.doom.is_some());
+        let doomed = self.processes.values().any(|p| p.steps_to_crash.is_some());
         let is_quiescent =
             self.checker.losses.is_none() && self.network.is_whole() && self.is_synced();
         if self.plan.gentle && (doomed || !is_quiescent) {
             return;
         }
-        if !self.plan.gentle && self.dice.percent(5) {
+        if !self.plan.gentle && self.rng.percent(5) {
             return self.disaster();
         }
-        if self.plan.naps > 0 && self.dice.percent(self.plan.naps) {
+        if self.plan.pauses > 0 && self.rng.percent(self.plan.pauses) {
             return self.pause();
         }
-        match self.dice.between(0, 100) {
+        match self.rng.between(0, 100) {
             0..=9 => self.crash(),
             10..=19 => self.crash_midway(),
             20..=24 if self.plan.shares_machines => self.lose_machine(),
@@ -90,23 +90,23 @@ impl Cluster {
     fn victim(&mut self) -> Option<u64> {
         let (running, members) = self.members_running();
         let stays = |p: &u64| {
-            self.processes
-                .get(p)
-                .is_some_and(|process| process.leaving == Leaving::No && process.doom.is_none())
+            self.processes.get(p).is_some_and(|process| {
+                process.leaving == Leaving::No && process.steps_to_crash.is_none()
+            })
         };
         let staying = running.iter().filter(|p| stays(p)).count();
         // Sometimes the majority is lost at once, and the survivors wait for the others.
-        let reckless = !self.plan.gentle && self.dice.percent(4);
+        let reckless = !self.plan.gentle && self.rng.percent(4);
         if staying * 2 < members + 2 && !reckless {
             return None;
         }
-        self.dice.pick(&running)
+        self.rng.pick(&running)
     }
 
     /// Crashes a process now.
     fn crash(&mut self) {
         if let Some(p) = self.victim() {
-            self.strike(p);
+            self.crash_process(p);
         }
     }
 
@@ -122,22 +122,23 @@ impl Cluster {
             running.into_iter().partition(|p| machine(p) == lost);
         if 2 * others.len() > members {
             self.count("machines lost");
-            lost.into_iter().for_each(|p| self.strike(p));
+            lost.into_iter().for_each(|p| self.crash_process(p));
         }
     }
 
     /// Crashes a process in the middle of its work, a few steps from now.
     fn crash_midway(&mut self) {
-        let (victim, steps) = (self.victim(), self.dice.between(0, 60) as u32);
+        let (victim, steps) = (self.victim(), self.rng.between(0, 60) as u32);
         if let Some(process) = victim.and_then(|p| self.processes.get_mut(&p)) {
-            process.doom.get_or_insert(steps);
+            process.steps_to_crash.get_or_insert(steps);
         }
     }
 
     /// Called before each action of a process. Returns whether the process crashes instead.
     pub(super) fn dies_first(&mut self, p: u64) -> bool {
         let Some(Process {
-            doom: Some(steps), ..
+            steps_to_crash: Some(steps),
+            ..
         }) = self.processes.get_mut(&p)
         else {
             return false;
@@ -147,33 +148,33 @@ impl Cluster {
             return false;
         }
         self.count("crashes midway");
-        self.strike(p);
+        self.crash_process(p);
         true
     }
 
     /// Kills a process, and schedules the consequences: death notices, the operator's action, and a
     /// new incarnation.
-    fn strike(&mut self, p: u64) {
+    fn crash_process(&mut self, p: u64) {
         let members = self.latest().map_or(0, |p| p.members.view().members.len());
         let Some(process) = self.processes.get(&p) else {
             return;
         };
         let (place, id) = (process.place, process.id().clone());
-        let silent = self.dice.percent(25);
+        let silent = self.rng.percent(25);
         self.count("crashes");
         self.kill(p, silent);
         self.checker.losses.gone(&id);
-        if self.dice.percent(self.plan.witnessed) {
+        if self.rng.percent(self.plan.witnessed) {
             self.announce(&id);
         }
-        if self.dice.percent(10) && members > 2 {
+        if self.rng.percent(10) && members > 2 {
             // The machine is gone for good, and the operator forgets the node.
-            let delay = self.dice.between(2_500, 6_000);
-            self.after(delay, Event::Mend(Mend::Forget(id.name.clone())));
-            self.after(delay + 10_000, Event::Mend(Mend::Boot(place)));
+            let delay = self.rng.between(2_500, 6_000);
+            self.after(delay, Event::FaultEnd(FaultEnd::Forget(id.name.clone())));
+            self.after(delay + 10_000, Event::FaultEnd(FaultEnd::Boot(place)));
         } else {
-            let delay = self.dice.between(100, 6_000);
-            self.after(delay, Event::Mend(Mend::Boot(place)));
+            let delay = self.rng.between(100, 6_000);
+            self.after(delay, Event::FaultEnd(FaultEnd::Boot(place)));
         }
     }
 
@@ -182,11 +183,11 @@ impl Cluster {
         self.count("deaths witnessed");
         let others: Vec<u64> = self.processes.keys().copied().collect();
         for process in others {
-            let (hears, late) = (self.dice.percent(80), self.dice.percent(30));
-            let delay = self.dice.between(0, if late { 4_000 } else { 20 });
+            let (hears, late) = (self.rng.percent(80), self.rng.percent(30));
+            let delay = self.rng.between(0, if late { 4_000 } else { 20 });
             if hears {
                 let of = id.clone();
-                self.after(delay, Event::Obituary { process, of });
+                self.after(delay, Event::DeathNotice { process, of });
             }
         }
     }
@@ -194,7 +195,7 @@ impl Cluster {
     /// One node is partitioned, and all others restart meanwhile.
     fn disaster(&mut self) {
         let places = self.places();
-        let Some(survivor) = self.dice.pick(&places) else {
+        let Some(survivor) = self.rng.pick(&places) else {
             return;
         };
         self.count("disasters");
@@ -209,15 +210,15 @@ impl Cluster {
             let (number, id) = (process.number, process.id().clone());
             self.kill(number, false);
             self.checker.losses.gone(&id);
-            let delay = self.dice.between(50, 1_500);
-            self.after(delay, Event::Mend(Mend::Boot(place)));
+            let delay = self.rng.between(50, 1_500);
+            self.after(delay, Event::FaultEnd(FaultEnd::Boot(place)));
         }
     }
 
     fn drop_links(&mut self) {
         self.count("links dropped");
         for link in self.network.all() {
-            if self.dice.percent(40) {
+            if self.rng.percent(40) {
                 self.hang_up(link);
             }
         }
@@ -233,22 +234,22 @@ impl Cluster {
         for (a, b) in &pairs {
             self.network.partition(*a, *b);
         }
-        let delay = self.dice.between(200, 8_000);
-        self.after(delay, Event::Mend(Mend::Partition(pairs)));
+        let delay = self.rng.between(200, 8_000);
+        self.after(delay, Event::FaultEnd(FaultEnd::Partition(pairs)));
     }
 
     /// Partitions some nodes from the others.
     fn isolate(&mut self) {
         let places = self.places();
         let (some, others): (Vec<Place>, Vec<Place>) = {
-            let one = self.dice.pick(&places);
+            let one = self.rng.pick(&places);
             let few = self.plan.gentle;
             places
                 .into_iter()
                 .partition(|p| Some(*p) == one || !few && p % 2 == 0)
         };
         // In both directions, or in only one (an asymmetric partition).
-        let ways = self.dice.pick(&[3, 3, 1, 2]).unwrap_or(3);
+        let ways = self.rng.pick(&[3, 3, 1, 2]).unwrap_or(3);
         let between = |a: &Place, b: &Place| [(*a, *b), (*b, *a)];
         let pairs = some
             .iter()
@@ -263,11 +264,11 @@ impl Cluster {
     /// Partitions two nodes from each other, in both directions or in one.
     fn partition_pair(&mut self) {
         let places = self.places();
-        let (Some(a), Some(b)) = (self.dice.pick(&places), self.dice.pick(&places)) else {
+        let (Some(a), Some(b)) = (self.rng.pick(&places), self.rng.pick(&places)) else {
             return;
         };
         if a != b {
-            let pairs = if self.dice.percent(30) {
+            let pairs = if self.rng.percent(30) {
                 vec![(a, b)]
             } else {
                 vec![(a, b), (b, a)]
@@ -280,7 +281,7 @@ impl Cluster {
     /// and the process reads what arrived meanwhile.
     fn pause(&mut self) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
-        let (Some(p), time) = (self.dice.pick(&running), self.dice.between(100, 5_000)) else {
+        let (Some(p), time) = (self.rng.pick(&running), self.rng.between(100, 5_000)) else {
             return;
         };
         self.count("pauses");
@@ -295,7 +296,7 @@ impl Cluster {
     /// Delays the messages between the components of one node.
     fn slow_node(&mut self) {
         let running: Vec<u64> = self.processes.keys().copied().collect();
-        let (Some(p), latency) = (self.dice.pick(&running), self.dice.between(10, 300)) else {
+        let (Some(p), latency) = (self.rng.pick(&running), self.rng.between(10, 300)) else {
             return;
         };
         self.count("slow nodes");
@@ -303,16 +304,16 @@ impl Cluster {
         if let Some(process) = self.processes.get_mut(&p) {
             process.latency = latency;
         }
-        let delay = self.dice.between(500, 5_000);
-        self.after(delay, Event::Mend(Mend::Quick(p)));
+        let delay = self.rng.between(500, 5_000);
+        self.after(delay, Event::FaultEnd(FaultEnd::SlowNode(p)));
     }
 
     fn slow_down(&mut self) {
         self.count("slow networks");
         self.log_fault(|| "the network is slow".to_owned());
-        self.network.weather.delay_max = self.dice.pick(&[20, 100, 400]).unwrap_or(20);
-        let delay = self.dice.between(500, 5_000);
-        self.after(delay, Event::Mend(Mend::SlowNetwork));
+        self.network.conditions.delay_max = self.rng.pick(&[20, 100, 400]).unwrap_or(20);
+        let delay = self.rng.between(500, 5_000);
+        self.after(delay, Event::FaultEnd(FaultEnd::SlowNetwork));
     }
 
     pub(super) fn someone_leaves(&mut self) {
@@ -320,7 +321,7 @@ impl Cluster {
         if running.len() < members || members < 2 {
             return;
         }
-        let Some(p) = self.dice.pick(&running) else {
+        let Some(p) = self.rng.pick(&running) else {
             return;
         };
         let Some(process) = self.processes.get(&p) else {
@@ -334,8 +335,8 @@ impl Cluster {
         let place = process.place;
         self.count("leaves");
         self.leave(p);
-        let delay = self.dice.between(8_000, 15_000);
-        self.after(delay, Event::Mend(Mend::Boot(place)));
+        let delay = self.rng.between(8_000, 15_000);
+        self.after(delay, Event::FaultEnd(FaultEnd::Boot(place)));
     }
 
     pub(super) fn someone_comes(&mut self) {
@@ -347,7 +348,7 @@ impl Cluster {
         let free: Vec<Place> = (0..PLACES)
             .filter(|place| self.at(*place).is_none())
             .collect();
-        if let Some(place) = self.dice.pick(&free)
+        if let Some(place) = self.rng.pick(&free)
             && !self.incarnations.contains_key(&place)
         {
             self.count("joins");
@@ -355,9 +356,9 @@ impl Cluster {
         }
     }
 
-    pub fn mend(&mut self, mend: Mend) {
-        match mend {
-            Mend::Partition(pairs) => {
+    pub fn end_fault(&mut self, end_fault: FaultEnd) {
+        match end_fault {
+            FaultEnd::Partition(pairs) => {
                 self.log_fault(|| format!("heal {pairs:?}"));
                 for (a, b) in pairs {
                     for arrival in self.network.heal(a, b) {
@@ -365,38 +366,40 @@ impl Cluster {
                     }
                 }
             }
-            Mend::Boot(place) => {
+            FaultEnd::Boot(place) => {
                 if self.at(place).is_none() {
                     self.boot(place);
                 } else if self.at(place).is_some_and(|p| p.leaving != Leaving::No) {
-                    self.after(2_000, Event::Mend(Mend::Boot(place)));
+                    self.after(2_000, Event::FaultEnd(FaultEnd::Boot(place)));
                 }
             }
-            Mend::Forget(name) => {
+            FaultEnd::Forget(name) => {
                 if self.processes.values().all(|p| p.id().name != name) {
                     self.forget(&name);
                 }
             }
-            Mend::ForgetStore(name) => {
+            FaultEnd::ForgetStore(name) => {
                 let is_awaited = |p: &Process| p.members.waiting_for().contains(&name);
                 if self.processes.values().any(is_awaited) {
                     self.forget(&name);
                 }
             }
             // With all stores present, the nodes need no operator.
-            Mend::AcceptLoss(p) if self.plan.has_disks && !self.may_need_operator() => {
+            FaultEnd::AcceptLoss(p) if self.plan.has_disks && !self.may_need_operator() => {
                 self.processes
                     .entry(p)
                     .and_modify(|it| it.is_noticed = false);
             }
-            Mend::AcceptLoss(p) => {
+            FaultEnd::AcceptLoss(p) => {
                 if let Some(process) = self.processes.get_mut(&p) {
                     process.is_noticed = false;
                     self.accept_loss(p);
                 }
             }
-            Mend::SlowNetwork => self.network.weather.delay_max = self.plan.weather.delay_max,
-            Mend::Quick(p) => {
+            FaultEnd::SlowNetwork => {
+                self.network.conditions.delay_max = self.plan.conditions.delay_max
+            }
+            FaultEnd::SlowNode(p) => {
                 if let Some(process) = self.processes.get_mut(&p) {
                     process.latency = 0;
                 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::members::{self, Memory};
+use statekeeper::protocol::members::{self, MembershipRecord};
 use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::{disks, part};
 
@@ -13,13 +13,13 @@ use super::cluster::Cluster;
 use super::disks::Disk;
 use super::invariants::Seen;
 use super::network::Place;
-use super::run::{picture, wait};
+use super::run::{describe, wait};
 
 /// The interval between two steps of the clients.
 const STEP: u64 = 20;
 
 /// The timeout of a client.
-const PATIENCE: u64 = 700;
+const TIMEOUT_MS: u64 = 700;
 
 /// For how long an unanswered deletion may still be executed.
 const LATE: u64 = 15_000;
@@ -31,9 +31,9 @@ pub struct Run {
     pub swaps_stores: bool,
     /// An earlier state of each store, and of each membership record, which is not fsynced.
     pub copies: BTreeMap<Place, Disk>,
-    pub files: BTreeMap<Place, Memory>,
+    pub files: BTreeMap<Place, MembershipRecord>,
     /// When the disk fault at a place ends.
-    pub mends: Vec<(u64, Place)>,
+    pub disk_fault_ends: Vec<(u64, Place)>,
     clients: Vec<Client>,
     /// States that clients have read, and that have not reached the disks yet.
     unwritten: Vec<Unwritten>,
@@ -104,7 +104,7 @@ impl Run {
             swaps_stores: false,
             copies: BTreeMap::new(),
             files: BTreeMap::new(),
-            mends: Vec::new(),
+            disk_fault_ends: Vec::new(),
             clients: (0..keys).map(Client::new).collect(),
             unwritten: Vec::new(),
             whole_at: 0,
@@ -120,7 +120,7 @@ impl Run {
         wait(cluster, 60_000, "the cluster does not form", |it| {
             it.is_healed()
         })?;
-        cluster.network.weather = plan.weather;
+        cluster.network.conditions = plan.conditions;
         Ok(())
     }
 
@@ -129,10 +129,10 @@ impl Run {
     pub fn heal(&mut self) -> Result<(), String> {
         let cluster = &mut self.cluster;
         cluster.log_fault(|| "all faults end".to_owned());
-        self.mends.clear();
+        self.disk_fault_ends.clear();
         let disks = cluster.disks.values_mut();
         disks.for_each(|disk| (disk.is_full, disk.lag) = (false, 5));
-        cluster.mend_all();
+        cluster.end_all_faults();
         // Paused nodes resume, and the failure detector notices silent ones.
         let resumed = cluster.processes.values().map(|it| it.paused_until).max();
         let paused = resumed.unwrap_or(0).saturating_sub(cluster.now);
@@ -141,8 +141,8 @@ impl Run {
         while !self.idle(5_000, is_whole)? {
             rounds += 1;
             if rounds >= 24 {
-                let picture = picture(&self.cluster);
-                return Err(format!("the cluster does not heal: {picture}"));
+                let description = describe(&self.cluster);
+                return Err(format!("the cluster does not heal: {description}"));
             }
             if rounds >= 4 && self.cluster.may_need_operator() {
                 self.cluster.forget_the_awaited();
@@ -164,8 +164,8 @@ impl Run {
         }
         while let Some(key) = self.clients.iter().position(|it| it.read_at < since) {
             if self.cluster.now > since + 20_000 {
-                let picture = picture(&self.cluster);
-                return Err(format!("disks: key {key} is not served: {picture}"));
+                let description = describe(&self.cluster);
+                return Err(format!("disks: key {key} is not served: {description}"));
             }
             for client in self.clients.iter_mut().filter(|it| it.read_at < since) {
                 if let Doing::Pauses(until) = &mut client.doing {
@@ -184,7 +184,7 @@ impl Run {
             self.step()?;
             for at in 0..self.clients.len() {
                 if !matches!(self.clients[at].doing, Doing::Pauses(_)) {
-                    self.go_on(at);
+                    self.step_client(at);
                 }
             }
         }
@@ -205,7 +205,7 @@ impl Run {
         let end = self.cluster.now + time;
         while self.cluster.now < end && !until(&self.cluster) {
             self.step()?;
-            (0..self.clients.len()).for_each(|client| self.go_on(client));
+            (0..self.clients.len()).for_each(|client| self.step_client(client));
         }
         Ok(())
     }
@@ -216,7 +216,10 @@ impl Run {
         if let Some(violation) = cluster.checker.violations.first() {
             return Err(violation.clone());
         }
-        for (_, place) in self.mends.extract_if(.., |(at, _)| *at <= cluster.now) {
+        for (_, place) in self
+            .disk_fault_ends
+            .extract_if(.., |(at, _)| *at <= cluster.now)
+        {
             let disk = cluster.disks.entry(place);
             disk.and_modify(|disk| (disk.is_full, disk.lag) = (false, 5));
         }
@@ -231,14 +234,14 @@ impl Run {
         Ok(())
     }
 
-    fn go_on(&mut self, at: usize) {
+    fn step_client(&mut self, at: usize) {
         let cluster = &mut self.cluster;
         // The last keys are rarely changed, so that stale copies of them remain.
-        let pause = cluster.now + cluster.dice.between(1, 100 << (at % 8 / 2 * 2));
+        let pause = cluster.now + cluster.rng.between(1, 100 << (at % 8 / 2 * 2));
         let doing = std::mem::replace(&mut self.clients[at].doing, Doing::Pauses(pause));
         self.clients[at].doing = match doing {
             Doing::Pauses(until) if until <= cluster.now => self.ask(at),
-            Doing::Waits(asked) => self.look_at(at, asked),
+            Doing::Waits(asked) => self.check_answer(at, asked),
             Doing::AwaitsDurable(p, seen) => {
                 match cluster.processes.get_mut(&p).map(|it| it.is_durable.take()) {
                     Some(None) => Some(Doing::AwaitsDurable(p, seen)),
@@ -258,8 +261,8 @@ impl Run {
     fn ask(&mut self, at: usize) -> Option<Doing> {
         let (cluster, client) = (&mut self.cluster, &mut self.clients[at]);
         let running: Vec<u64> = cluster.processes.keys().copied().collect();
-        let process = cluster.dice.pick(&running)?;
-        let deletes = !client.reads_next && at % 2 == 1 && cluster.dice.percent(40);
+        let process = cluster.rng.pick(&running)?;
+        let deletes = !client.reads_next && at % 2 == 1 && cluster.rng.percent(40);
         let call = Call {
             is_read: client.reads_next,
             deletes,
@@ -280,7 +283,7 @@ impl Run {
         }))
     }
 
-    fn look_at(&mut self, at: usize, asked: Asked) -> Option<Doing> {
+    fn check_answer(&mut self, at: usize, asked: Asked) -> Option<Doing> {
         let is_free = |client: &Client| !matches!(client.doing, Doing::AwaitsDurable(..));
         // A node with a memory budget needs its single durability wait for itself.
         let may_await_durable = !self.swaps_stores
@@ -295,7 +298,7 @@ impl Run {
                 client.reads_next = !asked.call.is_read;
                 return None;
             }
-            if cluster.now < asked.at + PATIENCE {
+            if cluster.now < asked.at + TIMEOUT_MS {
                 return Some(Doing::Waits(asked));
             }
             let (key, token) = (key(at), asked.token);
@@ -362,7 +365,7 @@ impl Run {
                 changes: None,
             });
         }
-        (may_await_durable && cluster.dice.percent(30)).then(|| {
+        (may_await_durable && cluster.rng.percent(30)).then(|| {
             let durable = disks::Input::Durable { since: asked.epoch };
             cluster.members(asked.process, members::Input::Disk(durable));
             Doing::AwaitsDurable(asked.process, seen)

@@ -1,6 +1,6 @@
 //! Starts and kills simulated processes, and opens and closes their connections.
 
-use statekeeper::protocol::members::{self, Memory};
+use statekeeper::protocol::members::{self, MembershipRecord};
 use statekeeper::protocol::part::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
@@ -30,13 +30,13 @@ impl Cluster {
         });
         let number = self.next_process;
         self.next_process += 1;
-        let (seed, offset) = (self.dice.next_u64(), self.dice.between(0, 100_000));
-        let clock = (offset, self.plan.rate(&mut self.dice));
+        let (seed, offset) = (self.rng.next_u64(), self.rng.between(0, 100_000));
+        let clock = (offset, self.plan.rate(&mut self.rng));
         self.log(|| format!("boot {}", me.id));
         if self.silent.remove(&place) {
             self.reset_links(place);
         }
-        let mut memory = Memory::default();
+        let mut memory = MembershipRecord::default();
         if self.plan.keeps_files {
             memory = self.files.get(&place).cloned().unwrap_or_default();
         }
@@ -49,9 +49,9 @@ impl Cluster {
         if self.plan.has_disks {
             let disk = self.disks.entry(place);
             let store = disk.or_insert_with(|| Disk::new(StoreId(seed))).open();
-            self.has_stalled |= store.found.has_refused;
+            self.has_stalled |= store.summary.has_refused;
             let mut members = process.members.with_store(store);
-            members = members.with_patience(self.plan.store_timeout);
+            members = members.with_store_timeout(self.plan.store_timeout);
             if let Some(limit) = self.plan.give_up_after {
                 members = members.with_give_up_after(limit);
             }
@@ -59,7 +59,7 @@ impl Cluster {
         }
         self.processes.insert(number, process);
         self.pace_members(number);
-        let delay = self.dice.between(0, TICK_MS);
+        let delay = self.rng.between(0, TICK_MS);
         self.after(delay, Event::ShardsTick(number));
         number
     }
@@ -121,7 +121,7 @@ impl Cluster {
             stale.extend(of_place.map(|(peer, link)| (process.number, *link, peer.clone())));
         }
         for (process, link, peer) in stale {
-            let delay = self.dice.between(1, 500);
+            let delay = self.rng.between(1, 500);
             self.after(
                 delay,
                 Event::LinkDown {
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     pub(super) fn dial(&mut self, p: u64, place: Place, name: Option<NodeName>) {
-        let delay = self.dice.between(1, 20);
+        let delay = self.rng.between(1, 20);
         if let Some(process) = self.processes.get_mut(&p)
             && process.place != place
             && process.dialling.insert(place)
@@ -188,7 +188,7 @@ impl Cluster {
             .network
             .connect(end(p, here, &mine.id), end(number, place, &theirs.id));
         for (at, peer) in [(p, theirs), (number, mine)] {
-            let delay = self.dice.between(1, 5);
+            let delay = self.rng.between(1, 5);
             let Some(process) = self.processes.get_mut(&at) else {
                 continue;
             };
@@ -224,7 +224,7 @@ impl Cluster {
         self.disturb();
         let open = self.network.is_open(a.place, b.place);
         for (end, other) in [(&a, &b), (&b, &a)] {
-            let delay = self.dice.between(1, 10) + if open { 0 } else { 3_000 };
+            let delay = self.rng.between(1, 10) + if open { 0 } else { 3_000 };
             self.after(
                 delay,
                 Event::LinkDown {
@@ -261,9 +261,7 @@ impl Cluster {
         else {
             return;
         };
-        let sent = self
-            .network
-            .send(self.now, link, p, payload, &mut self.dice);
+        let sent = self.network.send(self.now, link, p, payload, &mut self.rng);
         for (at, arrival) in sent.into_iter().flatten() {
             self.after(at - self.now, Event::Arrive(arrival));
         }
@@ -293,7 +291,7 @@ impl Cluster {
                 self.record_leavers(to.process, &from, &msg);
                 self.members(to.process, members::Input::Message { from, msg });
             }
-            Payload::Frame(frame) => self.take_in(to.process, &from, frame),
+            Payload::Frame(frame) => self.receive_frame(to.process, &from, frame),
         }
     }
 

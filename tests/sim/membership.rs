@@ -4,7 +4,7 @@ use statekeeper::protocol::members::{self, Status};
 use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::NodeId;
 
-use super::cluster::{Cluster, Event, Mend, ToMembers};
+use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
 use super::network::{Payload, Place};
 use super::process::{ALL, Barrier, Leaving, Process};
 
@@ -47,8 +47,8 @@ impl Cluster {
         let refuses = process.members.status(now) == Status::Refusing;
         let alone = process.members.status(now) == Status::Alone;
         if refuses && !std::mem::replace(&mut process.is_noticed, true) {
-            let delay = self.dice.between(500, 10_000);
-            self.after(delay, Event::Mend(Mend::AcceptLoss(p)));
+            let delay = self.rng.between(500, 10_000);
+            self.after(delay, Event::FaultEnd(FaultEnd::AcceptLoss(p)));
         }
         if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
             self.tell_shards(p, &Input::Refuse);
@@ -154,14 +154,14 @@ impl Cluster {
             members::Effect::Remember(memory) => {
                 self.files.insert(process.place, memory);
             }
-            members::Effect::Founded { former } => {
+            members::Effect::Bootstrapped { former } => {
                 let (id, line) = (process.id().clone(), process.members.view().cluster);
                 self.log(|| format!("{id} bootstraps {line} after {former:?}"));
                 self.count("clusters bootstrapped");
                 if let Some(before) = self.checker.line.replace(line) {
                     // No store of the former cluster is left, so the new one has no open loss to report.
                     let on_disk = &mut self.checker.on_disk;
-                    (on_disk.told_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
+                    (on_disk.reported_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
                     // A node that the others voted out has no data that they lacked.
                     let latest = self.checker.latest(before);
                     let knows = |other: &&Process| {
@@ -176,10 +176,10 @@ impl Cluster {
                         self.checker.violate(wrong);
                     }
                     self.count("clusters lost");
-                    self.checker.founded(line);
+                    self.checker.bootstrapped(line);
                     self.checker.losses.given_up();
                     // The node reports that it starts empty.
-                    self.checker.losses.is_told = true;
+                    self.checker.losses.is_reported = true;
                 }
             }
             members::Effect::Dial { name, addr } => {
@@ -251,11 +251,11 @@ impl Cluster {
                 let view = self.processes[&p].members.view().clone();
                 // See `Install`: what the node witnessed in later views says nothing about the view
                 // of this report.
-                self.checker.on_disk.told_at = Some(self.now);
+                self.checker.on_disk.reported_at = Some(self.now);
                 if view.epoch == epoch && !self.plan.has_disks {
-                    self.checker.tells_loss(&id, &view, &nodes);
+                    self.checker.reports_loss(&id, &view, &nodes);
                 } else {
-                    self.checker.losses.is_told = true;
+                    self.checker.losses.is_reported = true;
                 }
             }
         }

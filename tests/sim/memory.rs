@@ -9,7 +9,7 @@ use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::{SHARDS, disks};
 
-use super::cluster::{Cluster, Event, Mend};
+use super::cluster::{Cluster, Event, FaultEnd};
 use super::ledger::{Run, is_whole};
 use super::network::Place;
 use super::process::Process;
@@ -33,36 +33,36 @@ pub struct Pressure {
 /// One run without disks. In every third one, all other faults are injected as well.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = new_cluster(seed, planted, traced);
-    let end = play(&mut cluster, seed.is_multiple_of(3));
+    let end = simulate(&mut cluster, seed.is_multiple_of(3));
     judged(cluster, end)
 }
 
 /// One run with disks.
 pub fn run_with_disks(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut run = Run::new(new_cluster(seed, planted, traced), KEYS);
-    let end = play_with_disks(&mut run);
+    let end = simulate_with_disks(&mut run);
     judged(run.cluster, end)
 }
 
 fn new_cluster(seed: u64, planted: Planted, traced: bool) -> Cluster {
     let mut cluster = Cluster::new(seed, planted, traced);
-    let (plan, dice) = (&mut cluster.plan, &mut cluster.naps);
-    plan.nodes = plan.backups + dice.between(2, 5) as usize;
+    let (plan, rng) = (&mut cluster.plan, &mut cluster.side_rng);
+    plan.nodes = plan.backups + rng.between(2, 5) as usize;
     (plan.has_budgets, plan.keeps_files, plan.listed) = (true, true, plan.nodes);
     (plan.by_number, plan.has_frontends) = (false, false);
     (plan.has_watchers, plan.has_exports) = (false, false);
-    plan.passivations = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
-    plan.moves = dice.pick(&[0, 0, 5]).unwrap_or_default();
+    plan.passivations = rng.pick(&[0, 5, 30, 30]).unwrap_or_default();
+    plan.moves = rng.pick(&[0, 0, 5]).unwrap_or_default();
     cluster
 }
 
-fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
+fn simulate(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
     run::form(cluster)?;
     cluster.run_until(cluster.now + 3_000);
     cluster.fill_up();
     if has_faults {
         cluster.after(500, Event::Fault);
-        cluster.network.weather = cluster.plan.weather.clone();
+        cluster.network.conditions = cluster.plan.conditions.clone();
     }
     for _ in 0..=cluster.plan.backups {
         let Some(lost) = cluster.lose_one() else {
@@ -71,7 +71,7 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
         if !has_faults {
             compare_reports(cluster)?;
         }
-        let pause = cluster.dice.between(100, 4_000);
+        let pause = cluster.rng.between(100, 4_000);
         cluster.run_until(cluster.now + pause);
         let place = cluster.replace(lost);
         let end = cluster.now + ADMISSION_MAX;
@@ -81,7 +81,7 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
         let most = ADMISSION_MAX * if may_wait || has_faults { 5 } else { 1 };
         wait(cluster, most, "a degraded cluster admits nobody", is_in)?;
         let is_early = cluster.count_admission(place);
-        let pause = cluster.dice.between(0, 3_000);
+        let pause = cluster.rng.between(0, 3_000);
         cluster.run_until(cluster.now + pause);
         if is_early && cluster.is_healed() {
             cluster.count("clusters that a newcomer has healed");
@@ -93,17 +93,17 @@ fn play(cluster: &mut Cluster, has_faults: bool) -> Result<(), String> {
 
 /// If the original nodes report the latest loss, the newcomers must report it too.
 fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
-    cluster.checker.losses.tellers.clear();
+    cluster.checker.losses.reporters.clear();
     let is_evicted = |cluster: &mut Cluster| {
         let mut all = cluster.processes.values();
         all.all(|it| it.members.view().members.len() == cluster.processes.len())
     };
     wait(cluster, ADMISSION_MAX, "the lost node stays", is_evicted)?;
-    let has_told = |it: &&Process| cluster.checker.losses.tellers.contains(it.id());
+    let has_reported = |it: &&Process| cluster.checker.losses.reporters.contains(it.id());
     let is_old = |it: &&Process| it.number <= cluster.plan.nodes as u64;
     let (old, new): (Vec<_>, Vec<_>) = cluster.processes.values().partition(is_old);
-    if !old.is_empty() && old.iter().all(has_told) {
-        if let Some(silent) = new.iter().find(|it| !has_told(it)) {
+    if !old.is_empty() && old.iter().all(has_reported) {
+        if let Some(silent) = new.iter().find(|it| !has_reported(it)) {
             return Err(format!("possible loss: {} does not report it", silent.id()));
         }
         cluster.count("losses that all report");
@@ -111,16 +111,16 @@ fn compare_reports(cluster: &mut Cluster) -> Result<(), String> {
     Ok(())
 }
 
-fn play_with_disks(run: &mut Run) -> Result<(), String> {
+fn simulate_with_disks(run: &mut Run) -> Result<(), String> {
     let pass = |run: &mut Run, most| {
-        let time = run.cluster.dice.between(0, most);
+        let time = run.cluster.rng.between(0, most);
         run.pass(time)
     };
     run.form()?;
     run.pass(3_000)?;
     run.cluster.fill_up();
     let mut has_replaced_store = false;
-    for _ in 0..run.cluster.plan.backups as u64 + run.cluster.dice.between(1, 3) {
+    for _ in 0..run.cluster.plan.backups as u64 + run.cluster.rng.between(1, 3) {
         let Some(lost) = run.cluster.lose_one() else {
             break;
         };
@@ -129,18 +129,18 @@ fn play_with_disks(run: &mut Run) -> Result<(), String> {
         run.pass_until(ADMISSION_MAX, |it| it.has_admitted(place))?;
         let is_early = run.cluster.count_admission(place);
         has_replaced_store |= is_early && place == lost;
-        if run.cluster.dice.percent(30) {
+        if run.cluster.rng.percent(30) {
             let until = run.cluster.now + 4_000;
             run.lag(place, until);
         }
         pass(run, 3_000)?;
-        if run.cluster.dice.percent(20) {
+        if run.cluster.rng.percent(20) {
             run.lose_power();
             pass(run, 8_000)?;
         }
     }
     run.cluster.budgets.clear();
-    run.cluster.mend_all();
+    run.cluster.end_all_faults();
     run.idle(4_000, |_| false)?;
     if has_replaced_store && !run.idle(20_000, is_whole)? {
         run.cluster.count("waits for a replaced store");
@@ -160,7 +160,7 @@ impl Cluster {
     fn fill_up(&mut self) {
         self.log_fault(|| "the memory is full".to_owned());
         for process in self.processes.values() {
-            let more = self.dice.pick(&[0, 0, 0, 1, KEYS]).unwrap_or_default();
+            let more = self.rng.pick(&[0, 0, 0, 1, KEYS]).unwrap_or_default();
             self.budgets.insert(process.place, process.records() + more);
         }
     }
@@ -168,15 +168,15 @@ impl Cluster {
     /// Kills a node, which restarts at the latest when the faults end. Returns its place.
     fn lose_one(&mut self) -> Option<Place> {
         let running = Vec::from_iter(self.processes.keys().copied());
-        let p = self.dice.pick(&running)?;
+        let p = self.rng.pick(&running)?;
         let (id, place) = (self.processes[&p].id().clone(), self.processes[&p].place);
-        let (loses_power, dice) = (self.dice.percent(30), self.dice.next_u64());
+        let (loses_power, random) = (self.rng.percent(30), self.rng.next_u64());
         self.kill(p, loses_power);
         self.checker.losses.gone(&id);
         if let Some(disk) = self.disks.get_mut(&place).filter(|_| loses_power) {
-            disk.lose_power(dice);
+            disk.lose_power(random);
         }
-        self.after(1_000_000, Event::Mend(Mend::Boot(place)));
+        self.after(1_000_000, Event::FaultEnd(FaultEnd::Boot(place)));
         Some(place)
     }
 
@@ -184,11 +184,11 @@ impl Cluster {
     /// memory. Returns its place.
     fn replace(&mut self, lost: Place) -> Place {
         let new = (0..).find(|place| !self.incarnations.contains_key(place));
-        let place = new.filter(|_| self.dice.percent(60)).unwrap_or(lost);
-        if self.dice.percent(40) {
+        let place = new.filter(|_| self.rng.percent(60)).unwrap_or(lost);
+        if self.rng.percent(40) {
             self.budgets.insert(place, 1);
         }
-        self.mend(Mend::Boot(place));
+        self.end_fault(FaultEnd::Boot(place));
         place
     }
 
@@ -224,7 +224,7 @@ impl Cluster {
                 .get(&it.place)
                 .is_some_and(|max| it.records() >= *max)
         };
-        let (me, hears) = (&self.processes[&p], self.naps.percent(40));
+        let (me, hears) = (&self.processes[&p], self.side_rng.percent(40));
         let refuses = |it: &&Process| match hears || it.number == p {
             true => is_full(it) && me.members.view().contains(it.id()),
             false => me.pressure.refusing.contains(it.id()),

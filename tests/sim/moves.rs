@@ -5,17 +5,17 @@ use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::part::Input;
 
 use super::cluster::Cluster;
-use super::run::{Counts, Failure, judged, play};
+use super::run::{Counts, Failure, judged, simulate};
 
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
-    let (plan, dice) = (&mut cluster.plan, &mut cluster.naps);
-    plan.moves = dice.pick(&[5, 20, 60]).unwrap_or_default();
-    if dice.percent(70) {
+    let (plan, rng) = (&mut cluster.plan, &mut cluster.side_rng);
+    plan.moves = rng.pick(&[5, 20, 60]).unwrap_or_default();
+    if rng.percent(70) {
         (plan.casts, plan.timers, plan.has_watchers) = (30, 50, true);
     }
-    let end = play(&mut cluster);
+    let end = simulate(&mut cluster);
     judged(cluster, end)
 }
 
@@ -27,8 +27,8 @@ impl Cluster {
         };
         let members = Vec::from_iter(process.members.view().ids().cloned());
         for (key, gen_) in process.shards[shard].owned() {
-            let target = self.naps.pick(&members);
-            if let Some(to) = target.filter(|_| self.naps.percent(self.plan.moves)) {
+            let target = self.side_rng.pick(&members);
+            if let Some(to) = target.filter(|_| self.side_rng.percent(self.plan.moves)) {
                 let key = key.clone();
                 self.shard(p, shard, Input::Move { key, gen_, to });
             }

@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use statekeeper::protocol::engine::{Copied, Msg};
 use statekeeper::protocol::members;
-use statekeeper::protocol::part::{FRAME_BYTES, FrameWriter, Head, Read};
+use statekeeper::protocol::part::{FRAME_BYTES, FrameHead, FrameMessage, FrameWriter};
 use statekeeper::protocol::types::{ClusterId, Key, NodeId};
 
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// The address of a process.
 pub type Place = usize;
@@ -33,7 +33,7 @@ pub enum Payload {
 pub struct Frame {
     pub shard: usize,
     pub cluster: ClusterId,
-    pub head: Head,
+    pub head: FrameHead,
     pub page: Page,
 }
 
@@ -70,7 +70,7 @@ impl FrameWriter for Page {
 
 impl Page {
     /// What the receiver reads.
-    pub fn read(&self) -> impl Iterator<Item = Result<Read<'_>, String>> {
+    pub fn read(&self) -> impl Iterator<Item = Result<FrameMessage<'_>, String>> {
         self.0.iter().map(|msg| {
             let is_hold = matches!(msg, Msg::Hold { .. });
             Ok(match msg {
@@ -93,9 +93,9 @@ impl Page {
                         ver,
                         data,
                     };
-                    Read::Copy(key.borrowed(), copied)
+                    FrameMessage::Copy(key.borrowed(), copied)
                 }
-                other => Read::Other(other.clone()),
+                other => FrameMessage::Other(other.clone()),
             })
         })
     }
@@ -103,7 +103,7 @@ impl Page {
 
 /// The network conditions: delay, loss, duplication and reordering of single messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Weather {
+pub struct Conditions {
     /// The longest delay of a message, in milliseconds.
     pub delay_max: u64,
     /// How many of a thousand messages are lost, and how many are duplicated.
@@ -113,7 +113,7 @@ pub struct Weather {
     reordered: bool,
 }
 
-impl Weather {
+impl Conditions {
     pub const RELIABLE: Self = Self {
         delay_max: 5,
         lost: 0,
@@ -121,12 +121,12 @@ impl Weather {
         reordered: false,
     };
 
-    pub fn stormy(dice: &mut Dice) -> Self {
+    pub fn lossy(rng: &mut Rng) -> Self {
         Self {
-            delay_max: dice.pick(&[5, 30, 150]).unwrap_or_default(),
-            lost: dice.pick(&[0, 5, 30, 100]).unwrap_or_default(),
-            doubled: dice.pick(&[0, 20, 200]).unwrap_or_default(),
-            reordered: dice.percent(70),
+            delay_max: rng.pick(&[5, 30, 150]).unwrap_or_default(),
+            lost: rng.pick(&[0, 5, 30, 100]).unwrap_or_default(),
+            doubled: rng.pick(&[0, 20, 200]).unwrap_or_default(),
+            reordered: rng.percent(70),
         }
     }
 }
@@ -165,7 +165,7 @@ pub struct Network {
     next: LinkId,
     /// The directed pairs of places that are partitioned.
     partitions: BTreeSet<(Place, Place)>,
-    pub weather: Weather,
+    pub conditions: Conditions,
     /// When the last message sent so far arrives, not counting duplicates.
     busy_until: u64,
 }
@@ -176,7 +176,7 @@ impl Network {
             links: BTreeMap::new(),
             next: 1,
             partitions: BTreeSet::new(),
-            weather: Weather::RELIABLE,
+            conditions: Conditions::RELIABLE,
             busy_until: 0,
         }
     }
@@ -197,8 +197,8 @@ impl Network {
     /// Whether each message arrives promptly, with no slow one ahead of it.
     pub fn is_quiescent(&self, now: u64) -> bool {
         self.is_whole()
-            && self.weather == Weather::RELIABLE
-            && self.busy_until <= now + Weather::RELIABLE.delay_max
+            && self.conditions == Conditions::RELIABLE
+            && self.busy_until <= now + Conditions::RELIABLE.delay_max
     }
 
     /// Whether a connection is still open.
@@ -287,18 +287,18 @@ impl Network {
         id: LinkId,
         process: u64,
         payload: Payload,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> [Option<(u64, Arrival)>; 2] {
         let Some(link) = self.links.get_mut(&id) else {
             return [None, None];
         };
-        let Weather {
+        let Conditions {
             delay_max,
             lost,
             doubled,
             reordered,
-        } = self.weather;
-        if lost > 0 && dice.between(0, 1_000) < lost {
+        } = self.conditions;
+        if lost > 0 && rng.between(0, 1_000) < lost {
             return [None, None];
         }
         let end = usize::from(link.ends[0].process == process);
@@ -307,16 +307,16 @@ impl Network {
             end,
             payload,
         };
-        let twin = (doubled > 0 && dice.between(0, 1_000) < doubled)
-            .then(|| (now + 1 + dice.between(0, 1_000), arrival(payload.clone())));
-        let mut at = now + 1 + dice.between(0, delay_max);
+        let duplicate = (doubled > 0 && rng.between(0, 1_000) < doubled)
+            .then(|| (now + 1 + rng.between(0, 1_000), arrival(payload.clone())));
+        let mut at = now + 1 + rng.between(0, delay_max);
         if !reordered {
             let last = link.last.entry((end, payload.lane())).or_default();
             at = at.max(*last);
             *last = at;
         }
         self.busy_until = self.busy_until.max(at);
-        [Some((at, arrival(payload))), twin]
+        [Some((at, arrival(payload))), duplicate]
     }
 
     /// A message reaches its end. Returns receiver, sender and payload, or None if it is lost or

@@ -8,8 +8,8 @@ use statekeeper::protocol::members;
 use statekeeper::protocol::part::Input;
 use statekeeper::protocol::types::{ClusterId, NodeName};
 
-use super::cluster::{Cluster, Event, Mend, ToMembers};
-use super::network::Weather;
+use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
+use super::network::Conditions;
 use super::process::{ALL, Leaving, Process};
 
 impl Cluster {
@@ -94,20 +94,20 @@ impl Cluster {
     }
 
     /// Ends all faults at once. Nodes that are down restart.
-    pub fn mend_all(&mut self) {
+    pub fn end_all_faults(&mut self) {
         self.faults.stopped = true;
         let all = take(&mut self.events).into_iter();
-        let (mends, others) = all.partition(|(_, event)| matches!(event, Event::Mend(_)));
+        let (fault_ends, others) = all.partition(|(_, event)| matches!(event, Event::FaultEnd(_)));
         self.events = others;
-        for event in mends.into_values() {
+        for event in fault_ends.into_values() {
             self.happen(event);
         }
         for pair in self.network.partitions() {
-            self.mend(Mend::Partition(vec![pair]));
+            self.end_fault(FaultEnd::Partition(vec![pair]));
         }
-        self.network.weather = Weather::RELIABLE;
+        self.network.conditions = Conditions::RELIABLE;
         for process in self.processes.values_mut() {
-            process.doom = None;
+            process.steps_to_crash = None;
         }
     }
 }

@@ -8,43 +8,43 @@ use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::types::Millis;
 
-use super::cluster::{Cluster, Event, Mend};
+use super::cluster::{Cluster, Event, FaultEnd};
 use super::faults::PLACES;
 use super::ledger::{Run, is_whole};
-use super::network::{Place, Weather};
-use super::run::{Counts, Failure, judged, picture};
+use super::network::{Conditions, Place};
+use super::run::{Counts, Failure, describe, judged};
 
 /// How many keys there are.
 const KEYS: usize = 12;
 
 /// The timeout for a single missing store in most runs, in place of a minute.
-const SHORT_MINUTE: Millis = Millis(5_000);
+const SHORT_STORE_TIMEOUT: Millis = Millis(5_000);
 
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
-    let (plan, dice) = (&mut cluster.plan, &mut cluster.dice);
-    (plan.backups, plan.nodes) = match dice.between(0, 10) {
+    let (plan, rng) = (&mut cluster.plan, &mut cluster.rng);
+    (plan.backups, plan.nodes) = match rng.between(0, 10) {
         0 => (2, 7),
         1 => (1, 7),
         2 | 3 => (1, 6),
         _ => (1, 5),
     };
-    plan.passivations = dice.pick(&[0, 5, 30, 30]).unwrap_or_default();
-    plan.on_possible_loss = match dice.percent(15) {
+    plan.passivations = rng.pick(&[0, 5, 30, 30]).unwrap_or_default();
+    plan.on_possible_loss = match rng.percent(15) {
         true => OnPossibleLoss::Refuse,
         false => OnPossibleLoss::Continue,
     };
-    if !dice.percent(3) {
-        plan.store_timeout = SHORT_MINUTE;
+    if !rng.percent(3) {
+        plan.store_timeout = SHORT_STORE_TIMEOUT;
     }
-    plan.give_up_after = dice.percent(10).then_some(Millis(7_000));
+    plan.give_up_after = rng.percent(10).then_some(Millis(7_000));
     let mut outages = Outages {
-        has_operator: dice.percent(20),
+        has_operator: rng.percent(20),
         returns: Vec::new(),
         run: Run::new(cluster, KEYS),
     };
-    let end = outages.play();
+    let end = outages.simulate();
     judged(outages.run.cluster, end)
 }
 
@@ -57,14 +57,14 @@ struct Outages {
 }
 
 impl Outages {
-    fn play(&mut self) -> Result<(), String> {
+    fn simulate(&mut self) -> Result<(), String> {
         self.run.form()?;
         self.pass(1_500, 3_000)?;
-        if self.run.cluster.dice.percent(12) {
+        if self.run.cluster.rng.percent(12) {
             self.lose_one_for_good()?;
         } else {
             self.outage()?;
-            if self.run.cluster.dice.percent(30) {
+            if self.run.cluster.rng.percent(30) {
                 self.pass(0, 3_000)?;
                 self.outage()?;
             }
@@ -75,35 +75,35 @@ impl Outages {
 
     /// Too many nodes go away, and return.
     fn outage(&mut self) -> Result<(), String> {
-        if self.run.cluster.dice.percent(50) {
+        if self.run.cluster.rng.percent(50) {
             self.change_members();
             self.await_views()?;
         }
         let cluster = &mut self.run.cluster;
-        for _ in 0..=cluster.plan.backups + usize::from(cluster.dice.percent(15)) {
+        for _ in 0..=cluster.plan.backups + usize::from(cluster.rng.percent(15)) {
             self.take_away();
-            match self.run.cluster.dice.between(0, 6) {
+            match self.run.cluster.rng.between(0, 6) {
                 0 => self.pass(0, 1_000)?,
                 1 => self.await_views()?,
                 _ => {}
             }
         }
-        let is_stormy = self.run.cluster.dice.percent(60);
-        let mut faults_left = if is_stormy { 4 } else { 0 };
+        let has_more_faults = self.run.cluster.rng.percent(60);
+        let mut faults_left = if has_more_faults { 4 } else { 0 };
         while let Some((at, place)) = self.returns.iter().copied().min() {
             let cluster = &mut self.run.cluster;
             let (left, pause) = (
                 at.saturating_sub(cluster.now),
-                cluster.dice.between(200, 6_000),
+                cluster.rng.between(200, 6_000),
             );
             self.run.pass(left.min(pause))?;
             if pause < left {
                 self.operate();
             } else {
                 self.returns.retain(|it| *it != (at, place));
-                self.run.cluster.mend(Mend::Boot(place));
+                self.run.cluster.end_fault(FaultEnd::Boot(place));
             }
-            if faults_left > 0 && self.run.cluster.dice.percent(50) {
+            if faults_left > 0 && self.run.cluster.rng.percent(50) {
                 faults_left -= 1;
                 match pause < left {
                     true => self.further_fault(),
@@ -125,7 +125,7 @@ impl Outages {
         self.run.pass_until(20_000, is_durable)?;
         let cluster = &mut self.run.cluster;
         let is_owed = is_durable(cluster);
-        let first = cluster.dice.between(0, cluster.plan.nodes as u64) as usize;
+        let first = cluster.rng.between(0, cluster.plan.nodes as u64) as usize;
         let places = (first..=first + cluster.plan.backups).map(|it| it % cluster.plan.nodes);
         let places = Vec::from_iter(places);
         places.iter().for_each(|place| self.kill(*place));
@@ -134,16 +134,16 @@ impl Outages {
             self.run.cluster.boot(*place);
         }
         let cluster = &mut self.run.cluster;
-        cluster.network.weather = Weather::RELIABLE;
+        cluster.network.conditions = Conditions::RELIABLE;
         let timeout = cluster.plan.store_timeout.0 + 30_000;
         self.run.pass_until(timeout, is_whole)?;
         if is_whole(&self.run.cluster) {
             self.run.cluster.count("stores that stay away");
             self.run.read_all()?;
         } else if is_owed && !self.run.cluster.may_need_operator() {
-            let picture = picture(&self.run.cluster);
+            let description = describe(&self.run.cluster);
             return Err(format!(
-                "keys wait for one store beyond its minute: {picture}"
+                "keys wait for one store beyond its minute: {description}"
             ));
         }
         self.run.cluster.boot(places[0]);
@@ -166,7 +166,7 @@ impl Outages {
         self.run.cluster.count("losses that stay open");
         self.run.idle(1_500, |_| false)?;
         self.run.cluster.someone_comes();
-        if self.run.cluster.dice.percent(50) {
+        if self.run.cluster.rng.percent(50) {
             self.run.lose_power();
         }
         self.run.heal()?;
@@ -181,7 +181,7 @@ impl Outages {
             ));
         }
         let running = Vec::from_iter(cluster.processes.keys().copied());
-        let p = cluster.dice.pick(&running).unwrap_or_default();
+        let p = cluster.rng.pick(&running).unwrap_or_default();
         cluster.accept_loss(p);
         match self
             .run
@@ -190,7 +190,7 @@ impl Outages {
             true => Ok(()),
             false => Err(format!(
                 "an accepted loss is reported: {}",
-                picture(&self.run.cluster)
+                describe(&self.run.cluster)
             )),
         }
     }
@@ -198,16 +198,16 @@ impl Outages {
     /// A node joins, leaves or restarts.
     fn change_members(&mut self) {
         let cluster = &mut self.run.cluster;
-        match cluster.dice.between(0, 3) {
+        match cluster.rng.between(0, 3) {
             0 => cluster.someone_comes(),
             1 => cluster.someone_leaves(),
             _ => {
-                let delay = cluster.dice.between(10, 1_000);
+                let delay = cluster.rng.between(10, 1_000);
                 if let Some(place) = self.somebody() {
                     self.kill(place);
                     self.run
                         .cluster
-                        .after(delay, Event::Mend(Mend::Boot(place)));
+                        .after(delay, Event::FaultEnd(FaultEnd::Boot(place)));
                 }
             }
         }
@@ -217,12 +217,10 @@ impl Outages {
     fn take_away(&mut self) {
         let Some(place) = self.somebody() else { return };
         let cluster = &mut self.run.cluster;
-        let time = cluster
-            .dice
-            .between(2_000, 3 * cluster.plan.store_timeout.0);
+        let time = cluster.rng.between(2_000, 3 * cluster.plan.store_timeout.0);
         let until = cluster.now + time;
         self.returns.push((until, place));
-        match cluster.dice.between(0, 4) {
+        match cluster.rng.between(0, 4) {
             0 => {
                 cluster.log_fault(|| format!("the node at {place} is paused until {until}"));
                 let there = cluster
@@ -238,14 +236,14 @@ impl Outages {
                 pairs
                     .iter()
                     .for_each(|(a, b)| cluster.network.partition(*a, *b));
-                cluster.after(time, Event::Mend(Mend::Partition(pairs)));
+                cluster.after(time, Event::FaultEnd(FaultEnd::Partition(pairs)));
             }
             _ => self.kill(place),
         }
     }
 
     fn further_fault(&mut self) {
-        match self.run.cluster.dice.between(0, 8) {
+        match self.run.cluster.rng.between(0, 8) {
             0 | 1 => self.take_away(),
             2 | 3 => self.run.lose_power(),
             4 => {
@@ -261,9 +259,9 @@ impl Outages {
     fn fail_at_return(&mut self, place: Place) -> Result<(), String> {
         self.await_views()?;
         let cluster = &mut self.run.cluster;
-        if cluster.dice.percent(50) {
+        if cluster.rng.percent(50) {
             cluster.count("deaths at the return");
-            let again = cluster.now + cluster.dice.between(100, 8_000);
+            let again = cluster.now + cluster.rng.between(100, 8_000);
             self.returns.push((again, place));
             self.kill(place);
         } else {
@@ -280,10 +278,10 @@ impl Outages {
             .values()
             .filter(|it| it.paused_until < cluster.now && !it.members.waits().is_empty());
         let waiting = Vec::from_iter(waiting.map(|it| it.number));
-        let Some(p) = cluster.dice.pick(&waiting).filter(|_| self.has_operator) else {
+        let Some(p) = cluster.rng.pick(&waiting).filter(|_| self.has_operator) else {
             return;
         };
-        if cluster.dice.percent(50) {
+        if cluster.rng.percent(50) {
             cluster.accept_loss(p);
         } else {
             cluster.count("missing nodes forgotten");
@@ -296,7 +294,7 @@ impl Outages {
         let cluster = &mut self.run.cluster;
         let places = cluster.processes.values().map(|it| it.place);
         let is_there = |place: &Place| self.returns.iter().all(|(_, away)| away != place);
-        cluster.dice.pick(&Vec::from_iter(places.filter(is_there)))
+        cluster.rng.pick(&Vec::from_iter(places.filter(is_there)))
     }
 
     /// Kills the process at that place. Sometimes its machine also loses power.
@@ -305,28 +303,28 @@ impl Outages {
         let Some(p) = cluster.at(place).map(|it| it.number) else {
             return;
         };
-        let (loses_power, dice) = (cluster.dice.percent(50), cluster.dice.next_u64());
+        let (loses_power, random) = (cluster.rng.percent(50), cluster.rng.next_u64());
         cluster.kill(p, loses_power);
         if loses_power {
             cluster
                 .disks
                 .entry(place)
-                .and_modify(|it| it.lose_power(dice));
+                .and_modify(|it| it.lose_power(random));
         }
     }
 
     /// Lets the clients work until some nodes have installed a view, and perhaps a moment longer.
     fn await_views(&mut self) -> Result<(), String> {
         let views = |cluster: &Cluster| cluster.counts.get("views installed").copied();
-        let wanted = views(&self.run.cluster).unwrap_or(0) + self.run.cluster.dice.between(1, 10);
+        let wanted = views(&self.run.cluster).unwrap_or(0) + self.run.cluster.rng.between(1, 10);
         self.run.pass_until(4_000, |it| views(it) >= Some(wanted))?;
-        let most = self.run.cluster.dice.pick(&[0, 60, 600]);
+        let most = self.run.cluster.rng.pick(&[0, 60, 600]);
         self.pass(0, most.unwrap_or_default())
     }
 
     /// Lets the clients work for a random time between these bounds.
     fn pass(&mut self, least: u64, most: u64) -> Result<(), String> {
-        let time = self.run.cluster.dice.between(least, most);
+        let time = self.run.cluster.rng.between(least, most);
         self.run.pass(time)
     }
 }

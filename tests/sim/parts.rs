@@ -3,8 +3,8 @@
 
 use std::mem::{replace, take};
 
-use statekeeper::protocol::engine::{Answer, Msg, Progress};
-use statekeeper::protocol::part::{Arrived, Deadline, Effect, Input, Leased, OpenLinks, Shard};
+use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg};
+use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Shard, ShardFrame};
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
 use statekeeper::protocol::{SHARDS, members};
 
@@ -42,7 +42,7 @@ impl Cluster {
         (0..SHARDS).for_each(|shard| self.tell_shard(p, shard, input.clone()));
     }
 
-    fn tell_members(&mut self, process: u64, item: ToMembers) {
+    fn send_to_membership(&mut self, process: u64, item: ToMembers) {
         self.pass(process, Event::ToMembers { process, item });
     }
 
@@ -92,11 +92,11 @@ impl Cluster {
             }
         }
         ended.iter().for_each(|key| self.stop_server(p, key));
-        self.carry_out(p, shard, judged, &[]);
+        self.finish_step(p, shard, judged, &[]);
     }
 
     /// Gives a shard a frame.
-    pub(super) fn take_in(&mut self, p: u64, from: &NodeId, frame: Frame) {
+    pub(super) fn receive_frame(&mut self, p: u64, from: &NodeId, frame: Frame) {
         let Frame {
             shard,
             cluster,
@@ -117,7 +117,7 @@ impl Cluster {
         let driven = &mut process.shards[shard];
         let is_early = driven.engine().view().cluster != cluster;
         let judged = answered_peers(driven);
-        let arrived = Arrived {
+        let arrived = ShardFrame {
             from,
             cluster,
             head,
@@ -125,7 +125,7 @@ impl Cluster {
         };
         driven
             .shard
-            .take_in(lease, arrived)
+            .receive_frame(lease, arrived)
             .expect("every message can be read");
         if is_early {
             self.count("early frames");
@@ -139,7 +139,7 @@ impl Cluster {
                 _ => {}
             }
         }
-        self.carry_out(p, shard, judged, &relayed);
+        self.finish_step(p, shard, judged, &relayed);
     }
 
     /// Sends the frames of a shard.
@@ -171,7 +171,13 @@ impl Cluster {
 
     /// Finishes a step of a shard. `judged`: its [`answered_peers`] before the step. `relayed`: the
     /// answers from other nodes that the step received.
-    fn carry_out(&mut self, p: u64, shard: usize, mut judged: Vec<NodeId>, relayed: &[Answer]) {
+    fn finish_step(
+        &mut self,
+        p: u64,
+        shard: usize,
+        mut judged: Vec<NodeId>,
+        relayed: &[CallAnswer],
+    ) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
@@ -188,7 +194,7 @@ impl Cluster {
                 }
             }
             if !replace(&mut process.shards[shard].will_send, true) {
-                let delay = self.dice.between(0, 8);
+                let delay = self.rng.between(0, 8);
                 self.after(delay, Event::Flush { process: p, shard });
             }
         }
@@ -210,7 +216,7 @@ impl Cluster {
             return;
         };
         let driven = &mut process.shards[shard];
-        let heals = driven.shard.next_deadline() == Deadline::Now
+        let repairs = driven.shard.next_deadline() == Deadline::Now
             && !replace(&mut driven.will_repair, true);
         if let Leaving::Quiescing(shards) = &mut process.leaving
             && driven.shard.is_quiet()
@@ -218,11 +224,11 @@ impl Cluster {
         {
             *shards &= !(1 << shard);
             if *shards == 0 {
-                self.tell_members(p, ToMembers::Leave);
+                self.send_to_membership(p, ToMembers::Leave);
             }
         }
-        if heals {
-            let delay = self.dice.between(0, self.plan.repair_delay_max);
+        if repairs {
+            let delay = self.rng.between(0, self.plan.repair_delay_max);
             self.after(
                 delay,
                 Event::ToShard {
@@ -235,7 +241,7 @@ impl Cluster {
     }
 
     /// Executes one effect. No shard gets an input before the next event.
-    fn interpret(&mut self, p: u64, shard: usize, relayed: &[Answer], effect: Effect) {
+    fn interpret(&mut self, p: u64, shard: usize, relayed: &[CallAnswer], effect: Effect) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
@@ -254,7 +260,7 @@ impl Cluster {
                 self.exported(token, &page);
                 self.clients.pages.insert(token, page);
             }
-            Effect::Changed(_) => self.hear_change(p),
+            Effect::Changed(_) => self.on_change(p),
 
             Effect::Start {
                 key,
@@ -286,7 +292,7 @@ impl Cluster {
             Effect::BackedUp { token } => self.end_wait(p, token, true),
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
-            Effect::GaveUp(_) => self.count("frames given up"),
+            Effect::FrameTimedOut(_) => self.count("frames given up"),
             Effect::ShowView(peer) => {
                 let (view, asked) = (driven.engine().view().clone(), Epoch(0));
                 let msg = members::Msg::ViewIs { view, asked };
@@ -297,8 +303,8 @@ impl Cluster {
                 self.send(p, &peer, Payload::Control(msg));
             }
             Effect::Progress(epoch, progress) => {
-                let complete = progress == Progress::Complete;
-                self.tell_members(
+                let complete = progress == BarrierProgress::Complete;
+                self.send_to_membership(
                     p,
                     ToMembers::Progress {
                         shard,
@@ -310,7 +316,7 @@ impl Cluster {
             }
             Effect::Renew(epoch) => {
                 self.count("views wanted for tombstones");
-                self.tell_members(p, ToMembers::Renew(epoch));
+                self.send_to_membership(p, ToMembers::Renew(epoch));
             }
             Effect::TurnOver(_) if shard + 1 == SHARDS => self.count("all shards synced"),
             Effect::TurnOver(epoch) => self.tell_shard(p, shard + 1, Input::Synced(epoch)),
@@ -323,7 +329,7 @@ impl Cluster {
     }
 
     /// Reports to the checker an answer that a shard gives as the owner.
-    pub(super) fn owner_answers(&mut self, p: u64, shard: usize, answer: &Answer) {
+    pub(super) fn owner_answers(&mut self, p: u64, shard: usize, answer: &CallAnswer) {
         let (Some(process), Some(reply)) = (self.processes.get(&p), Reply::of(answer)) else {
             return;
         };
@@ -373,7 +379,7 @@ impl Cluster {
 }
 
 /// The unsent answers to requests of peers, oldest first for each peer.
-fn answers_to_peers(shard: &Shard) -> impl Iterator<Item = (&NodeId, &Answer)> {
+fn answers_to_peers(shard: &Shard) -> impl Iterator<Item = (&NodeId, &CallAnswer)> {
     shard.queued_answers().filter_map(|(peer, msg)| match msg {
         Msg::Reply { answer, .. } => Some((peer, answer)),
         _ => None,

@@ -5,8 +5,8 @@ use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::types::Millis;
 
-use super::network::{Place, Weather};
-use crate::support::dice::Dice;
+use super::network::{Conditions, Place};
+use crate::support::dice::Rng;
 
 /// The range of clock rates (drift), in thousandths. The lease tolerates any two rates that differ
 /// by less than a quarter of the slower one, since a promise is a quarter longer than a lease.
@@ -41,7 +41,7 @@ pub struct Plan {
     pub fault_pace: u64,
     /// Never more faults at once than the backups must survive.
     pub gentle: bool,
-    pub weather: Weather,
+    pub conditions: Conditions,
     /// How often a witness reports the death of a process, in percent.
     pub witnessed: u64,
     /// The longest delay of an actor, in milliseconds, and how often an actor is killed, in
@@ -65,7 +65,7 @@ pub struct Plan {
     /// What nodes do when more of them vanished than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
     /// The percentage of faults that are pauses, before the usual random choice of a fault.
-    pub naps: u64,
+    pub pauses: u64,
     /// Whether clients give ids to reads as well, so that each read makes a version.
     pub reads_have_ids: bool,
     /// The percentage of operations whose handler casts to or calls another actor, and the
@@ -99,51 +99,51 @@ const MACHINES: Place = 3;
 
 impl Plan {
     /// Most runs are short and small; some are long, with many nodes.
-    pub fn new(dice: &mut Dice, planted: Planted) -> Self {
-        let large = dice.percent(30);
-        let backups = if dice.percent(15) { 2 } else { 1 };
+    pub fn new(rng: &mut Rng, planted: Planted) -> Self {
+        let large = rng.percent(30);
+        let backups = if rng.percent(15) { 2 } else { 1 };
         let (nodes_max, safety_ms) = if large {
-            (7, dice.between(8_000, 25_000))
+            (7, rng.between(8_000, 25_000))
         } else {
-            (4, dice.between(3_000, 8_000))
+            (4, rng.between(3_000, 8_000))
         };
-        let weather = if dice.percent(30) {
-            Weather::stormy(dice)
+        let conditions = if rng.percent(30) {
+            Conditions::lossy(rng)
         } else {
-            Weather::RELIABLE
+            Conditions::RELIABLE
         };
-        let nodes = dice.between(3, nodes_max + 1) as usize;
-        let listed = if dice.percent(70) { nodes } else { 1 };
+        let nodes = rng.between(3, nodes_max + 1) as usize;
+        let listed = if rng.percent(70) { nodes } else { 1 };
         let mut plan = Self {
             planted,
             backups,
             nodes,
             listed,
-            keeps_files: listed < nodes || dice.percent(50),
-            clients: dice.between(2, 7) as usize,
-            keys: dice.between(1, 13) as usize,
+            keeps_files: listed < nodes || rng.percent(50),
+            clients: rng.between(2, 7) as usize,
+            keys: rng.between(1, 13) as usize,
             mortals: 0,
             tombstone_ticks: 0,
             anonymous: 8,
-            client_pace: dice.between(20, 400),
+            client_pace: rng.between(20, 400),
             safety_ms,
-            fault_pace: dice
+            fault_pace: rng
                 .pick(&[200, 400, 1_000, 2_500, 5_000])
                 .unwrap_or_default(),
-            gentle: dice.percent(60),
-            weather,
-            witnessed: dice.pick(&[0, 50, 90]).unwrap_or_default(),
-            server_delay_max: dice.pick(&[1, 3, 20, 200]).unwrap_or_default(),
-            server_ends: dice.pick(&[0, 0, 1, 5]).unwrap_or_default(),
-            swept_at_once: dice.pick(&[1, 3, 1_000]).unwrap_or_default(),
-            repair_delay_max: dice.pick(&[1, 5, 30]).unwrap_or_default(),
+            gentle: rng.percent(60),
+            conditions,
+            witnessed: rng.pick(&[0, 50, 90]).unwrap_or_default(),
+            server_delay_max: rng.pick(&[1, 3, 20, 200]).unwrap_or_default(),
+            server_ends: rng.pick(&[0, 0, 1, 5]).unwrap_or_default(),
+            swept_at_once: rng.pick(&[1, 3, 1_000]).unwrap_or_default(),
+            repair_delay_max: rng.pick(&[1, 5, 30]).unwrap_or_default(),
             passivations: 0,
             moves: 0,
             has_budgets: false,
-            drifts: dice.percent(50),
+            drifts: rng.percent(50),
             dedup_len: DEDUP_WINDOW_LEN,
             on_possible_loss: OnPossibleLoss::Continue,
-            naps: 0,
+            pauses: 0,
             reads_have_ids: false,
             casts: 0,
             timers: 0,
@@ -164,7 +164,7 @@ impl Plan {
         if plan.clients == 5 {
             plan.absence = Millis(3_000);
         }
-        if dice.percent(20) {
+        if rng.percent(20) {
             plan.dedup_len = 2;
         }
         plan
@@ -190,11 +190,11 @@ impl Plan {
     }
 
     /// The rate of one node's clock.
-    pub fn rate(&self, dice: &mut Dice) -> u64 {
+    pub fn rate(&self, rng: &mut Rng) -> u64 {
         if !self.drifts {
             return 1_000;
         }
-        let rates = [RATE_MIN, RATE_MAX, dice.between(RATE_MIN, RATE_MAX + 1)];
-        dice.pick(&rates).unwrap_or_default()
+        let rates = [RATE_MIN, RATE_MAX, rng.between(RATE_MIN, RATE_MAX + 1)];
+        rng.pick(&rates).unwrap_or_default()
     }
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::Engine;
-use statekeeper::protocol::members::{Members, Memory, Timings};
+use statekeeper::protocol::members::{Members, MembershipRecord, Timings};
 use statekeeper::protocol::part::{Leased, Settings, Shard, TICK_MS};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 
-use super::clients::PATIENCE;
+use super::clients::TIMEOUT_MS;
 use super::disks::Writer;
 use super::memory::Pressure;
 use super::network::{LinkId, Place};
@@ -47,7 +47,7 @@ impl Driven {
             backups: plan.backups,
             waiting_max: WAITING_MAX,
             tombstone_ticks: plan.tombstone_ticks,
-            patience_ticks: (PATIENCE / TICK_MS) as u32,
+            timeout_ticks: (TIMEOUT_MS / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
             has_disk: plan.has_disks,
@@ -129,7 +129,7 @@ pub struct Process {
     /// Whether the operator has noticed that the node refuses to answer after a possible loss.
     pub is_noticed: bool,
     /// The process crashes after this many more actions, whatever they are.
-    pub doom: Option<u32>,
+    pub steps_to_crash: Option<u32>,
     pub writer: Writer,
     /// Whether the answer that a client has asked about is durable.
     pub is_durable: Option<bool>,
@@ -141,7 +141,7 @@ impl Process {
         number: u64,
         me: Member,
         place: Place,
-        memory: &Memory,
+        memory: &MembershipRecord,
         plan: &Plan,
         seed: u64,
         clock: (u64, u64),
@@ -192,7 +192,7 @@ impl Process {
             paused_until: 0,
             leaving: Leaving::No,
             is_noticed: false,
-            doom: None,
+            steps_to_crash: None,
             writer: Writer::default(),
             is_durable: None,
             pressure: Pressure::default(),

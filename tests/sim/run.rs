@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::snapshot;
-use statekeeper::protocol::types::{Key, Kind};
+use statekeeper::protocol::types::{ActorKind, Key};
 
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
@@ -30,7 +30,7 @@ pub struct Failure {
 /// One run.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = Cluster::new(seed, planted, traced);
-    let end = play(&mut cluster);
+    let end = simulate(&mut cluster);
     judged(cluster, end)
 }
 
@@ -53,10 +53,10 @@ pub fn judged(mut cluster: Cluster, end: Result<(), String>) -> Result<Counts, F
 }
 
 /// Forms a cluster, injects faults, and lets it heal.
-pub fn play(cluster: &mut Cluster) -> Result<(), String> {
+pub fn simulate(cluster: &mut Cluster) -> Result<(), String> {
     form(cluster)?;
     cluster.after(500, Event::Fault);
-    cluster.network.weather = cluster.plan.weather.clone();
+    cluster.network.conditions = cluster.plan.conditions.clone();
     cluster.run_until(cluster.now + cluster.plan.safety_ms);
     heal(cluster)
 }
@@ -77,7 +77,7 @@ pub fn form(cluster: &mut Cluster) -> Result<(), String> {
     for client in 0..cluster.clients.len() {
         cluster.after(10 * client as u64, Event::Client(client));
     }
-    cluster.after(0, Event::Look);
+    cluster.after(0, Event::CheckQuiescence);
     if cluster.plan.has_exports {
         cluster.after(0, Event::Export);
     }
@@ -87,7 +87,7 @@ pub fn form(cluster: &mut Cluster) -> Result<(), String> {
 /// Ends all faults, and checks the run.
 pub fn heal(cluster: &mut Cluster) -> Result<(), String> {
     cluster.log_fault(|| "all faults end".to_owned());
-    cluster.mend_all();
+    cluster.end_all_faults();
     // Paused nodes resume, and the failure detector notices those that were silent for too long.
     cluster.run_until(cluster.now + 8_000);
     let forget_at = cluster.now + FORGET_AFTER;
@@ -169,7 +169,9 @@ fn forget_the_deleted(cluster: &mut Cluster) -> Result<(), String> {
 /// All keys, as a node lists them.
 fn list(cluster: &mut Cluster, process: u64) -> Result<Vec<Key>, String> {
     let mut listed = Vec::new();
-    for (shard, kind) in (0..SHARDS).flat_map(|shard| (0..3).map(move |kind| (shard, Kind(kind)))) {
+    for (shard, kind) in
+        (0..SHARDS).flat_map(|shard| (0..3).map(move |kind| (shard, ActorKind(kind))))
+    {
         let mut from = 0;
         while from < u64::MAX {
             let token = cluster.list(process, shard, kind, from);
@@ -197,14 +199,14 @@ pub fn wait(
             return Err(violation.clone());
         }
         if cluster.now >= end {
-            return Err(format!("{what} in {most} ms: {}", picture(cluster)));
+            return Err(format!("{what} in {most} ms: {}", describe(cluster)));
         }
     }
     Ok(())
 }
 
 /// Describes all nodes, for a run that is stuck.
-pub fn picture(cluster: &Cluster) -> String {
+pub fn describe(cluster: &Cluster) -> String {
     let nodes = cluster.processes.values().map(|p| {
         let view = p.members.view();
         let names: Vec<String> = view.ids().map(|id| id.to_string()).collect();
@@ -239,7 +241,7 @@ fn probe(cluster: &mut Cluster) -> Result<(), String> {
             let missing = &healed.missing;
             return Err(format!(
                 "I4: not served (key, process): {missing:?}: {}",
-                picture(cluster)
+                describe(cluster)
             ));
         }
         let asked: Vec<_> = healed

@@ -112,7 +112,7 @@ pub fn number(name: &str) -> Option<u64> {
 }
 
 /// Formats a failure: the end of its trace, the violation, and the command that replays it.
-pub fn tell(test: &str, seed: u64, failure: &Failure) -> String {
+pub fn format_failure(test: &str, seed: u64, failure: &Failure) -> String {
     let Failure { what, trace } = failure;
     let shown = number("SIM_TRACE").map_or(LINES_SHOWN, |n| n as usize);
     let skipped = trace.len().saturating_sub(shown);

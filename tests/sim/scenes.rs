@@ -4,10 +4,10 @@
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
 use statekeeper::protocol::part::{
-    Arrived, Backup, Cast, Change, Effect, Input, Leased, OpenLinks, Settings, Shard, TimerChange,
-    requests,
+    Backup, Cast, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, StateChange,
+    TimerChange, requests,
 };
-use statekeeper::protocol::snapshot::Timer;
+use statekeeper::protocol::snapshot::StoredTimer;
 use statekeeper::protocol::types::{ClusterId, Key, Member, NodeId};
 use statekeeper::protocol::view::View;
 
@@ -71,11 +71,15 @@ fn a_timer_fires_after_a_request_on_probation_at_its_actor_was_given_up() {
     owner.0.handle(Leased::NO, call(&key));
     exchange(&mut owner, &mut home);
     let mut backup = Backup::read(&[], 0).expect("it is new");
-    let timer = vec![TimerChange::Set(Timer::new(5_000, 5_000, Blob::EMPTY))];
+    let timer = vec![TimerChange::Set(StoredTimer::new(
+        5_000,
+        5_000,
+        Blob::EMPTY,
+    ))];
     let data = backup.write(
         &requests::plain(Blob::EMPTY),
         b"",
-        Change::State(Blob::EMPTY),
+        StateChange::State(Blob::EMPTY),
         timer,
         || 0,
     );
@@ -147,13 +151,13 @@ fn exchange(one: &mut (Shard, NodeId), other: &mut (Shard, NodeId)) {
     let deliver = |(sender, from): &mut (Shard, NodeId), to: &mut Shard| {
         let mut page = Page::default();
         let (_, head) = sender.next_frame(&mut OpenLinks, &mut page)?;
-        let frame = Arrived {
+        let frame = ShardFrame {
             from,
             cluster: ClusterId(1),
             head,
             messages: page.read(),
         };
-        to.take_in(Leased::NO, frame).ok()
+        to.receive_frame(Leased::NO, frame).ok()
     };
     while deliver(one, &mut other.0)
         .or(deliver(other, &mut one.0))

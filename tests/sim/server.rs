@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::engine::{Ran, Request};
-use statekeeper::protocol::part::{Backup, Change, Failure, Retry, TimerChange};
-use statekeeper::protocol::snapshot::Timer;
+use statekeeper::protocol::part::{Backup, FailureKind, Retry, StateChange, TimerChange};
+use statekeeper::protocol::snapshot::StoredTimer;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 
 use super::calls::{
-    Asked, Call, Counted, Extra, OpId, Reply, Sort, StateReport, decode, encode, timer_op_of,
+    Call, Counted, Extra, OpId, Reply, RequestKind, Sort, StateReport, decode, encode, timer_op_of,
 };
 use super::plan::Plan;
 
@@ -48,7 +48,7 @@ pub enum Incident {
     /// The handler has received the state of another actor.
     Heard(StateReport),
     /// The handler has got the call of a timer that was due at that time.
-    Rang { due_ms: u64 },
+    TimerFired { due_ms: u64 },
     /// The timer of this operation is quarantined, and ends without its handler, since two nodes
     /// died with its call.
     TimerQuarantined(OpId),
@@ -85,15 +85,16 @@ impl Server {
     /// that it sends.
     pub fn wants_to_call(&self) -> Option<(usize, StateReport)> {
         let (_, request) = self.queue.front()?;
-        let Asked::Call(Call {
+        let RequestKind::Call(Call {
             key,
             extra: Extra::Call { to },
             ..
-        }) = Asked::of(request)
+        }) = RequestKind::of(request)
         else {
             return None;
         };
-        let is_handled = request.quarantined().is_none() && self.backup.of_retry(request).is_none();
+        let is_handled =
+            request.quarantined().is_none() && self.backup.deduplicate(request).is_none();
         (is_handled && !self.has_called).then(|| (to, self.report(key)))
     }
 
@@ -105,37 +106,37 @@ impl Server {
         failed: &mut BTreeSet<OpId>,
     ) -> (Ran, Option<Incident>) {
         self.has_called = false;
-        if let Some(retry) = self.backup.of_retry(request) {
+        if let Some(retry) = self.backup.deduplicate(request) {
             return (of_retry(retry), None);
         }
         if request.quarantined().is_some() {
             return self.refuse(request, now_ms);
         }
-        let reply = match Asked::of(request) {
-            Asked::Call(call) if call.fails && failed.insert(call.op) => {
+        let reply = match RequestKind::of(request) {
+            RequestKind::Call(call) if call.fails && failed.insert(call.op) => {
                 let crashes = Sort::of(call.key) == Sort::Fragile;
                 let failure = if crashes {
-                    Failure::Crash
+                    FailureKind::Crash
                 } else {
-                    Failure::Final
+                    FailureKind::Final
                 };
                 let ran = self.fail(request, &self.counted(&call, true), failure, now_ms);
                 return (ran, crashes.then_some(Incident::Crashed));
             }
-            Asked::Call(call) => return self.handle(request, &call, now_ms),
-            Asked::Timer => match self.backup.due_timer(request).cloned() {
+            RequestKind::Call(call) => return self.handle(request, &call, now_ms),
+            RequestKind::Timer => match self.backup.due_timer(request).cloned() {
                 Some(timer) => {
                     self.backup.end_timer();
                     self.state.timer = None;
                     let (ran, _) = self.handle(request, &decode(&timer.call), now_ms);
-                    return (ran, Some(Incident::Rang { due_ms: timer.due }));
+                    return (ran, Some(Incident::TimerFired { due_ms: timer.due }));
                 }
                 None => Reply::Bare { failed: false },
             },
-            Asked::Watch => Reply::Version(self.state.log.len() as u64),
+            RequestKind::Watch => Reply::Version(self.state.log.len() as u64),
         };
         (
-            self.write(request, &reply, Change::None, Vec::new(), now_ms),
+            self.write(request, &reply, StateChange::None, Vec::new(), now_ms),
             None,
         )
     }
@@ -150,7 +151,7 @@ impl Server {
             if let (Extra::Timer { after_ms }, None) = (call.extra, self.state.timer) {
                 self.state.timer = Some(call.op);
                 let timer_call = encode(&Call::write(call.key, timer_op_of(call.op)));
-                timer = vec![TimerChange::Set(Timer::new(
+                timer = vec![TimerChange::Set(StoredTimer::new(
                     now_ms + after_ms,
                     after_ms,
                     timer_call,
@@ -159,10 +160,10 @@ impl Server {
         }
         // As in production, the first call writes the state even if it only reads.
         let change = match (call.deletes, self.backup.state().is_some()) {
-            (true, true) => Change::Deleted,
-            (true, false) => Change::None,
-            (false, true) if call.is_read => Change::None,
-            (false, _) => Change::State(encode(&self.state)),
+            (true, true) => StateChange::Deleted,
+            (true, false) => StateChange::None,
+            (false, true) if call.is_read => StateChange::None,
+            (false, _) => StateChange::State(encode(&self.state)),
         };
         let ran = self.write(request, &self.counted(call, false), change, timer, now_ms);
         let incident = match call.extra {
@@ -170,7 +171,7 @@ impl Server {
                 to,
                 report: self.report(call.key),
             }),
-            Extra::Hear(report) => Some(Incident::Heard(report)),
+            Extra::Receive(report) => Some(Incident::Heard(report)),
             Extra::None | Extra::Call { .. } | Extra::Timer { .. } => None,
         };
         (ran, incident)
@@ -179,13 +180,13 @@ impl Server {
     /// Fails a quarantined request without running its handler.
     fn refuse(&mut self, request: &Request, now_ms: u64) -> (Ran, Option<Incident>) {
         let bare = Reply::Bare { failed: true };
-        let (reply, timer) = match Asked::of(request) {
-            Asked::Call(call) => (self.counted(&call, true), None),
-            Asked::Timer => (bare, self.backup.due_timer(request).and(self.state.timer)),
-            Asked::Watch => (bare, None),
+        let (reply, timer) = match RequestKind::of(request) {
+            RequestKind::Call(call) => (self.counted(&call, true), None),
+            RequestKind::Timer => (bare, self.backup.due_timer(request).and(self.state.timer)),
+            RequestKind::Watch => (bare, None),
         };
         self.backup.skip_timer(request);
-        let ran = self.fail(request, &reply, Failure::Final, now_ms);
+        let ran = self.fail(request, &reply, FailureKind::Final, now_ms);
         (ran, timer.map(Incident::TimerQuarantined))
     }
 
@@ -193,7 +194,7 @@ impl Server {
         &mut self,
         request: &Request,
         reply: &Reply,
-        change: Change,
+        change: StateChange,
         timer: Vec<TimerChange>,
         now_ms: u64,
     ) -> Ran {
@@ -203,7 +204,7 @@ impl Server {
         Ran::Done { reply, data }
     }
 
-    fn fail(&mut self, request: &Request, reply: &Reply, failure: Failure, now_ms: u64) -> Ran {
+    fn fail(&mut self, request: &Request, reply: &Reply, failure: FailureKind, now_ms: u64) -> Ran {
         let reply = reply.write();
         let data = self.backup.fail(request, &reply, failure, || now_ms);
         Ran::Done { reply, data }
@@ -237,7 +238,7 @@ impl Server {
 fn of_retry(retry: Retry) -> Ran {
     let reply = match retry {
         Retry::Replied(reply) => reply,
-        Retry::CarriedOut => Reply::Bare { failed: false }.write(),
+        Retry::Executed => Reply::Bare { failed: false }.write(),
         Retry::Failed => Reply::Bare { failed: true }.write(),
         Retry::Unknown => return Ran::Unknown,
     };

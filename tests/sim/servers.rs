@@ -1,12 +1,12 @@
 //! Runs the actors of a node: starts and stops them, gives them their requests, and reports the
 //! outcomes to their shards.
 
-use statekeeper::protocol::engine::{Answer, Ran, Request};
+use statekeeper::protocol::engine::{CallAnswer, Ran, Request};
 use statekeeper::protocol::part::{Cast, Input};
 use statekeeper::protocol::types::{Epoch, Key};
 
-use super::calls::{Asked, Call, Extra, StateReport, key, shard_of};
-use super::clients::PATIENCE;
+use super::calls::{Call, Extra, RequestKind, StateReport, key, shard_of};
+use super::clients::TIMEOUT_MS;
 use super::cluster::{Cluster, Event};
 use super::process::Leaving;
 use super::server::{Incident, Server};
@@ -60,7 +60,7 @@ impl Cluster {
             && !self.processes[&p].shards[shard_of(key)]
                 .engine()
                 .is_moving(key)
-            && self.dice.percent(60)
+            && self.rng.percent(60)
     }
 
     /// Queues a request at a running actor. `token`: the client, if it calls directly.
@@ -79,7 +79,7 @@ impl Cluster {
                 instance: server.instance,
                 key,
             };
-            let delay = self.dice.between(0, self.plan.server_delay_max);
+            let delay = self.rng.between(0, self.plan.server_delay_max);
             self.after(delay, run);
         }
     }
@@ -94,7 +94,7 @@ impl Cluster {
         let Some(server) = server.filter(|it| it.instance == instance) else {
             return;
         };
-        if self.dice.percent(self.plan.server_ends) {
+        if self.rng.percent(self.plan.server_ends) {
             return self.server_ends(p, key, instance);
         }
         if server.wants_to_call().is_some() {
@@ -103,7 +103,7 @@ impl Cluster {
         let (token, request) = server.queue.pop_front().expect("a request waits");
         let (ran, incident) = server.serve(&request, now_ms, &mut self.clients.failed);
         let gen_ = server.gen_;
-        if let Some(Incident::Rang { due_ms }) = incident {
+        if let Some(Incident::TimerFired { due_ms }) = incident {
             self.checker.timer_fires(due_ms, now_ms, server.log());
         }
         self.run_soon(p, key.clone());
@@ -112,7 +112,7 @@ impl Cluster {
             Some(Incident::Crashed) => self.server_ends(p, key, instance),
             Some(Incident::Casts { to, report }) if self.instance(p, &key, instance).is_some() => {
                 self.count("casts of handlers");
-                let (ver, casts) = (report.ver, vec![self.telling(to, report)]);
+                let (ver, casts) = (report.ver, vec![self.report_cast(to, report)]);
                 self.shard(
                     p,
                     shard_of(&key),
@@ -128,7 +128,7 @@ impl Cluster {
                 self.count("reports received by actors");
                 self.checker.casts.heard(report);
             }
-            Some(Incident::Rang { .. }) => self.count("timers fired"),
+            Some(Incident::TimerFired { .. }) => self.count("timers fired"),
             Some(Incident::TimerQuarantined(op)) => {
                 self.count("timers quarantined");
                 self.checker.timers.quarantined(op);
@@ -146,7 +146,7 @@ impl Cluster {
             && process.server_may_answer(self.now, server)
         {
             self.count("reads answered by actors");
-            let answer = Answer::Reply(reply.clone());
+            let answer = CallAnswer::Reply(reply.clone());
             self.owner_answers(p, shard, &answer);
             return self.answer_client(*token, &answer);
         }
@@ -207,16 +207,16 @@ impl Cluster {
         if let Some(server) = self.instance(p, &key, instance) {
             let (to, report) = server.wants_to_call().expect("the handler waits");
             server.has_called = true;
-            let call = self.telling(to, report);
+            let call = self.report_cast(to, report);
             self.call_inside(p, call);
             self.run_soon(p, key);
         }
     }
 
     /// A write to the key `to` that carries a state report.
-    fn telling(&mut self, to: usize, report: StateReport) -> Cast {
+    fn report_cast(&mut self, to: usize, report: StateReport) -> Cast {
         let call = Call {
-            extra: Extra::Hear(report),
+            extra: Extra::Receive(report),
             ..Call::write(to, self.clients.op())
         };
         Cast {
@@ -227,10 +227,10 @@ impl Cluster {
 
     /// Makes the call of a handler or of a timer. Its answer is ignored.
     pub(super) fn call_inside(&mut self, p: u64, Cast { key, request }: Cast) {
-        if let Asked::Call(Call {
-            extra: Extra::Hear(report),
+        if let RequestKind::Call(Call {
+            extra: Extra::Receive(report),
             ..
-        }) = Asked::of(&request)
+        }) = RequestKind::of(&request)
         {
             self.report_sent(p, report);
         }
@@ -250,7 +250,7 @@ impl Cluster {
             },
         );
         self.after(
-            PATIENCE,
+            TIMEOUT_MS,
             Event::ToShard {
                 process: p,
                 shard,
@@ -260,7 +260,7 @@ impl Cluster {
     }
 
     /// Offers actors for passivation: the idle ones without a state, and any others at random.
-    pub(super) fn doze(&mut self, p: u64, shard: usize) {
+    pub(super) fn offer_passivation(&mut self, p: u64, shard: usize) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
@@ -273,7 +273,7 @@ impl Cluster {
         });
         if self.plan.passivations > 0 {
             let owned = process.shards[shard].owned().into_iter();
-            offered.extend(owned.filter(|_| self.naps.percent(self.plan.passivations)));
+            offered.extend(owned.filter(|_| self.side_rng.percent(self.plan.passivations)));
         }
         for (key, gen_) in offered {
             self.passivate(p, key, gen_);
@@ -282,10 +282,10 @@ impl Cluster {
 
     pub(super) fn passivate(&mut self, p: u64, key: Key, gen_: Epoch) {
         let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
-        let words = self
+        let snapshot = self
             .server(p, &key)
-            .and_then(|it| it.backup.last_words(|| now_ms));
-        if words.is_some() {
+            .and_then(|it| it.backup.final_snapshot(|| now_ms));
+        if snapshot.is_some() {
             self.count("final snapshots");
         }
         self.shard(
@@ -294,7 +294,7 @@ impl Cluster {
             Input::Passivate {
                 key: key.clone(),
                 gen_,
-                words,
+                snapshot,
             },
         );
         if let Some(driven) = self.processes.get(&p).map(|process| &process.shards[shard])
@@ -313,16 +313,24 @@ impl Cluster {
             return;
         };
         let gen_ = server.gen_;
-        if let Some(words) = server.backup.last_words(|| now_ms) {
+        if let Some(snapshot) = server.backup.final_snapshot(|| now_ms) {
             self.count("final snapshots");
             let key = key.clone();
-            self.shard(p, shard, Input::LastWords { key, gen_, words });
+            self.shard(
+                p,
+                shard,
+                Input::FinalSnapshot {
+                    key,
+                    gen_,
+                    snapshot,
+                },
+            );
         }
         self.count("actors ended");
         self.stop_server(p, &key);
-        let again = self.dice.percent(50);
+        let again = self.rng.percent(50);
         if again {
-            let delay = 5 + self.dice.between(0, self.plan.server_delay_max);
+            let delay = 5 + self.rng.between(0, self.plan.server_delay_max);
             let input = Input::Restart {
                 key: key.clone(),
                 gen_,

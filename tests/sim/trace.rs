@@ -1,9 +1,9 @@
 //! The human-readable trace of a run: one line for each event, with its time and node.
 
-use statekeeper::protocol::engine::{Answer, Msg, Ran, Request};
+use statekeeper::protocol::engine::{CallAnswer, Msg, Ran, Request};
 use statekeeper::protocol::part::Input;
 
-use super::calls::{Asked, Call, Counted, Extra, Reply};
+use super::calls::{Call, Counted, Extra, Reply, RequestKind};
 
 /// Describes an input of a shard. None if it is not worth a line.
 pub fn input(input: &Input) -> Option<String> {
@@ -15,22 +15,22 @@ pub fn input(input: &Input) -> Option<String> {
             key,
             request,
             ..
-        } => format!("client {token} asks {key:?}: {}", asked(request)),
+        } => format!("client {token} asks {key:?}: {}", describe_request(request)),
         Input::Ran {
             key,
             gen_,
             ran,
             direct,
         } => match direct {
-            None => format!("actor {key:?} of {gen_} {}", came(ran)),
+            None => format!("actor {key:?} of {gen_} {}", describe_outcome(ran)),
             Some((token, request)) => format!(
                 "client {token} asked actor {key:?} of {gen_}: {} and {}",
-                asked(request),
-                came(ran)
+                describe_request(request),
+                describe_outcome(ran)
             ),
         },
         Input::Casts { key, ver, .. } => format!("actor {key:?} casts after version {ver}"),
-        Input::LastWords { key, .. } => format!("actor {key:?} hands over its final snapshot"),
+        Input::FinalSnapshot { key, .. } => format!("actor {key:?} hands over its final snapshot"),
         Input::Passivate { key, .. } => format!("actor {key:?} may be passivated"),
         Input::Install { view, .. } => format!("install {} of {}", view.epoch, view.cluster),
         Input::Reset { me, .. } => format!("go on as {me}"),
@@ -49,18 +49,18 @@ pub fn input(input: &Input) -> Option<String> {
         | Input::NotSent(_)
         | Input::Synced(_)
         | Input::Leased
-        | Input::Mute
+        | Input::StopTimers
         | Input::Quiesce => format!("{input:?}"),
     })
 }
 
-fn came(ran: &Ran) -> String {
+fn describe_outcome(ran: &Ran) -> String {
     match ran {
         Ran::Done { reply, data } => {
             let backed_up = if data.is_some() { "" } else { ", no change" };
-            format!("says {}{backed_up}", told(reply))
+            format!("says {}{backed_up}", describe_reply(reply))
         }
-        Ran::Read { reply, .. } => format!("says {}, no change", told(reply)),
+        Ran::Unchanged { reply, .. } => format!("says {}, no change", describe_reply(reply)),
         Ran::Unknown => "cannot tell".to_owned(),
     }
 }
@@ -74,18 +74,18 @@ pub fn message(msg: &Msg) -> String {
             key,
             token,
             request,
-        } => format!("forward {token} to {key:?}: {}", asked(request)),
+        } => format!("forward {token} to {key:?}: {}", describe_request(request)),
         Msg::Reply { token, answer } => match answer {
-            Answer::Reply(reply) => format!("reply to {token}: {}", told(reply)),
-            Answer::Overloaded
-            | Answer::Leaving
-            | Answer::NotServing
-            | Answer::Full
-            | Answer::Unavailable
-            | Answer::NotHosted
-            | Answer::Elsewhere(_)
-            | Answer::Quarantined(_)
-            | Answer::Unknown => {
+            CallAnswer::Reply(reply) => format!("reply to {token}: {}", describe_reply(reply)),
+            CallAnswer::Overloaded
+            | CallAnswer::Leaving
+            | CallAnswer::NotServing
+            | CallAnswer::Full
+            | CallAnswer::Unavailable
+            | CallAnswer::NotHosted
+            | CallAnswer::Elsewhere(_)
+            | CallAnswer::Quarantined(_)
+            | CallAnswer::Unknown => {
                 format!("reply to {token}: {answer:?}")
             }
         },
@@ -95,7 +95,7 @@ pub fn message(msg: &Msg) -> String {
         | Msg::HoldAck { .. }
         | Msg::Done { .. }
         | Msg::Locate { .. }
-        | Msg::Inquire { .. }
+        | Msg::RecoverKey { .. }
         | Msg::Report { .. }
         | Msg::Full { .. }
         | Msg::Unavailable { .. }
@@ -110,17 +110,17 @@ pub fn message(msg: &Msg) -> String {
     }
 }
 
-fn asked(request: &Request) -> String {
+fn describe_request(request: &Request) -> String {
     let Call {
         op,
         is_read,
         fails,
         extra,
         ..
-    } = match Asked::of(request) {
-        Asked::Call(call) => call,
-        Asked::Timer => return "timer".to_owned(),
-        Asked::Watch => return "watch".to_owned(),
+    } = match RequestKind::of(request) {
+        RequestKind::Call(call) => call,
+        RequestKind::Timer => return "timer".to_owned(),
+        RequestKind::Watch => return "watch".to_owned(),
     };
     let what = match (is_read, fails) {
         (_, true) => "fail",
@@ -141,7 +141,7 @@ fn asked(request: &Request) -> String {
     }
 }
 
-fn told(reply: &[u8]) -> String {
+fn describe_reply(reply: &[u8]) -> String {
     let Counted {
         op,
         is_read,

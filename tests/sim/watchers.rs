@@ -2,11 +2,11 @@
 //! asks for the version again when it is notified of a change, with each new view, and
 //! periodically.
 
-use statekeeper::protocol::engine::Answer;
-use statekeeper::protocol::part::{ASKED_AGAIN_MS, Input, requests};
+use statekeeper::protocol::engine::CallAnswer;
+use statekeeper::protocol::part::{Input, WATCH_POLL_MS, requests};
 
 use super::calls::{Reply, key, shard_of};
-use super::clients::PATIENCE;
+use super::clients::TIMEOUT_MS;
 use super::cluster::{Cluster, Event};
 
 /// The backoff before a node asks again after a refusal.
@@ -52,7 +52,7 @@ impl Cluster {
         };
         let (at, given_up) = (watcher.key, watcher.token);
         let token = (!self.clients.stopped).then(|| self.clients.token());
-        (watcher.token, watcher.until, watcher.is_notified) = (token, self.now + PATIENCE, false);
+        (watcher.token, watcher.until, watcher.is_notified) = (token, self.now + TIMEOUT_MS, false);
         let (key, request) = (key(at), requests::watch(&process.id().name));
         let shard = shard_of(&key);
         if let Some(token) = given_up {
@@ -75,22 +75,22 @@ impl Cluster {
     }
 
     /// Handles an answer, if the watcher of that process waits for it.
-    pub(super) fn answer_watcher(&mut self, p: u64, token: u64, answer: &Answer) {
+    pub(super) fn answer_watcher(&mut self, p: u64, token: u64, answer: &CallAnswer) {
         let now = self.now;
         let Some(watcher) = self.watcher(p).filter(|it| it.token == Some(token)) else {
             return;
         };
         (watcher.token, watcher.until) = (None, now + PAUSE_MS);
         if let Some(Reply::Version(count)) = Reply::of(answer) {
-            watcher.until = now + ASKED_AGAIN_MS;
+            watcher.until = now + WATCH_POLL_MS;
             self.checker.watchers.sees(p, count);
         }
         self.pass(p, Event::Follow(p));
     }
 
     /// A shard reports that the watched key has changed.
-    pub(super) fn hear_change(&mut self, p: u64) {
-        let asked_at = self.checker.watchers.told(p);
+    pub(super) fn on_change(&mut self, p: u64) {
+        let asked_at = self.checker.watchers.notified(p);
         self.count(
             match self.quiescent_since.is_some() && asked_at > self.quiescent_since {
                 true => "changes notified in quiescent periods",

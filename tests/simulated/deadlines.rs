@@ -86,7 +86,7 @@ fn a_handler_that_asks_prolongs_no_session_that_has_expired() {
 }
 
 #[test]
-fn one_that_does_not_ask_is_found_and_the_story_tells_of_its_timer() {
+fn one_that_does_not_ask_is_found_and_the_trace_shows_its_timer() {
     let sessions = Simulation::new().register(|| Session { asks: false });
     let words = [
         "it has expired",

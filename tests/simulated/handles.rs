@@ -43,7 +43,7 @@ fn a_follower_hears_of_each_change_and_costs_nothing_between_them() {
 }
 
 #[test]
-fn one_call_of_a_circle_is_refused_and_the_seed_says_which() {
+fn one_call_of_a_deadlock_is_refused_and_the_seed_decides_which() {
     let refused = || {
         let mut refused = Vec::new();
         theatre().run(0..20, async |sim| {

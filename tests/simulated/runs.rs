@@ -22,14 +22,14 @@ async fn long_and_failing(sim: Sim) -> Res {
 }
 
 #[test]
-fn a_seed_repeats_its_story_and_a_few_seeds_have_all_faults() {
-    let story = |seed| {
+fn a_seed_repeats_its_trace_and_a_few_seeds_have_all_faults() {
+    let trace = |seed| {
         fails_with(&["no applause"], || {
             theatre().run(seed..seed + 1, long_and_failing)
         })
     };
-    let stories: String = (0..6).map(story).collect();
-    assert_eq!(stories, (0..6).map(story).collect::<String>());
+    let traces: String = (0..6).map(trace).collect();
+    assert_eq!(traces, (0..6).map(trace).collect::<String>());
     for fault in [
         "is lost",
         "is cut off",
@@ -39,7 +39,7 @@ fn a_seed_repeats_its_story_and_a_few_seeds_have_all_faults() {
         "starts again",
         "by its id",
     ] {
-        assert!(stories.contains(fault), "{fault}");
+        assert!(traces.contains(fault), "{fault}");
     }
 }
 
@@ -96,7 +96,7 @@ async fn a_seed_repeats_its_run_in_another_process() -> Res {
 }
 
 #[test]
-fn a_short_story_has_the_seed_the_faults_and_the_end() {
+fn a_short_trace_has_the_seed_the_faults_and_the_end() {
     let words = [
         "seed 3: ",
         "the range 3..4",
@@ -193,7 +193,7 @@ async fn who_waits_for_tokio_is_told_so_inside_of_a_runtime() {
 }
 
 #[test]
-fn a_short_story_tells_of_the_server_that_the_failure_names() {
+fn a_short_trace_shows_the_actor_that_the_failure_names() {
     let run = || {
         theatre().run(0..2, async |sim| {
             sim.settle().await;

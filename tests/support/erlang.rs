@@ -10,9 +10,9 @@ use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-use super::sandbox::{Killed, Sandbox};
+use super::sandbox::{KillOnDrop, Sandbox};
 use super::skipped::skipped;
-use super::{PATIENCE, wait_for};
+use super::{WAIT_TIMEOUT, wait_for};
 
 /// An Erlang loop that reads expressions, and prints each value on one line. An exception prints as
 /// `{Class, Reason}`.
@@ -44,7 +44,7 @@ pub(crate) fn write_cookie(path: &Path, secret: &str) {
 /// An epmd that is private to one test.
 pub(crate) struct Epmd {
     pub(crate) port: u16,
-    process: Option<Killed>,
+    process: Option<KillOnDrop>,
 }
 
 impl Epmd {
@@ -113,13 +113,13 @@ impl Epmd {
         Shell {
             stdin: stdin.expect("a pipe"),
             lines,
-            _process: Killed(child),
+            _process: KillOnDrop(child),
         }
     }
 }
 
 /// Returns None if epmd exits because another program has taken the port.
-fn spawn_epmd(port: u16) -> Option<Killed> {
+fn spawn_epmd(port: u16) -> Option<KillOnDrop> {
     // Erlang looks up a node at the address of its host.
     let host = gethostname::gethostname().to_string_lossy().into_owned();
     let found = (host.split('.').next().unwrap_or_default(), 0).to_socket_addrs();
@@ -127,7 +127,7 @@ fn spawn_epmd(port: u16) -> Option<Killed> {
     let own = own.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
     let mut command = Command::new("epmd");
     command.args(["-port", &port.to_string(), "-address", &own.to_string()]);
-    let mut process = Killed(command.stderr(Stdio::null()).spawn().expect("epmd starts"));
+    let mut process = KillOnDrop(command.stderr(Stdio::null()).spawn().expect("epmd starts"));
     let runs = wait_for("epmd listens, or ends", || match process.0.try_wait() {
         Ok(None) => names(port).map(|_| true),
         _ => Some(false),
@@ -147,7 +147,7 @@ fn names(port: u16) -> Option<String> {
 pub(crate) struct Shell {
     stdin: ChildStdin,
     lines: Receiver<String>,
-    _process: Killed,
+    _process: KillOnDrop,
 }
 
 impl Shell {
@@ -156,7 +156,7 @@ impl Shell {
     #[track_caller]
     pub(crate) fn ask(&mut self, expressions: &str) -> String {
         writeln!(self.stdin, "{expressions}.").expect("erl runs");
-        let line = self.lines.recv_timeout(PATIENCE);
+        let line = self.lines.recv_timeout(WAIT_TIMEOUT);
         line.unwrap_or_else(|why| panic!("erl has no value for {expressions}: {why}"))
     }
 

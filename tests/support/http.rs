@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use super::PATIENCE;
+use super::WAIT_TIMEOUT;
 use super::node::Spec;
 use super::sandbox::{Sandbox, run};
 
@@ -68,7 +68,7 @@ impl Request {
     /// Sends the request, and reads the head of the response.
     pub(crate) fn send(&self, to: SocketAddr) -> io::Result<Response> {
         let mut socket = TcpStream::connect(to)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
         let mut head = format!(
             "{} {} HTTP/1.1\r\nconnection: close\r\n",
             self.method, self.target
@@ -140,13 +140,13 @@ impl Response {
 }
 
 /// The address of the named node's HTTP API.
-pub(crate) fn door(sandbox: &Sandbox, name: &str) -> SocketAddr {
+pub(crate) fn http_addr(sandbox: &Sandbox, name: &str) -> SocketAddr {
     sandbox.addr(21580 + u16::from(name.as_bytes()[0] - b'a'))
 }
 
-/// Enables a node's HTTP API at [`door`], with [`TOKEN`].
-pub(crate) fn with_door(sandbox: &Sandbox, spec: Spec) -> Spec {
-    let (file, addr) = (sandbox.path("token"), door(sandbox, spec.short()));
+/// Enables a node's HTTP API at [`http_addr`], with [`TOKEN`].
+pub(crate) fn with_http(sandbox: &Sandbox, spec: Spec) -> Spec {
+    let (file, addr) = (sandbox.path("token"), http_addr(sandbox, spec.short()));
     if !file.exists() {
         write_token(&file);
     }

@@ -63,7 +63,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Load<'a> {
     cluster: &'a Cluster,
     players: Vec<String>,
-    book: Mutex<Vec<Reward>>,
+    ledger: Mutex<Vec<Reward>>,
     stop: AtomicBool,
 }
 
@@ -80,12 +80,12 @@ impl<'a> Load<'a> {
         let load = Self {
             cluster,
             players: players.to_vec(),
-            book: Mutex::default(),
+            ledger: Mutex::default(),
             stop: AtomicBool::new(false),
         };
         thread::scope(|scope| {
             // Stop the clients also if `disturb` panics, because the scope waits for them.
-            let _stopped = Stopped(&load.stop);
+            let _stopped = StopOnDrop(&load.stop);
             for (number, node) in nodes.iter().enumerate() {
                 let load = &load;
                 scope.spawn(move || load.client(number, node));
@@ -94,9 +94,9 @@ impl<'a> Load<'a> {
             disturb(&load);
             load.wait_progress();
         });
-        let book = load.book.into_inner().expect("no client failed");
-        check(&book);
-        book
+        let ledger = load.ledger.into_inner().expect("no client failed");
+        check(&ledger);
+        ledger
     }
 
     /// Waits until the clients make progress: a hundred more acknowledged requests, on any nodes.
@@ -114,8 +114,8 @@ impl<'a> Load<'a> {
         let mut seen = 0;
         let mut count = 0;
         wait_until("the load goes on", || {
-            let book = lock(&self.book);
-            for reward in &book[seen..] {
+            let ledger = lock(&self.ledger);
+            for reward in &ledger[seen..] {
                 if let Outcome::Wrong(answer) = &reward.outcome {
                     panic!(
                         "{} answered a reward of {} with: {answer}",
@@ -125,7 +125,7 @@ impl<'a> Load<'a> {
                 let counts = reward.asked >= now && matches!(reward.outcome, Outcome::Total(_));
                 count += usize::from(counts && which(reward));
             }
-            seen = book.len();
+            seen = ledger.len();
             count >= more
         });
     }
@@ -154,7 +154,7 @@ impl<'a> Load<'a> {
                 RETRY
             };
             let wrong = matches!(reward.outcome, Outcome::Wrong(_));
-            lock(&self.book).push(reward);
+            lock(&self.ledger).push(reward);
             if wrong {
                 return;
             }
@@ -163,9 +163,9 @@ impl<'a> Load<'a> {
     }
 }
 
-struct Stopped<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Stopped<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -219,8 +219,8 @@ pub(crate) fn outcome_of(answer: &str) -> Outcome {
 /// disjoint, and only unanswered requests can fill the gaps between them. A request that was sent
 /// after another's answer has the higher total.
 #[track_caller]
-fn check(book: &[Reward]) {
-    for (player, rewards) in by_player(book) {
+fn check(ledger: &[Reward]) {
+    for (player, rewards) in by_player(ledger) {
         let mut acknowledged: Vec<(i64, &Reward)> = rewards
             .iter()
             .filter_map(|reward| match reward.outcome {
@@ -259,7 +259,7 @@ fn check(book: &[Reward]) {
 }
 
 /// The range of possible totals for each player in the ledger.
-fn expected(book: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
+fn expected(ledger: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
     let range = |(player, rewards): (&str, Vec<&Reward>)| {
         let acknowledged: i64 = rewards
             .iter()
@@ -271,13 +271,13 @@ fn expected(book: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
             acknowledged..=acknowledged + unknown(&rewards),
         )
     };
-    by_player(book).into_iter().map(range).collect()
+    by_player(ledger).into_iter().map(range).collect()
 }
 
 /// Checks the totals that `node` reports for all players in the ledger.
 #[track_caller]
-pub(crate) fn check_totals(book: &[Reward], node: &Node) {
-    for (player, expected) in expected(book) {
+pub(crate) fn check_totals(ledger: &[Reward], node: &Node) {
+    for (player, expected) in expected(ledger) {
         let points = node.points(&player);
         assert!(
             expected.contains(&points),
@@ -287,8 +287,9 @@ pub(crate) fn check_totals(book: &[Reward], node: &Node) {
 }
 
 /// The requests that were not acknowledged.
-pub(crate) fn failures(book: &[Reward]) -> Vec<&Reward> {
-    book.iter()
+pub(crate) fn failures(ledger: &[Reward]) -> Vec<&Reward> {
+    ledger
+        .iter()
         .filter(|reward| !matches!(reward.outcome, Outcome::Total(_)))
         .collect()
 }
@@ -300,9 +301,9 @@ fn unknown(rewards: &[&Reward]) -> i64 {
     unknown.map(|reward| reward.amount).sum()
 }
 
-fn by_player(book: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
+fn by_player(ledger: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
     let mut players: BTreeMap<&str, Vec<&Reward>> = BTreeMap::new();
-    for reward in book {
+    for reward in ledger {
         players.entry(&reward.player).or_default().push(reward);
     }
     players
@@ -312,7 +313,7 @@ mod tests {
     use super::*;
 
     /// A ledger of sequential rewards of one player, from their amounts and outcomes.
-    fn book(rewards: &[(i64, Outcome)]) -> Vec<Reward> {
+    fn ledger(rewards: &[(i64, Outcome)]) -> Vec<Reward> {
         let start = Instant::now();
         let at = |number: u32| start + number * Duration::from_secs(1);
         let reward = |(number, (amount, outcome)): (u32, &(i64, Outcome))| Reward {
@@ -331,29 +332,29 @@ mod tests {
     }
 
     #[test]
-    fn a_book_without_contradictions_passes() {
+    fn a_ledger_without_contradictions_passes() {
         let refused = Outcome::Refused(String::new());
-        let book = book(&[
+        let ledger = ledger(&[
             (5, Outcome::Total(5)),
             (7, unknown()),
             (9, refused),
             (1, Outcome::Total(13)),
             (2, unknown()),
         ]);
-        check(&book);
-        assert_eq!(expected(&book)["player1"], 6..=15);
+        check(&ledger);
+        assert_eq!(expected(&ledger)["player1"], 6..=15);
     }
 
     #[test]
     #[should_panic(expected = "lost or given twice")]
     fn a_lost_reward_is_found() {
-        check(&book(&[(5, Outcome::Total(5)), (1, Outcome::Total(1))]));
+        check(&ledger(&[(5, Outcome::Total(5)), (1, Outcome::Total(1))]));
     }
 
     #[test]
     #[should_panic(expected = "given twice")]
     fn a_reward_given_twice_is_found() {
-        check(&book(&[
+        check(&ledger(&[
             (5, Outcome::Total(5)),
             (1, unknown()),
             (2, Outcome::Total(9)),
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "is older than")]
     fn an_answer_from_the_past_is_found() {
-        check(&book(&[
+        check(&ledger(&[
             (5, unknown()),
             (1, Outcome::Total(6)),
             (5, Outcome::Total(5)),

@@ -15,7 +15,7 @@ use std::io::Read;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
-use super::sandbox::Killed;
+use super::sandbox::KillOnDrop;
 
 /// Machines on one network. Dropping this removes them.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct Namespaces {
 #[derive(Debug)]
 struct Machine {
     name: String,
-    holder: Killed,
+    holder: KillOnDrop,
 }
 
 impl Namespaces {
@@ -136,7 +136,7 @@ impl Machine {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let mut holder = Killed(command.spawn().map_err(|e| format!("unshare: {e}"))?);
+        let mut holder = KillOnDrop(command.spawn().map_err(|e| format!("unshare: {e}"))?);
         let said = |pipe: Option<&mut dyn Read>| {
             let mut said = String::new();
             // Output that is not UTF-8 is no reason to fail.

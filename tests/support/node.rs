@@ -14,8 +14,8 @@ use std::thread;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use super::sandbox::{Killed, PROGRAM, Sandbox};
-use super::{PATIENCE, wait_for};
+use super::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use super::{WAIT_TIMEOUT, wait_for};
 use super::{memory, namespaces};
 
 /// How many shell exchanges a failed test prints.
@@ -111,7 +111,7 @@ pub(crate) struct Gone;
 pub(crate) struct Node {
     pub(crate) spec: Spec,
     pid: u32,
-    process: Mutex<Killed>,
+    process: Mutex<KillOnDrop>,
     shell: Mutex<Shell>,
     /// The last exchanges, printed if the test fails.
     shown: Arc<Mutex<VecDeque<String>>>,
@@ -181,7 +181,7 @@ impl Node {
                 waiting,
                 asked: 0,
             }),
-            process: Mutex::new(Killed(child)),
+            process: Mutex::new(KillOnDrop(child)),
             shown,
             _sandbox: Arc::clone(sandbox),
         }
@@ -230,12 +230,12 @@ impl Node {
                 })
                 .map_err(|_| Gone)?;
         }
-        match answers.recv_timeout(PATIENCE) {
+        match answers.recv_timeout(WAIT_TIMEOUT) {
             Ok(answer) => Ok(answer),
             Err(RecvTimeoutError::Disconnected) => Err(Gone),
             Err(RecvTimeoutError::Timeout) => {
                 panic!(
-                    "{} did not answer '{line}' within {PATIENCE:?}",
+                    "{} did not answer '{line}' within {WAIT_TIMEOUT:?}",
                     self.name()
                 )
             }
@@ -263,7 +263,7 @@ impl Node {
 
     /// Types a command that ends the shell, and returns its final output.
     #[track_caller]
-    pub(crate) fn last_words(&self, line: &str) -> String {
+    pub(crate) fn ask_to_exit(&self, line: &str) -> String {
         match self.exchange(line) {
             Ok(Answer { lines, ended: true }) => lines.join("\n"),
             Ok(Answer {

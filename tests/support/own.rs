@@ -15,7 +15,7 @@ use statekeeper::config::Config;
 use tokio::runtime::Runtime;
 
 use super::process::Res;
-use super::sandbox::{Killed, PROGRAM, Sandbox};
+use super::sandbox::{KillOnDrop, PROGRAM, Sandbox};
 
 /// The variable that tells a process which node it is.
 const NODE: &str = "STATEKEEPER_TEST_NODE";
@@ -37,7 +37,7 @@ pub(crate) fn again(test: &str) -> Command {
 }
 
 /// Re-executes the test of that path as that node. The node logs to the sandbox.
-pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> Killed {
+pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> KillOnDrop {
     let log = File::options()
         .create(true)
         .append(true)
@@ -48,7 +48,7 @@ pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> Killed {
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(log.expect("a log file"));
-    Killed(command.spawn().expect("it starts"))
+    KillOnDrop(command.spawn().expect("it starts"))
 }
 
 /// The name of the node that this process is to run. None in the parent test process.
@@ -83,8 +83,8 @@ pub(crate) async fn input_ends() {
 }
 
 /// Runs a test whose nodes take commands, line by line. `drive` starts them with [`role`], and each
-/// node runs `play`.
-pub(crate) fn in_roles<F, G>(play: F, drive: impl FnOnce() -> Res<()>) -> Res<()>
+/// node runs `run_role`.
+pub(crate) fn in_roles<F, G>(run_role: F, drive: impl FnOnce() -> Res<()>) -> Res<()>
 where
     F: FnOnce(String) -> G,
     G: Future<Output = Res<()>>,
@@ -92,11 +92,11 @@ where
     let Some(role) = name() else {
         return drive();
     };
-    let played = Runtime::new()?.block_on(play(role));
-    if let Err(error) = &played {
+    let result = Runtime::new()?.block_on(run_role(role));
+    if let Err(error) = &result {
         eprintln!("error: {error}");
     }
-    exit(i32::from(played.is_err()))
+    exit(i32::from(result.is_err()))
 }
 
 /// The command that re-executes the test of that path in a role. Its node keeps its files in `dir`,

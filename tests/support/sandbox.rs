@@ -167,7 +167,7 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
         .stderr(clone(&stderr))
         .spawn()
         .expect("the program starts");
-    let mut child = Killed(child);
+    let mut child = KillOnDrop(child);
     if let Some(mut stdin) = child.0.stdin.take() {
         // The process may exit without reading an input that fits into the pipe.
         let _ = stdin.write_all(input.as_bytes());
@@ -191,9 +191,9 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
 
 /// A child process that is killed when dropped, so it does not outlive its test.
 #[derive(Debug)]
-pub(crate) struct Killed(pub(crate) Child);
+pub(crate) struct KillOnDrop(pub(crate) Child);
 
-impl Drop for Killed {
+impl Drop for KillOnDrop {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.0.kill();

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// The points of a player have room for so many digits.
 const REWARDS_MAX: usize = 30;
@@ -24,7 +24,7 @@ pub(super) struct Ledger {
     idle: Vec<usize>,
     /// These requests have no answer yet, and no client has them.
     retries: Vec<Request>,
-    dice: Dice,
+    rng: Rng,
     pub(super) counts: Counts,
 }
 
@@ -74,7 +74,7 @@ impl Ledger {
             players: Vec::new(),
             idle: Vec::new(),
             retries: Vec::new(),
-            dice: Dice::new(1),
+            rng: Rng::new(1),
             counts: Counts::default(),
         }
     }
@@ -89,10 +89,10 @@ impl Ledger {
             self.idle.push(self.players.len());
             self.players.push(Player::default());
         }
-        let picked = self.dice.between(0, self.idle.len() as u64) as usize;
-        let (at, id) = (self.idle.swap_remove(picked), self.dice.next_u64());
+        let picked = self.rng.between(0, self.idle.len() as u64) as usize;
+        let (at, id) = (self.idle.swap_remove(picked), self.rng.next_u64());
         let player = &mut self.players[at];
-        let line = if !player.rewards.is_empty() && self.dice.percent(8) {
+        let line = if !player.rewards.is_empty() && self.rng.percent(8) {
             player.deletion = Some(Fate::Open);
             format!("delete_player {} --id {id}", name(at))
         } else {
@@ -132,8 +132,8 @@ impl Ledger {
                 verdict.faults.push(fault);
             }
         }
-        let strangers = export.keys().map(|key| format!("nobody has created {key}"));
-        verdict.faults.extend(strangers);
+        let unexpected = export.keys().map(|key| format!("nobody has created {key}"));
+        verdict.faults.extend(unexpected);
         verdict
     }
 }

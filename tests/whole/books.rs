@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use statekeeper::protocol::engine::Answer;
+use statekeeper::protocol::engine::CallAnswer;
 use statekeeper::protocol::members;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 use statekeeper::protocol::view::View;
@@ -19,8 +19,8 @@ impl World {
     }
 
     /// A node reports a possible loss, so the operations acknowledged before it need not survive.
-    pub fn tell_loss(&mut self) {
-        self.ledger.told = true;
+    pub fn report_loss(&mut self) {
+        self.ledger.loss_reported = true;
         self.ledger.acked.clear();
         self.ledger
             .open
@@ -59,8 +59,10 @@ impl World {
     }
 
     /// Records an owner's answer to a request, and checks I1 and I2.
-    pub fn answered(&mut self, at: Place, answer: &Answer) {
-        let Answer::Reply(reply) = answer else { return };
+    pub fn answered(&mut self, at: Place, answer: &CallAnswer) {
+        let CallAnswer::Reply(reply) = answer else {
+            return;
+        };
         let (op, state) = (reply[0], &reply[1..]);
         let Some(node) = self.nodes[at].as_deref() else {
             return;
@@ -87,7 +89,7 @@ impl World {
         self.ledger.acked.insert(op);
     }
 
-    pub fn client_hears(&mut self, at: Place, token: u64, answer: &Answer) {
+    pub fn client_hears(&mut self, at: Place, token: u64, answer: &CallAnswer) {
         let Some(node) = self.nodes[at].as_mut().map(Arc::make_mut) else {
             return;
         };
@@ -95,7 +97,7 @@ impl World {
             return;
         };
         match answer {
-            Answer::Reply(_) => {
+            CallAnswer::Reply(_) => {
                 self.ledger.open.remove(&op);
             }
             _ => {

@@ -17,7 +17,7 @@ pub enum Action {
     Hold,
     Crash(Place),
     /// A guardian reports the crashed node's death to all nodes.
-    Obituary,
+    DeathNotice,
     Restart(Place),
     Partition(Place),
     Ask(Place),
@@ -154,9 +154,9 @@ impl Model for Cfg {
                     acts.extend(w.living().map(|(p, _)| Action::Crash(p)));
                 }
             }
-            if b.obituaries > 0 && w.unwitnessed.is_some() {
+            if b.death_notices > 0 && w.unwitnessed.is_some() {
                 fine = true;
-                acts.push(Action::Obituary);
+                acts.push(Action::DeathNotice);
             }
         }
         if early && w.fresh {
@@ -221,8 +221,8 @@ impl Model for Cfg {
                 w.unwitnessed = w.node(at).map(|n| n.members.me().id.clone());
                 w.end(at);
             }
-            Action::Obituary => {
-                w.budget.obituaries -= 1;
+            Action::DeathNotice => {
+                w.budget.death_notices -= 1;
                 let dead = w.unwitnessed.take()?;
                 for at in 0..PLACES {
                     self.members(&mut w, at, members::Input::Died(dead.clone()));
@@ -308,7 +308,7 @@ impl Model for Cfg {
                 !w.ledger.violated.contains(checks::UNBROKEN)
             }),
             Property::always(checks::I4, |cfg: &Cfg, w: &World| {
-                !cfg.heals || !cfg.is_due(w) || w.is_well() && w.ledger.open.is_empty()
+                !cfg.recovers || !cfg.is_due(w) || w.is_well() && w.ledger.open.is_empty()
             }),
             Property::sometimes(goals::ANSWERED, |cfg: &Cfg, w: &World| {
                 w.ledger.acked.len() == usize::from(cfg.budget.requests)
@@ -326,7 +326,7 @@ impl Model for Cfg {
             Property::always(checks::C1, |_, w: &World| {
                 !w.ledger.violated.contains(checks::C1)
             }),
-            Property::sometimes(goals::TOLD, |_, w: &World| w.ledger.told),
+            Property::sometimes(goals::LOSS_REPORTED, |_, w: &World| w.ledger.loss_reported),
             Property::sometimes(goals::LEFT, |_, w: &World| w.ledger.left),
         ]
     }

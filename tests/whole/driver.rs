@@ -6,8 +6,8 @@ use std::iter::from_fn;
 use std::sync::Arc;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{Engine, Msg, Progress, Ran, Request};
-use statekeeper::protocol::members::{self, Members, Memory, Status};
+use statekeeper::protocol::engine::{BarrierProgress, Engine, Msg, Ran, Request};
+use statekeeper::protocol::members::{self, Members, MembershipRecord, Status};
 use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
@@ -23,7 +23,7 @@ impl Cfg {
         let cluster = ClusterId(at as u64 * 100 + w.incarnations[at] + w.now.0);
         let mut members = Members::new(me.clone(), cluster, TIMINGS, 1, at as u64);
         members.plant(self.planted);
-        let mut memory = Memory::default();
+        let mut memory = MembershipRecord::default();
         if self.files {
             memory = w.files[at].clone();
         }
@@ -89,9 +89,10 @@ impl Cfg {
                 }
                 members::Effect::Hangup(peer) => w.hang_up(&me, &peer),
                 members::Effect::Rejoin(now_me) => self.rejoin(w, at, &me, &now_me),
-                members::Effect::Answer { .. } | members::Effect::Founded { former: None } => {}
-                members::Effect::Founded { former: Some(_) }
-                | members::Effect::PossibleLoss { .. } => w.tell_loss(),
+                members::Effect::Answer { .. } | members::Effect::Bootstrapped { former: None } => {
+                }
+                members::Effect::Bootstrapped { former: Some(_) }
+                | members::Effect::PossibleLoss { .. } => w.report_loss(),
                 members::Effect::Remember(memory) => {
                     w.files[at] = memory;
                 }
@@ -261,7 +262,7 @@ impl Cfg {
                 Input::Passivate {
                     key: key(),
                     gen_,
-                    words: None,
+                    snapshot: None,
                 },
             );
         }
@@ -359,7 +360,7 @@ impl World {
                     self.send(&me, &peer, false, Item::Control(msg));
                 }
                 Effect::Progress(epoch, progress) => {
-                    let complete = progress == Progress::Complete;
+                    let complete = progress == BarrierProgress::Complete;
                     self.post(&me, false, Item::Progress(epoch, complete));
                 }
                 Effect::Broken(_) | Effect::Refused { .. } => {
@@ -372,7 +373,7 @@ impl World {
                 | Effect::Found { .. }
                 | Effect::Changed(_)
                 | Effect::Listed { .. }
-                | Effect::GaveUp(_)
+                | Effect::FrameTimedOut(_)
                 | Effect::Renew(_)
                 | Effect::TurnOver(_) => {}
                 Effect::Cast(_)

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{self, Engine};
-use statekeeper::protocol::members::{self, Members, Memory, Timings};
+use statekeeper::protocol::members::{self, Members, MembershipRecord, Timings};
 use statekeeper::protocol::part::Shard;
-use statekeeper::protocol::types::{ClusterId, Epoch, Key, Kind, Member, Millis, NodeId, NodeName};
+use statekeeper::protocol::types::{
+    ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName,
+};
 use statekeeper::protocol::view::View;
 
 /// A node, by its place in the alphabet.
@@ -50,13 +52,13 @@ pub mod goals {
     pub const RECOVERED: &str = "all is well after the last disturbance";
     pub const REJOINED: &str = "an evicted node comes back";
     pub const WITNESSED: &str = "the dead are evicted before their lease is over";
-    pub const TOLD: &str = "a node reports a possible loss";
+    pub const LOSS_REPORTED: &str = "a node reports a possible loss";
     pub const LEFT: &str = "a node leaves";
 }
 
 /// The only key.
 pub fn key() -> Key {
-    Key::new(Kind(1), "key")
+    Key::new(ActorKind(1), "key")
 }
 
 pub fn member(place: Place, incarnation: u64) -> Member {
@@ -117,7 +119,7 @@ pub struct Budget {
     pub holds: u8,
     pub crashes: u8,
     /// A guardian witnesses a crash.
-    pub obituaries: u8,
+    pub death_notices: u8,
     pub restarts: u8,
     /// A node is partitioned from all others, for [`Cfg::partition_ticks`].
     pub partitions: u8,
@@ -143,7 +145,7 @@ pub struct Cfg {
     /// reported.
     pub reckless: bool,
     /// Whether the cluster must have recovered by the end.
-    pub heals: bool,
+    pub recovers: bool,
     pub budget: Budget,
     /// The length of a run, and the time allowed for recovery after the last disturbance.
     pub ticks: u8,
@@ -165,7 +167,7 @@ pub struct Ledger {
     /// More nodes were lost at once than the backups cover.
     pub too_many: bool,
     /// A node has reported a possible loss.
-    pub told: bool,
+    pub loss_reported: bool,
     /// The time of the last crash.
     pub crashed: Option<Millis>,
     pub died: bool,
@@ -183,7 +185,7 @@ pub struct World {
     pub nodes: [Option<Arc<Node>>; PLACES],
     pub incarnations: [u64; PLACES],
     /// The membership record of each node.
-    pub files: [Memory; PLACES],
+    pub files: [MembershipRecord; PLACES],
     /// Both directions of every connection.
     pub links: BTreeSet<(NodeId, NodeId)>,
     /// The items in flight, in the order in which they were sent.

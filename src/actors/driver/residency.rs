@@ -13,19 +13,19 @@ use crate::protocol::part::{Cast, Input};
 use crate::protocol::types::{Epoch, Key};
 
 use super::super::instance::Instance;
-use super::super::servers::Idler;
+use super::super::servers::PassivationCandidate;
 use super::Driver;
 
 /// Limits for eviction under memory pressure: the most actors that one round passivates, and how
 /// many it takes from the timing wheel at once.
-const RELIEVED_MAX: usize = 512;
-const RELIEVED_AT_ONCE: usize = 8;
+const EVICTED_MAX: usize = 512;
+const EVICTED_AT_ONCE: usize = 8;
 
 impl Driver {
     /// Passivates the actors whose idle timeout has expired, and begins the next moves.
     pub(super) fn tick_actors(&mut self) {
-        for idler in self.servers.tick() {
-            self.offer(idler, false);
+        for candidate in self.servers.tick() {
+            self.offer(candidate, false);
         }
         for (key, gen_) in take(&mut self.stateless) {
             self.try_passivate(&key, gen_);
@@ -52,8 +52,8 @@ impl Driver {
             draining.retain(|instance| !self.try_move(instance));
             self.mover.draining = draining;
         }
-        if self.servers.take_too_much() {
-            self.relieve();
+        if self.servers.exceed_memory_limit() {
+            self.evict();
         }
     }
 
@@ -67,16 +67,16 @@ impl Driver {
 
     /// Evicts actors under memory pressure, starting with those that were activated first.
     #[cold]
-    fn relieve(&mut self) {
-        let count = self.handle.residents.len().min(RELIEVED_MAX);
-        for _ in 0..count.div_ceil(RELIEVED_AT_ONCE) {
-            for idler in self.servers.oldest(RELIEVED_AT_ONCE) {
-                match self.servers.take_too_much() {
-                    true => self.offer(idler, true),
-                    false => self.servers.looked_at(idler, false),
+    fn evict(&mut self) {
+        let count = self.handle.residents.len().min(EVICTED_MAX);
+        for _ in 0..count.div_ceil(EVICTED_AT_ONCE) {
+            for candidate in self.servers.oldest(EVICTED_AT_ONCE) {
+                match self.servers.exceed_memory_limit() {
+                    true => self.offer(candidate, true),
+                    false => self.servers.record_passivation(candidate, false),
                 }
             }
-            if !self.servers.take_too_much() {
+            if !self.servers.exceed_memory_limit() {
                 return;
             }
         }
@@ -84,17 +84,17 @@ impl Driver {
 
     /// Offers an actor for passivation. `is_pressed` means that its memory is needed even if this
     /// node must remain its owner.
-    fn offer(&mut self, idler: Idler, is_pressed: bool) {
-        let key = &idler.key;
-        if let Some(gen_) = idler.gen_.or_else(|| self.shard.engine().owns(key)) {
+    fn offer(&mut self, candidate: PassivationCandidate, is_pressed: bool) {
+        let key = &candidate.key;
+        if let Some(gen_) = candidate.gen_.or_else(|| self.shard.engine().owns(key)) {
             self.try_passivate(key, gen_);
-            if is_pressed && idler.gen_.is_some() && self.shard.engine().is_idle(key) {
+            if is_pressed && candidate.gen_.is_some() && self.shard.engine().is_idle(key) {
                 self.while_closed(key, gen_, Self::unload);
             }
         }
         let is_passivated = self.shard.engine().owns(key).is_none()
             && self.handle.residents.get(key.borrowed()).is_none();
-        self.servers.looked_at(idler, is_passivated);
+        self.servers.record_passivation(candidate, is_passivated);
     }
 
     /// Completes a move if its actor is idle. Returns whether the move has ended, with or without
@@ -123,7 +123,7 @@ impl Driver {
             return end(self, key, gen_);
         };
         let was_open = server.instance().set_open(false);
-        if !server.is_busy() && !server.instance().has_unseen() {
+        if !server.has_work() && !server.instance().has_unseen() {
             end(self, key, gen_);
         }
         server.instance().set_open(was_open);
@@ -134,17 +134,21 @@ impl Driver {
         // The final snapshot copies the whole state, so do the cheap checks first.
         if !self.shard.keeps_active(key)
             && self.shard.engine().may_passivate(key, gen_)
-            && let Ok(words) = server.map_or(Ok(None), |server| server.last_words())
+            && let Ok(snapshot) = server.map_or(Ok(None), |server| server.final_snapshot())
         {
             let key = key.clone();
-            self.step(Input::Passivate { key, gen_, words });
+            self.step(Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            });
         }
     }
 
     /// Ends an actor that cannot be passivated. This node keeps its serialized state, and starts it again for the next request.
     fn unload(&mut self, key: &Key, gen_: Epoch) {
         if let Some(server) = self.servers.get(key, gen_) {
-            self.hear_last_words(&*server);
+            self.take_final_snapshot(&*server);
             self.servers.stop(server.instance());
             let (key, again) = (key.clone(), false);
             self.step(Input::Exited { key, gen_, again });

@@ -1,10 +1,10 @@
 //! Memory admission control for one request: decides whether the cluster has the memory for what
 //! the request wrote. The actor checks before it commits, so a refused write reaches no keeper.
 
-use crate::call::{self, CallFailure, Passing};
+use crate::call::{self, CallFailure, Transient};
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
-use crate::protocol::part::{Backup, Change, Failure};
+use crate::protocol::part::{Backup, FailureKind, StateChange};
 use crate::protocol::ring::is_long;
 
 use super::super::instance::Instance;
@@ -16,25 +16,25 @@ use super::done::Done;
 const SMALL_REPLY: usize = 200;
 
 /// The admission check of one request at its actor.
-pub(super) struct Admission<'a> {
+pub(super) struct WriteAdmission<'a> {
     pub(super) instance: &'a Instance,
     pub(super) this_node: &'a ThisNode,
     pub(super) request: &'a Request,
 }
 
-impl Admission<'_> {
+impl WriteAdmission<'_> {
     /// Takes the credit for what a handled request would add to the backup. `done` is none if the request has failed.
     #[inline]
     pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
         let (change, timers, reply) = match done {
             Some(done) => (&done.change, &done.timers[..], &done.reply[..]),
-            None => (&Change::None, &[][..], &[][..]),
+            None => (&StateChange::None, &[][..], &[][..]),
         };
         let (memory, request) = (&self.this_node.memory, self.request);
-        if matches!(change, Change::Deleted) {
+        if matches!(change, StateChange::Deleted) {
             return Ok(());
         }
-        let is_write = matches!(change, Change::State(_)) || !timers.is_empty();
+        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty();
         let makes_version = is_write || request.once || backup.is_timer_firing();
         let first_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
@@ -50,7 +50,10 @@ impl Admission<'_> {
             // Small replies count only when memory is exhausted, so that writes that do not grow
             // the state can continue.
             len if request.once && memory.is_exhausted() => len + 1,
-            len if is_remembered && len > SMALL_REPLY && (memory.is_tight() || is_long(len)) => {
+            len if is_remembered
+                && len > SMALL_REPLY
+                && (memory.is_any_member_short() || is_long(len)) =>
+            {
                 backup
                     .growth_by_reply(request, reply)
                     .saturating_sub(SMALL_REPLY)
@@ -67,24 +70,24 @@ impl Admission<'_> {
     /// not replicated, because clients that retry give every call an id.
     #[cold]
     pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoRoom) -> Ran {
-        let (memory, now_ms) = (&self.this_node.memory, || self.this_node.calls.now_ms());
+        let (memory, now_ms) = (&self.this_node.memory, || self.this_node.transport.now_ms());
         if let Some(Done { reply, .. }) = done.filter(|it| it.is_read(backup)) {
             if reply.len() <= SMALL_REPLY && !memory.is_exhausted() {
                 backup.remember_read(self.request, &reply, now_ms);
             }
-            return Ran::Read { reply, data: None };
+            return Ran::Unchanged { reply, data: None };
         }
         let failure = match why {
-            NoRoom::NoCredit => Passing::Overloaded,
+            NoRoom::NoCredit => Transient::Overloaded,
             NoRoom::Full => {
                 self.this_node.report_refusal();
-                Passing::Full
+                Transient::Full
             }
         };
-        let reply = call::failed(&CallFailure::Passing(failure));
-        let version = backup.fail(self.request, &reply, Failure::NoRoom, now_ms);
+        let reply = call::failed(&CallFailure::Transient(failure));
+        let version = backup.fail(self.request, &reply, FailureKind::NoRoom, now_ms);
         debug_assert!(version.is_none(), "a refusal makes no version");
         // Like a read, a refusal does not wait for a keeper that refuses copies.
-        Ran::Read { reply, data: None }
+        Ran::Unchanged { reply, data: None }
     }
 }

@@ -2,19 +2,19 @@
 
 use crate::call;
 use crate::protocol::blob::Blob;
-use crate::protocol::part::{Backup, Cast, Change, TimerChange};
+use crate::protocol::part::{Backup, Cast, StateChange, TimerChange};
 
 /// A request that was handled.
 pub(super) struct Done {
     pub(super) reply: Blob,
-    pub(super) change: Change,
+    pub(super) change: StateChange,
     pub(super) timers: Vec<TimerChange>,
     pub(super) casts: Vec<Cast>,
 }
 
 impl Done {
     /// An outcome without casts, which leaves the timers as they are.
-    pub(super) fn plain(reply: Blob, change: Change) -> Self {
+    pub(super) fn plain(reply: Blob, change: StateChange) -> Self {
         Self {
             reply,
             change,
@@ -26,7 +26,7 @@ impl Done {
     /// Whether the request is a read, and so can safely run again. A refused request is not: a late
     /// duplicate could succeed.
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
-        matches!(self.change, Change::None)
+        matches!(self.change, StateChange::None)
             && self.timers.is_empty()
             && self.casts.is_empty()
             && !backup.is_timer_firing()

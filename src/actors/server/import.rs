@@ -5,10 +5,10 @@ use crate::call::{self, CallFailure};
 use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::growing;
-use crate::protocol::part::{Backup, Change, TimerChange};
-use crate::protocol::snapshot::Timer;
+use crate::protocol::part::{Backup, StateChange, TimerChange};
+use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
-use crate::transfer::{Content, SavedTimer};
+use crate::transfer::{SavedContent, SavedTimer};
 
 use super::super::contain::discard;
 
@@ -17,11 +17,11 @@ pub(super) fn changes<G: GenServer>(
     backup: &Backup,
     replaces: bool,
     content: &[u8],
-) -> Result<Option<(Change, Vec<TimerChange>)>, CallFailure> {
+) -> Result<Option<(StateChange, Vec<TimerChange>)>, CallFailure> {
     if backup.state().is_some() && !replaces {
         return Ok(None);
     }
-    let content: Content = growing::read(content).map_err(|_| call::of_another_release())?;
+    let content: SavedContent = growing::read(content).map_err(|_| call::of_another_release())?;
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
     // Keep the bytes unchanged: they may have fields that only another release knows.
@@ -33,7 +33,7 @@ pub(super) fn changes<G: GenServer>(
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
     let timers = cancels.chain(content.timers.into_iter().map(set::<G>));
     Ok(Some((
-        Change::State(state),
+        StateChange::State(state),
         timers.collect::<Result<_, _>>()?,
     )))
 }
@@ -56,9 +56,9 @@ fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {
         ))
     };
     discard(encoding::read::<G::Call>(&call).map_err(unfit)?);
-    Ok(TimerChange::Set(Timer {
+    Ok(TimerChange::Set(StoredTimer {
         name: name.into(),
         every: every_ms,
-        ..Timer::new(due_ms, u64::MAX, call)
+        ..StoredTimer::new(due_ms, u64::MAX, call)
     }))
 }

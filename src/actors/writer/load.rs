@@ -5,13 +5,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{Thread, log_damage};
+use super::{WriterThread, log_damage};
 use crate::actors::journal::TARGET;
-use crate::actors::memory::Memory;
+use crate::actors::memory::NodeMemory;
 use crate::actors::messages::{Loaded, ToDisks};
 use crate::actors::part::shard_of;
 use crate::config::memory::Mib;
-use crate::disk::{Contents, Entry, Error, read_store};
+use crate::disk::{Contents, Error, StoreEntry, read_store};
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
@@ -19,7 +19,7 @@ use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
 
-impl Thread {
+impl WriterThread {
     /// Reads all records, grouped by shard.
     pub(super) fn load(&mut self) -> ToDisks {
         // The recovered records lack the unwritten ones, so no shard would ever remove those from
@@ -97,7 +97,7 @@ const MEASURE_EVERY: usize = 512 * 1024;
 /// kept.
 struct Footprint<'a> {
     /// None if there is no limit.
-    limit: Option<(&'a Memory, u64)>,
+    limit: Option<(&'a NodeMemory, u64)>,
     /// The node's memory use before the load, plus that of the stores that were read completely.
     before: u64,
     unmeasured: usize,
@@ -113,7 +113,7 @@ struct Footprint<'a> {
 }
 
 impl<'a> Footprint<'a> {
-    fn new(memory: Option<&'a Memory>) -> Self {
+    fn new(memory: Option<&'a NodeMemory>) -> Self {
         Self {
             limit: memory.and_then(|it| Some((it, it.budget()?))),
             before: memory.map_or(0, |it| it.usage().used),
@@ -126,13 +126,13 @@ impl<'a> Footprint<'a> {
     }
 
     /// Handles the next entry of a store. It goes into `records` while there is memory for it.
-    fn take(&mut self, records: &mut RecordsByShard, entry: &Entry<'_>) {
+    fn take(&mut self, records: &mut RecordsByShard, entry: &StoreEntry<'_>) {
         let (kind, name, bytes) = match *entry {
-            Entry::Record {
+            StoreEntry::Record {
                 kind, name, data, ..
             } => (kind, name, SLOT_BYTES + data.len()),
-            Entry::Removal { kind, name } => (kind, name, 0),
-            Entry::Manifest(_) => return,
+            StoreEntry::Removal { kind, name } => (kind, name, 0),
+            StoreEntry::Manifest(_) => return,
         };
         if self.overhead.is_some() {
             return KeyRef::read(kind, name)
@@ -195,9 +195,9 @@ impl RecordsByShard {
     }
 
     /// Applies the next entry of one store.
-    fn take(&mut self, entry: &Entry<'_>) {
+    fn take(&mut self, entry: &StoreEntry<'_>) {
         match *entry {
-            Entry::Record {
+            StoreEntry::Record {
                 kind,
                 name,
                 gen_,
@@ -208,12 +208,12 @@ impl RecordsByShard {
                     self.0[shard_of(key)].put(&key.to_key(), gen_, ver, data);
                 }
             }
-            Entry::Removal { kind, name } => {
+            StoreEntry::Removal { kind, name } => {
                 if let Some(key) = KeyRef::read(kind, name) {
                     self.0[shard_of(key)].remove(&key.to_key());
                 }
             }
-            Entry::Manifest(_) => {}
+            StoreEntry::Manifest(_) => {}
         }
     }
 

@@ -8,27 +8,27 @@ use tempfile::{TempDir, tempdir};
 
 use super::*;
 use crate::actors::messages::Loaded;
-use crate::disk::{Limit, Place};
-use crate::protocol::engine::Records as _;
-use crate::protocol::types::{Epoch, Kind};
+use crate::disk::{Limit, StoreDir};
+use crate::protocol::engine::RecordSink as _;
+use crate::protocol::types::{ActorKind, Epoch};
 
 /// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
 /// current one has c, and a removal of a.
-fn start(fault: &str) -> (TempDir, Writer, Arc<Inbox<ToMembers>>) {
+fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
     let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
-    let mut store = Store::new(Place::take(data.path(), &node).unwrap(), Limit::DEFAULT);
+    let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit::DEFAULT);
     for (names, removed) in [(["a", "b"], "c"), (["a", "c"], "a")] {
         store.replace(&Manifest::default(), false).unwrap();
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         for name in names {
-            batch.put(Kind(1), name, Epoch(3), 1, &[0x93; 40]);
+            batch.put(ActorKind(1), name, Epoch(3), 1, &[0x93; 40]);
         }
-        batch.remove(Kind(1), removed);
+        batch.remove(ActorKind(1), removed);
         store.write(&mut batch).unwrap();
     }
-    fs::write(store.place().dir().join("fault"), fault).unwrap();
+    fs::write(store.store_dir().dir().join("fault"), fault).unwrap();
     let inbox = Arc::new(Inbox::new());
-    let writer = Writer::start(
+    let writer = DiskWriter::start(
         node,
         (store, Manifest::default()),
         vec![],
@@ -49,8 +49,8 @@ fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 /// What the writer loads, and how many actors its previous stores have.
-fn load(writer: &Writer, inbox: &Inbox<ToMembers>) -> (Box<Loaded>, u64) {
-    writer.order(Order::Read);
+fn load(writer: &DiskWriter, inbox: &Inbox<ToMembers>) -> (Box<Loaded>, u64) {
+    writer.send(WriterCommand::Read);
     let mut answers = Vec::new();
     let answer = wait_for(|| {
         inbox.take(&mut answers);
@@ -70,14 +70,14 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
     for fault in ["none", "full"].into_iter().take(faults) {
         let (data, writer, inbox) = start(fault);
         let (loaded, previous) = load(&writer, &inbox);
-        assert_eq!((loaded.servers[&Kind(1)], previous), (1, 2));
+        assert_eq!((loaded.servers[&ActorKind(1)], previous), (1, 2));
 
         for (sets_aside, expected) in [(false, 3), (true, 0)] {
             let manifest = Box::new(Manifest {
                 changes: 9,
                 ..Manifest::default()
             });
-            writer.order(Order::Clear {
+            writer.send(WriterCommand::Clear {
                 manifest,
                 sets_aside,
             });
@@ -98,7 +98,7 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
 #[cfg(debug_assertions)]
 fn a_stall_is_marked_while_the_writer_hangs() {
     let (data, writer, _) = start("slow");
-    writer.order(Order::Checkpoint(Box::new(Checkpoint {
+    writer.send(WriterCommand::Checkpoint(Box::new(Checkpoint {
         number: 1,
         incarnation: 1,
         released: 0,
@@ -108,7 +108,7 @@ fn a_stall_is_marked_while_the_writer_hangs() {
     let marker = data.path().join("a.disk/records/refused");
     wait_for(|| marker.exists().then_some(()));
     fs::remove_file(data.path().join("a.disk/fault")).unwrap();
-    let (port, ended) = oneshot::channel();
-    writer.order(Order::End(Last::Nothing, port));
+    let (reply_tx, ended) = oneshot::channel();
+    writer.send(WriterCommand::End(FinalAction::Nothing, reply_tx));
     ended.blocking_recv().unwrap();
 }

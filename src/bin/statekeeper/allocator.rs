@@ -20,7 +20,7 @@ const RECLAIM: (&str, &str) = ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
 /// Applies [`RECLAIM`]. The allocator reads its options from the environment before `main` runs, so
 /// the process re-executes itself with the same pid and arguments. If that fails, the node only
 /// uses more memory.
-pub(crate) fn reclaim() {
+pub(crate) fn reexec_with_reclaim() {
     let (name, value) = RECLAIM;
     if env::var_os(name).is_some() {
         return;

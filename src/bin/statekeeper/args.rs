@@ -347,7 +347,7 @@ pub(crate) struct Args {
     pub(crate) http: Options,
 
     #[command(flatten)]
-    pub(crate) erlang: erlang::Options,
+    pub(crate) erlang: erlang::ErlangOptions,
 }
 
 /// Subcommands that start no node.
@@ -518,7 +518,7 @@ impl Args {
 
     /// Whether the node belongs to `--cluster` without `--keep`. Such a node looks for no earlier
     /// cluster, and no node waits for it after it has left.
-    pub(crate) const fn begins_anew(&self) -> bool {
+    pub(crate) const fn is_ephemeral(&self) -> bool {
         (self.cluster.is_some() || self.tied) && !self.keep
     }
 
@@ -528,7 +528,7 @@ impl Args {
     }
 
     const fn has_disk(&self) -> bool {
-        !self.no_disk && !self.begins_anew()
+        !self.no_disk && !self.is_ephemeral()
     }
 
     /// The command line for a child node of `--cluster` with the same settings as this one.
@@ -627,8 +627,8 @@ pub(crate) fn definition() -> Command {
         .after_help(after_help())
         .mut_subcommands(|task| {
             // The default usage would also list the options set by environment variables.
-            let is_its = |usage: &&&str| usage.split(' ').next() == Some(task.get_name());
-            match USAGES.iter().find(is_its) {
+            let is_for_task = |usage: &&&str| usage.split(' ').next() == Some(task.get_name());
+            match USAGES.iter().find(is_for_task) {
                 Some(usage) => task.override_usage(format!("{} {usage}", short_program())),
                 None => task,
             }
@@ -646,7 +646,7 @@ pub(crate) fn definition() -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::complaint;
+    use crate::usage::error_text;
 
     fn parse(line: &str) -> Result<Args, clap::Error> {
         let words = std::iter::once("start.sh").chain(line.split_whitespace());
@@ -671,7 +671,7 @@ mod tests {
         let data_dir = |line| parse(line).unwrap().data;
         assert_eq!(data_dir("status --data /x"), Some("/x".into()));
         assert_eq!(data_dir("--data /x status a"), Some("/x".into()));
-        assert!(complaint(parse("replay").unwrap_err()).contains("FILE"));
+        assert!(error_text(parse("replay").unwrap_err()).contains("FILE"));
         assert_eq!(task("help@host"), None);
         assert_eq!(task("a --connect help,status"), None);
     }
@@ -737,14 +737,14 @@ mod tests {
             "--remsh a status b",
             "--cluster 3 replay x",
         ] {
-            let text = complaint(parse(line).unwrap_err());
+            let text = error_text(parse(line).unwrap_err());
             assert!(text.contains(" NODE_NAME [OPTIONS]"), "{line}: {text}");
         }
     }
 
     #[test]
     fn a_bad_number_is_answered_with_the_good_ones() {
-        let text = |line| complaint(parse(line).unwrap_err());
+        let text = |line| error_text(parse(line).unwrap_err());
         for (line, wanted) in [
             ("a --backups two", "give a number from 1 to 7"),
             ("a --threads 1.", "give a number from 1 to 1024"),
@@ -767,7 +767,7 @@ mod tests {
 
     #[test]
     fn an_unknown_option_is_no_value_but_may_be_misspelt() {
-        let text = |line| complaint(parse(line).unwrap_err());
+        let text = |line| error_text(parse(line).unwrap_err());
         assert!(
             !text("--status").contains("as a value"),
             "{}",

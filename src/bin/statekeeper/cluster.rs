@@ -38,7 +38,7 @@ pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(3);
 /// How long this process waits for a child to exit: a little longer than [`LEAVE_MAX`].
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_millis(3_500);
 /// The polling interval.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The line that notifies a tied child that all members shut down together.
 const TOGETHER: &[u8] = b"together\n";
 
@@ -54,31 +54,31 @@ pub(crate) fn listening(node: &Node) -> String {
 
 /// The child processes. Dropping this kills them.
 #[derive(Debug)]
-pub(crate) struct Children(Arc<Switchboard>);
+pub(crate) struct Children(Arc<ChildControl>);
 
 /// Starts and kills the child processes, also on behalf of the dashboard and of a drill.
 #[derive(Debug)]
-pub(crate) struct Switchboard {
+pub(crate) struct ChildControl {
     node: Node,
     args: Args,
     log: Log,
     /// The latest process of app_node2, app_node3 and so on.
-    list: Mutex<Vec<Tied>>,
+    list: Mutex<Vec<TiedChild>>,
     /// Whether the children are being stopped on purpose. If so, their output is no longer logged,
     /// and no child is restarted.
     muted: Arc<AtomicBool>,
 }
 
-static SWITCHBOARD: OnceLock<Arc<Switchboard>> = OnceLock::new();
+static CHILD_CONTROL: OnceLock<Arc<ChildControl>> = OnceLock::new();
 
 #[derive(Debug)]
-struct Tied {
+struct TiedChild {
     name: NodeName,
-    process: Process,
+    process: SharedChild,
     stdin: Option<ChildStdin>,
     /// Whether the child is being killed on purpose. If so, its exit logs no advice on how to
     /// restart it.
-    is_end_expected: Arc<AtomicBool>,
+    is_exit_expected: Arc<AtomicBool>,
 }
 
 /// The full name of a child once it listens, or its last line of output if it exits first.
@@ -86,12 +86,12 @@ type Started = oneshot::Receiver<Result<String, String>>;
 
 /// A child process, shared with the thread that reaps it.
 #[derive(Clone, Debug)]
-struct Process(Arc<Mutex<Child>>);
+struct SharedChild(Arc<Mutex<Child>>);
 
 /// The control of the child processes, if this process is the first node of a `--cluster` that has
 /// started serving.
-pub(crate) fn switchboard() -> Option<Arc<Switchboard>> {
-    SWITCHBOARD.get().cloned()
+pub(crate) fn child_control() -> Option<Arc<ChildControl>> {
+    CHILD_CONTROL.get().cloned()
 }
 
 impl Children {
@@ -100,27 +100,27 @@ impl Children {
     /// # Errors
     /// If a child cannot start or join. All children are then killed.
     pub(crate) async fn start(count: u8, node: &Node, args: &Args, log: &Log) -> Result<Self> {
-        let children = Self(Arc::new(Switchboard {
+        let children = Self(Arc::new(ChildControl {
             node: node.clone(),
             args: args.clone(),
             log: log.clone(),
             list: Mutex::default(),
             muted: Arc::default(),
         }));
-        let board = &children.0;
+        let control = &children.0;
         log.line(&listening(node));
         let mut starting = Vec::new();
         for number in 2..=count {
-            let (child, started) = board.spawn(NodeName::new(name(number)))?;
-            board.list().push(child);
+            let (child, started) = control.spawn(NodeName::new(name(number)))?;
+            control.list().push(child);
             starting.push(started);
         }
         for (at, started) in starting.into_iter().enumerate() {
-            let name = board.list()[at].name.clone();
-            let whole = listens(&name, started).await?;
-            board.list()[at].name = whole;
+            let name = control.list()[at].name.clone();
+            let full_name = wait_until_listening(&name, started).await?;
+            control.list()[at].name = full_name;
         }
-        for (name, _) in board.nodes() {
+        for (name, _) in control.nodes() {
             let joined = node.connect(name.as_str()).await;
             joined.with_context(|| format!("cannot join {name}"))?;
         }
@@ -145,13 +145,13 @@ impl Children {
             }
         }
         let mut processes = format!("{} (process {})", node.name(), std::process::id());
-        for child in &*board.list() {
+        for child in &*control.list() {
             processes += &format!(", {} ({})", child.name, child.process.child().id());
         }
         log.line(&format!(
             "{count} nodes serve as one cluster: {processes}; 'help' lists the commands, 'quit' ends all of them"
         ));
-        SWITCHBOARD.get_or_init(|| Arc::clone(board));
+        CHILD_CONTROL.get_or_init(|| Arc::clone(control));
         Ok(children)
     }
 
@@ -180,7 +180,7 @@ impl Children {
             true => (now, deadline.min(now + CHILD_END_MAX)),
             false => (deadline - CHILD_END_MAX, deadline),
         };
-        let untie = |child: &mut Tied| (child.stdin.take(), child.process.clone());
+        let untie = |child: &mut TiedChild| (child.stdin.take(), child.process.clone());
         let mut children = Vec::from_iter(self.0.list().iter_mut().map(untie));
         for (stdin, process) in children.iter_mut().rev() {
             if let Some(mut stdin) = stdin.take().filter(|_| together) {
@@ -208,21 +208,18 @@ impl Drop for Children {
     }
 }
 
-impl Switches for Switchboard {
+impl Switches for ChildControl {
     fn nodes(&self) -> Vec<(NodeName, bool)> {
-        let runs = |child: &Tied| (child.name.clone(), child.process.is_running());
+        let runs = |child: &TiedChild| (child.name.clone(), child.process.is_running());
         self.list().iter().map(runs).collect()
     }
 
     fn switch<'a>(&'a self, node: &'a NodeName, on: bool) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             if on {
-                return self
-                    .start_again(node)
-                    .await
-                    .map_err(|why| format!("{why:#}"));
+                return self.restart(node).await.map_err(|why| format!("{why:#}"));
             }
-            self.expect_end(node, true);
+            self.expect_exit(node, true);
             let list = self.list();
             list.iter()
                 .filter(|it| it.name == *node)
@@ -237,25 +234,25 @@ impl Switches for Switchboard {
         player: &'a str,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let door =
+            let attached =
                 Attached::to(node.as_str(), self.node.data()).map_err(|why| why.to_string())?;
             let (line, person) = (format!("reward_player {} 0", quoted(player)), false);
-            let answer = door.ask(&Question::Run { line, person }).await;
+            let answer = attached.ask(&Question::Run { line, person }).await;
             answer.map_err(|why| why.to_string())?.map(drop)
         })
     }
 }
 
-impl Switchboard {
+impl ChildControl {
     /// Records whether this child is about to be killed on purpose.
-    pub(crate) fn expect_end(&self, node: &NodeName, is_expected: bool) {
+    pub(crate) fn expect_exit(&self, node: &NodeName, is_expected: bool) {
         for child in self.list().iter().filter(|it| it.name == *node) {
-            child.is_end_expected.store(is_expected, Ordering::Relaxed);
+            child.is_exit_expected.store(is_expected, Ordering::Relaxed);
         }
     }
 
     /// Restarts a child that has exited, and waits until it is a member.
-    async fn start_again(&self, name: &NodeName) -> Result<()> {
+    async fn restart(&self, name: &NodeName) -> Result<()> {
         let started = {
             let mut list = self.list();
             let ended = list
@@ -268,19 +265,19 @@ impl Switchboard {
             *ended = child;
             started
         };
-        listens(name, started).await?;
+        wait_until_listening(name, started).await?;
         let deadline = Instant::now() + SERVE_MAX;
         // The members may still have to evict its previous incarnation.
         while let Err(why) = self.node.connect(name.as_str()).await {
             if Instant::now() > deadline {
                 bail!("{name} runs, and has not joined: {why}");
             }
-            sleep(10 * LOOK_EVERY).await;
+            sleep(10 * POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    fn spawn(&self, name: NodeName) -> Result<(Tied, Started)> {
+    fn spawn(&self, name: NodeName) -> Result<(TiedChild, Started)> {
         let own = itself::file();
         let mut process = Command::new(&own)
             .args(self.args.for_child(name.short()))
@@ -295,36 +292,36 @@ impl Switchboard {
             .spawn()
             .with_context(|| format!("cannot start {}", own.display()))?;
         let (stdin, stderr) = (process.stdin.take(), process.stderr.take());
-        let child = Tied {
+        let child = TiedChild {
             name,
-            process: Process(Arc::new(Mutex::new(process))),
+            process: SharedChild(Arc::new(Mutex::new(process))),
             stdin,
-            is_end_expected: Arc::default(),
+            is_exit_expected: Arc::default(),
         };
-        let relay = Relay {
+        let forwarder = LogForwarder {
             name: child.name.short().to_owned(),
             log: self.log.clone(),
             muted: Arc::clone(&self.muted),
-            is_end_expected: Arc::clone(&child.is_end_expected),
+            is_exit_expected: Arc::clone(&child.is_exit_expected),
         };
-        let (process, (tell, started)) = (child.process.clone(), oneshot::channel());
+        let (process, (started_tx, started)) = (child.process.clone(), oneshot::channel());
         thread::spawn(move || {
-            relay.run(stderr.expect("it is piped"), tell);
+            forwarder.run(stderr.expect("it is piped"), started_tx);
             // Reap the child at once: until then, its name still appears to be in use.
             process.wait();
         });
         Ok((child, started))
     }
 
-    fn list(&self) -> MutexGuard<'_, Vec<Tied>> {
+    fn list(&self) -> MutexGuard<'_, Vec<TiedChild>> {
         self.list.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Waits until a child listens, and returns its full name.
-async fn listens(name: &NodeName, started: Started) -> Result<NodeName> {
+async fn wait_until_listening(name: &NodeName, started: Started) -> Result<NodeName> {
     match timeout(LISTEN_MAX, started).await {
-        Ok(Ok(Ok(whole))) => Ok(NodeName::new(whole)),
+        Ok(Ok(Ok(full_name))) => Ok(NodeName::new(full_name)),
         Ok(Ok(Err(why))) => bail!("{name} could not start: {why}"),
         Ok(Err(_)) => bail!(
             "{name} could not start; '{} {name}' alone may show why",
@@ -334,7 +331,7 @@ async fn listens(name: &NodeName, started: Started) -> Result<NodeName> {
     }
 }
 
-impl Process {
+impl SharedChild {
     fn is_running(&self) -> bool {
         matches!(self.child().try_wait(), Ok(None))
     }
@@ -342,7 +339,7 @@ impl Process {
     /// Waits until the process exits or the `deadline` passes.
     async fn ended(&self, deadline: Instant) {
         while self.is_running() && Instant::now() < deadline {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -355,7 +352,7 @@ impl Process {
     /// Blocks until the process has exited. Only for a process that is about to exit.
     fn wait(&self) {
         while self.is_running() {
-            thread::sleep(LOOK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -397,28 +394,28 @@ fn options_of(mut arguments: impl Iterator<Item = String>) -> String {
 }
 
 /// Forwards a child's stderr to the log.
-struct Relay {
+struct LogForwarder {
     name: String,
     log: Log,
     muted: Arc<AtomicBool>,
-    is_end_expected: Arc<AtomicBool>,
+    is_exit_expected: Arc<AtomicBool>,
 }
 
-impl Relay {
+impl LogForwarder {
     /// Runs until the child closes its stderr. Sends `started` the child's full name once the child
     /// listens, or its last line if it exits first.
     fn run(self, stderr: ChildStderr, started: oneshot::Sender<Result<String, String>>) {
         let mut started = Some(started);
         let mut last = String::from("it said nothing");
         for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-            if let Some((whole, _)) = line.split_once(" listening on ")
+            if let Some((full_name, _)) = line.split_once(" listening on ")
                 && let Some(started) = started.take()
             {
                 // This fails only if the receiver is gone: this process is about to exit.
-                let _ = started.send(Ok(whole.to_owned()));
-                self.say(&line);
+                let _ = started.send(Ok(full_name.to_owned()));
+                self.log_unless_muted(&line);
             } else if started.is_none() && !self.muted.load(Ordering::Relaxed) {
-                self.log.relay(&self.name, &line);
+                self.log.forward(&self.name, &line);
             }
             last = line;
         }
@@ -428,8 +425,8 @@ impl Relay {
                 let why = last.strip_prefix("error: ").unwrap_or(&last);
                 let _ = started.send(Err(why.to_owned()));
             }
-            None if self.is_end_expected.load(Ordering::Relaxed) => {}
-            None => self.say(&format!(
+            None if self.is_exit_expected.load(Ordering::Relaxed) => {}
+            None => self.log_unless_muted(&format!(
                 "{0} has ended; '{2} {0}{1}' starts it again",
                 self.name,
                 options_of(std::env::args().skip(1)),
@@ -438,7 +435,7 @@ impl Relay {
         }
     }
 
-    fn say(&self, line: &str) {
+    fn log_unless_muted(&self, line: &str) {
         if !self.muted.load(Ordering::Relaxed) {
             self.log.line(line);
         }

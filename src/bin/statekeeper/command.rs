@@ -55,7 +55,7 @@ pub(crate) enum Command {
     /// List the players of the cluster.
     Players {
         /// The prefix of their names.
-        beginning: String,
+        prefix: String,
         /// The last name of the previous page.
         after: Option<String>,
     },
@@ -359,18 +359,18 @@ fn import(arguments: &[Word]) -> Option<Command> {
 
 /// Parses the arguments of `players`: `[BEGINNING] [--after NAME]`.
 fn players(arguments: &[Word]) -> Option<Command> {
-    let (beginning, after) = match arguments {
-        [beginning @ .., option, after] if option.bare && option.text == AFTER => {
-            (beginning, Some(after.text.clone()))
+    let (prefix, after) = match arguments {
+        [prefix @ .., option, after] if option.bare && option.text == AFTER => {
+            (prefix, Some(after.text.clone()))
         }
-        beginning => (beginning, None),
+        prefix => (prefix, None),
     };
-    let beginning = match beginning {
+    let prefix = match prefix {
         [] => String::new(),
-        [beginning] if !is_option(beginning) => beginning.text.clone(),
+        [prefix] if !is_option(prefix) => prefix.text.clone(),
         [..] => return None,
     };
-    Some(Command::Players { beginning, after })
+    Some(Command::Players { prefix, after })
 }
 
 #[cfg(test)]
@@ -378,7 +378,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::verb::Entry;
+    use crate::verb::HelpEntry;
 
     fn ok(line: &str) -> Command {
         parse(line).unwrap().unwrap()
@@ -483,7 +483,7 @@ mod tests {
     #[test]
     fn every_command_understands_its_own_help() {
         for verb in Verb::ALL {
-            let Entry {
+            let HelpEntry {
                 name,
                 erlang,
                 example,
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_command_names_one_that_only_looks() {
+    fn an_unknown_command_suggests_only_a_read_only_one() {
         assert_eq!(
             error("playres"),
             "unknown command 'playres': did you mean 'players'? ('help' lists all)"
@@ -702,9 +702,9 @@ mod tests {
     }
 
     #[test]
-    fn a_list_of_players_has_a_beginning_and_goes_on() {
-        let list = |beginning: &str, after: Option<&str>| Command::Players {
-            beginning: beginning.into(),
+    fn a_list_of_players_takes_a_prefix_and_a_cursor() {
+        let list = |prefix: &str, after: Option<&str>| Command::Players {
+            prefix: prefix.into(),
             after: after.map(Into::into),
         };
         assert_eq!(ok("players"), list("", None));

@@ -14,8 +14,8 @@ use std::time::Duration;
 use statekeeper::{AlarmKind, Node, NodeName, Status, ViewInfo};
 use tokio::time::{Instant, timeout};
 
-use self::load::{Counts, Load};
-use self::victim::{Restart, Victim};
+use self::load::{DrillCounts, DrillLoad};
+use self::victim::{RestartMethod, Victim};
 use crate::http::Switches;
 use crate::{cluster, players, render};
 
@@ -30,7 +30,8 @@ const RETURN_MAX: Duration = Duration::from_secs(30);
 /// even if the shell stops waiting.
 pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<String>, String> {
     let node = node.clone();
-    let drill = tokio::spawn(async move { Box::pin(alone(&node, victim.as_deref())).await });
+    let drill =
+        tokio::spawn(async move { Box::pin(run_exclusively(&node, victim.as_deref())).await });
     let report = drill.await.unwrap_or_else(|error| Err(error.to_string()));
     report.map_err(|why| render::error(&why))
 }
@@ -38,28 +39,28 @@ pub(crate) async fn run(node: &Node, victim: Option<String>) -> Result<Vec<Strin
 /// Runs the drill under mutual exclusion, because two drills at once would kill two nodes. The lock
 /// is a player named after the epoch: only one drill gets its first point, and the victim exits
 /// only in that epoch.
-async fn alone(node: &Node, victim: Option<&str>) -> Result<Vec<String>, String> {
+async fn run_exclusively(node: &Node, victim: Option<&str>) -> Result<Vec<String>, String> {
     let refused = |why| format!("no drill, nothing was done: {why}");
-    let epoch = bearable(node).await.map_err(refused)?;
+    let epoch = check_fault_tolerance(node).await.map_err(refused)?;
     let victim = Victim::choose(node, victim).await.map_err(refused)?;
-    let turn = format!("drill-of-epoch-{epoch}");
-    match players::reward_player(node, &turn, "1", None).await {
+    let lock_player = format!("drill-of-epoch-{epoch}");
+    match players::reward_player(node, &lock_player, "1", None).await {
         Ok(Ok(1)) => {}
         Ok(_) => {
             return Err(refused(format!(
-                "another drill runs; if none does, type 'delete_player {turn}'"
+                "another drill runs; if none does, type 'delete_player {lock_player}'"
             )));
         }
         Err(why) => return Err(refused(why.to_string())),
     }
     let report = drill(node, &victim, epoch).await;
     // If this fails, the view has changed, so the player blocks no later drill.
-    let _ = players::delete(node, &turn, None).await;
+    let _ = players::delete(node, &lock_player, None).await;
     report
 }
 
 /// Checks that the cluster can tolerate the loss of a node. Returns the epoch in which that holds.
-async fn bearable(node: &Node) -> Result<u64, String> {
+async fn check_fault_tolerance(node: &Node) -> Result<u64, String> {
     let view = node.view();
     if view.members.len() < 3 {
         let members = view.members.len();
@@ -100,7 +101,7 @@ fn forbids_a_drill(alarm: AlarmKind) -> bool {
 
 async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, String> {
     let name = victim.name();
-    let load = Load::begin(node, victim)
+    let load = DrillLoad::begin(node, victim)
         .await
         .map_err(|why| format!("no drill, no node was lost: {why}"))?;
     let (killed, lost) = (Instant::now(), node.vitals().nodes_lost);
@@ -114,7 +115,7 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
         repaired = Err(format!("{name} was not seen to exit; see its log"));
     }
     let counts = load.end().await;
-    let again = start_again(node, victim).await;
+    let again = restart_victim(node, victim).await;
     match (repaired, counts) {
         (Ok(repaired), Ok(counts)) if counts.lost + counts.twice == 0 => {
             Ok(report(name, &counts, repaired, again))
@@ -130,8 +131,8 @@ async fn drill(node: &Node, victim: &Victim, epoch: u64) -> Result<Vec<String>, 
 /// Waits until the cluster serves in a later view than `epoch` and has repaired its copies. Returns
 /// a line with the time since the kill.
 async fn wait_for_repair(node: &Node, epoch: u64, killed: Instant) -> Result<String, String> {
-    let has_gone_on = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
-    let view = timeout(REPAIR_MAX, node.wait_for(has_gone_on)).await;
+    let has_failed_over = |view: &ViewInfo| view.epoch.0 > epoch && view.status == Status::Serving;
+    let view = timeout(REPAIR_MAX, node.wait_for(has_failed_over)).await;
     let view = view.map_err(|_| "the cluster has not failed over; 'view' says why".to_owned())?;
     let backups = node.vitals().backups;
     if view.members.len() as u64 <= backups {
@@ -146,12 +147,12 @@ async fn wait_for_repair(node: &Node, epoch: u64, killed: Instant) -> Result<Str
 }
 
 /// Restarts the victim, and describes the result.
-async fn start_again(node: &Node, victim: &Victim) -> String {
+async fn restart_victim(node: &Node, victim: &Victim) -> String {
     let name = victim.name();
-    let started = match (&victim.restart, cluster::switchboard()) {
+    let started = match (&victim.restart, cluster::child_control()) {
         _ if node.view().members.contains(name) => Ok(()),
-        (Restart::ByParent, Some(board)) => board.switch(name, true).await,
-        (Restart::ByService, _) => {
+        (RestartMethod::ByParent, Some(control)) => control.switch(name, true).await,
+        (RestartMethod::ByService, _) => {
             // A container may come back under another host name.
             let is_back = |member: &NodeName| member.short() == name.short();
             let back = timeout(
@@ -171,8 +172,8 @@ async fn start_again(node: &Node, victim: &Victim) -> String {
     }
 }
 
-fn report(victim: &NodeName, counts: &Counts, repaired: String, again: String) -> Vec<String> {
-    let Counts {
+fn report(victim: &NodeName, counts: &DrillCounts, repaired: String, again: String) -> Vec<String> {
+    let DrillCounts {
         rewards,
         lost,
         twice,

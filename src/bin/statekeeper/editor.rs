@@ -31,7 +31,7 @@ use crate::complete::last_word;
 use crate::input::Input;
 use crate::job;
 use crate::log::Log;
-use crate::place::Place;
+use crate::place::ShellTarget;
 
 /// How many lines the history keeps.
 const HISTORY_MAX: usize = 1_000;
@@ -40,7 +40,7 @@ const TAB_MAX: Duration = Duration::from_secs(1);
 /// The timeout for the editor to restore the terminal.
 pub(crate) const CLOSE_MAX: Duration = Duration::from_millis(500);
 
-type Lines = rustyline::Editor<Helping, DefaultHistory>;
+type LineEditor = rustyline::Editor<NodeCompleter, DefaultHistory>;
 
 /// The shell's handle to the editor thread.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ impl Editor {
     ///
     /// # Errors
     /// If there is no usable terminal.
-    pub(crate) fn start(place: &Place, log: &Log) -> Result<Self> {
+    pub(crate) fn start(target: &ShellTarget, log: &Log) -> Result<Self> {
         let config = Config::builder()
             .max_history_size(HISTORY_MAX)
             .context("history")?
@@ -64,9 +64,9 @@ impl Editor {
             .context("history")?
             .completion_type(CompletionType::List)
             .build();
-        let mut lines = Lines::with_config(config).context("the terminal cannot be used")?;
-        lines.set_helper(Some(Helping {
-            place: place.clone(),
+        let mut lines = LineEditor::with_config(config).context("the terminal cannot be used")?;
+        lines.set_helper(Some(NodeCompleter {
+            target: target.clone(),
             runtime: Handle::current(),
         }));
         let empty = Arc::new(AtomicBool::new(true));
@@ -145,7 +145,7 @@ impl Editor {
 
 /// Reads one line, and adds it to the history.
 fn read(
-    lines: &mut Lines,
+    lines: &mut LineEditor,
     prompt: &str,
     history: Option<&PathBuf>,
     empty: &AtomicBool,
@@ -231,12 +231,12 @@ impl ConditionalEventHandler for Pause {
 }
 
 /// Asks the node for the completions of a line.
-struct Helping {
-    place: Place,
+struct NodeCompleter {
+    target: ShellTarget,
     runtime: Handle,
 }
 
-impl Completer for Helping {
+impl Completer for NodeCompleter {
     type Candidate = Pair;
 
     fn complete(
@@ -249,7 +249,7 @@ impl Completer for Helping {
         let question = Question::Complete {
             line: line.to_owned(),
         };
-        let found = async { timeout(TAB_MAX, self.place.ask(question)).await };
+        let found = async { timeout(TAB_MAX, self.target.ask(question)).await };
         // Without an answer there are no completions. The command itself will show the error.
         let found = self.runtime.block_on(found).unwrap_or(Ok(Vec::new()));
         let mut found = found.unwrap_or_default();
@@ -266,12 +266,12 @@ impl Completer for Helping {
     }
 }
 
-impl Hinter for Helping {
+impl Hinter for NodeCompleter {
     type Hint = String;
 }
 
-impl Highlighter for Helping {}
+impl Highlighter for NodeCompleter {}
 
-impl Validator for Helping {}
+impl Validator for NodeCompleter {}
 
-impl Helper for Helping {}
+impl Helper for NodeCompleter {}

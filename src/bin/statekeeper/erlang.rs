@@ -19,7 +19,7 @@ const CLOSE_MAX: Duration = Duration::from_millis(700);
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Erlang")]
 #[group(skip)]
-pub(crate) struct Options {
+pub(crate) struct ErlangOptions {
     /// Act as an Erlang node for erl and iex on this machine, with the module `interface`.
     /// --cluster passes it on
     #[arg(id = "erlang", long, env = "STATEKEEPER_ERLANG", hide_env_values = true, value_parser = FalseyValueParser::new())]
@@ -37,7 +37,7 @@ pub(crate) struct Options {
     pub(crate) cookie_file: Option<PathBuf>,
 }
 
-impl Options {
+impl ErlangOptions {
     /// Validates the options before the node joins a cluster.
     pub(crate) fn check(&self) -> Result<()> {
         let has_use = self.is_on || self.cookie_file.is_none();
@@ -50,34 +50,34 @@ impl Options {
 }
 
 /// Starts the Erlang listener if the options enable it.
-pub(crate) async fn open(options: &Options, node: &Node) -> Result<Option<Door>> {
+pub(crate) async fn open(options: &ErlangOptions, node: &Node) -> Result<Option<Door>> {
     if !options.is_on {
         return Ok(None);
     }
-    let mut door = Erlang::new(node)
+    let mut listener = Erlang::new(node)
         .module("interface", interface)
         .expose_with(player);
     if let Some(file) = &options.cookie_file {
-        door = door.cookie_file(file);
+        listener = listener.cookie_file(file);
     }
-    Ok(Some(door.open().await?))
+    Ok(Some(listener.open().await?))
 }
 
 /// Lets the listener finish the requests that it has read, for at most [`CLOSE_MAX`]. If this node
 /// is about to stop all others, it waits for the full time: their listeners are not notified, and
 /// need that time too.
-pub(crate) async fn close(door: Option<Door>, stops_all: bool) {
-    let Some(door) = door else { return };
+pub(crate) async fn close(listener: Option<Door>, stops_all: bool) {
+    let Some(listener) = listener else { return };
     let deadline = Instant::now() + CLOSE_MAX;
     // The log reports any unfinished requests.
-    let _ = timeout_at(deadline, door.close()).await;
+    let _ = timeout_at(deadline, listener.close()).await;
     if stops_all {
         sleep_until(deadline).await;
     }
 }
 
 /// The log line that explains how to connect.
-pub(crate) fn way_in(options: &Options, node: &NodeName) -> String {
+pub(crate) fn connect_instructions(options: &ErlangOptions, node: &NodeName) -> String {
     // Erlang separates hosts with a dot (long names) from those without (short names).
     let has_dot = node.as_str()[node.short().len()..].contains('.');
     let own = if node.short() == "shell" {

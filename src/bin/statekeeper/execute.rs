@@ -18,11 +18,11 @@ const SHOWN_MAX: usize = 100;
 /// Handles a request from a shell.
 pub(crate) async fn answer(node: Node, question: Question) -> Answer {
     match question {
-        Question::Run { ref line, .. } if line.starts_with(transfer::ORDER) => {
+        Question::Run { ref line, .. } if line.starts_with(transfer::REQUEST_PREFIX) => {
             node.answer(question).await
         }
-        Question::Run { ref line, .. } if line.starts_with(victim::ORDER) => {
-            victim::answer(&node, &line[victim::ORDER.len()..])
+        Question::Run { ref line, .. } if line.starts_with(victim::COMMAND_PREFIX) => {
+            victim::answer(&node, &line[victim::COMMAND_PREFIX.len()..])
         }
         Question::Run { line, person } => match parse(&line) {
             Ok(Some(command)) => execute(&node, command, person).await,
@@ -75,13 +75,12 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
             Ok(points) => render::points(&player, points).and_then(one),
             Err(failure) => Err(render::call_error(&failure)),
         },
-        Command::Players { beginning, after } => {
+        Command::Players { prefix, after } => {
             let most = if person { SHOWN_MAX } else { usize::MAX };
-            match players::players(node, &beginning, after.as_deref(), most).await {
-                Ok(found) => render::listed(
-                    render::players(&found, &beginning),
-                    found.missing.as_deref(),
-                ),
+            match players::players(node, &prefix, after.as_deref(), most).await {
+                Ok(found) => {
+                    render::listed(render::players(&found, &prefix), found.missing.as_deref())
+                }
                 Err(failure) => Err(render::call_error(&failure)),
             }
         }
@@ -92,12 +91,12 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         Command::Whereis { player } => match players::whereis(node, &player).await {
             Ok(found) => render::whereis(&player, found.as_ref())
                 .and_then(one)
-                .map_err(|error| or_node(node, &player, error)),
+                .map_err(|error| with_node_hint(node, &player, error)),
             Err(failure) => Err(render::call_error(&failure)),
         },
-        Command::View => of_every_node(node, "view").await,
-        Command::Counters => of_every_node(node, "counters").await.map(render::counters),
-        Command::Alarms => match of_every_node(node, "alarms").await? {
+        Command::View => run_builtin(node, "view").await,
+        Command::Counters => run_builtin(node, "counters").await.map(render::counters),
+        Command::Alarms => match run_builtin(node, "alarms").await? {
             none if none.is_empty() && person => one("no alarms".to_owned()),
             alarms => Ok(alarms),
         },
@@ -105,7 +104,7 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
         Command::Kill { player } => match players::kill(node, &player).await {
             Ok(killed) => render::killed(&player, killed)
                 .and_then(one)
-                .map_err(|error| or_node(node, &player, error)),
+                .map_err(|error| with_node_hint(node, &player, error)),
             Err(failure) => Err(render::call_error(&failure)),
         },
         Command::DeletePlayer { player, id } => {
@@ -127,9 +126,9 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
             Ok(()) => one("ok".to_owned()),
             Err(failure) => Err(render::error(&failure)),
         },
-        Command::WaitSafe => of_every_node(node, "wait_safe").await,
-        Command::Rebalance => of_every_node(node, "rebalance").await,
-        Command::StopAll => of_every_node(node, "stop_all").await,
+        Command::WaitSafe => run_builtin(node, "wait_safe").await,
+        Command::Rebalance => run_builtin(node, "rebalance").await,
+        Command::StopAll => run_builtin(node, "stop_all").await,
         Command::Help(None) => Ok(render::help()),
         Command::Help(Some(verb)) => Ok(render::help_on(verb)),
         Command::Leave => render::left(node.leave_for_good().await).and_then(one),
@@ -139,7 +138,7 @@ async fn execute(node: &Node, command: Command, person: bool) -> Answer {
 }
 
 /// Executes a built-in command that the nodes of every application have.
-async fn of_every_node(node: &Node, command: &str) -> Answer {
+async fn run_builtin(node: &Node, command: &str) -> Answer {
     let (line, person) = (command.to_owned(), false);
     Box::pin(node.answer(Question::Run { line, person })).await
 }
@@ -151,7 +150,7 @@ fn id_for(person: bool) -> Option<u128> {
 }
 
 /// The error for a player that was not found, with a hint if the name is that of a node.
-fn or_node(node: &Node, name: &str, error: String) -> String {
+fn with_node_hint(node: &Node, name: &str, error: String) -> String {
     let is_it = |member: &NodeName| member.as_str() == name || member.short() == name;
     if !node.view().members.iter().any(is_it) {
         return error;

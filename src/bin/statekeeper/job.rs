@@ -12,7 +12,7 @@ use nix::unistd::{getpgrp, tcgetpgrp};
 use tokio::signal::unix::SignalKind;
 
 /// How often a background job polls whether it has the terminal.
-const FOREGROUND_LOOK: Duration = Duration::from_millis(100);
+const FOREGROUND_POLL: Duration = Duration::from_millis(100);
 
 /// Whether the parent made this process ignore a signal, as `nohup` does with SIGHUP, and as
 /// scripts do with SIGINT for background jobs. A signal that this process handles is not ignored.
@@ -42,7 +42,7 @@ pub(crate) fn block(signal: Signal) {
 /// Blocks until this job is in the foreground, without a timeout.
 pub(crate) fn wait_for_foreground() {
     while is_in_background() {
-        thread::sleep(FOREGROUND_LOOK);
+        thread::sleep(FOREGROUND_POLL);
     }
 }
 

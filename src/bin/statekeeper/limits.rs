@@ -12,7 +12,7 @@ use nix::sys::resource::{Resource, getrlimit};
 const FILES_MIN: u64 = 64;
 /// How many threads a node may need besides its workers: for file I/O, name resolution and its
 /// guardian.
-const THREADS_BESIDE: usize = 8;
+const EXTRA_THREADS: usize = 8;
 
 /// Checks the limits for a node with that many worker threads. The default is one per processor.
 ///
@@ -28,7 +28,7 @@ pub(crate) fn check(threads: Option<usize>) -> Result<(), String> {
     }
     let workers =
         threads.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
-    let needed = workers + THREADS_BESIDE;
+    let needed = workers + EXTRA_THREADS;
     let started = threads_at_once(needed);
     if started < needed {
         return Err(format!(

@@ -33,17 +33,17 @@ pub(crate) struct Log {
 
 impl Log {
     /// Starts the log. An explicit `level` overrides RUST_LOG, and a non-empty RUST_LOG overrides
-    /// the default of warnings and errors. If the node is not a child of `--cluster` (`of_its_own`)
+    /// the default of warnings and errors. If the node is not a child of `--cluster` (`is_standalone`)
     /// and has no interactive shell, the default also logs the nodes that join and leave.
     pub(crate) fn start(
         level: Option<Level>,
         format: LogFormat,
         has_shell: bool,
-        of_its_own: bool,
+        is_standalone: bool,
     ) -> Self {
         let log = Self {
-            has_times: of_its_own && !has_shell,
-            is_json: of_its_own && format == LogFormat::Json,
+            has_times: is_standalone && !has_shell,
+            is_json: is_standalone && format == LogFormat::Json,
             ..Self::default()
         };
         let filter = match level {
@@ -52,7 +52,7 @@ impl Log {
                 let wanted = std::env::var_os("RUST_LOG").filter(|it| !it.is_empty());
                 wanted
                     .and_then(|_| EnvFilter::try_from_default_env().ok())
-                    .unwrap_or_else(|| filter(Level::Warn, !shell, of_its_own && !shell))
+                    .unwrap_or_else(|| filter(Level::Warn, !shell, is_standalone && !shell))
             }
             Some(level) => filter(level, true, true),
         };
@@ -88,7 +88,7 @@ impl Log {
     }
 
     /// Forwards a log line of another node.
-    pub(crate) fn relay(&self, node: &str, line: &str) {
+    pub(crate) fn forward(&self, node: &str, line: &str) {
         match self.is_json && line.starts_with('{') {
             true => self.write(format!("{line}\n")),
             false => self.line(&format!("{node}: {line}")),
@@ -96,7 +96,7 @@ impl Log {
     }
 
     /// Logs a fatal error if the log is JSON. Otherwise returns false.
-    pub(crate) fn last_error(&self, error: &str) -> bool {
+    pub(crate) fn fatal_error(&self, error: &str) -> bool {
         if self.is_json {
             self.write(json::line(tracing::Level::ERROR, error));
         }

@@ -72,28 +72,28 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::args::Args;
 use crate::cluster::Children;
 use crate::log::Log;
-use crate::place::Place;
+use crate::place::ShellTarget;
 use crate::players::Player;
-use crate::shell::{Ended, complain};
+use crate::shell::{ShellExit, print_error};
 use crate::signals::Signals;
-use crate::web::Door;
+use crate::web::HttpListener;
 
 /// How long the shell waits for the node to find its cluster.
 const FIND_MAX: Duration = Duration::from_secs(3);
 /// How long an attached shell waits for a node that does not run yet, and its polling interval.
 const APPEAR_MAX: Duration = Duration::from_secs(1);
-const APPEAR_LOOK: Duration = Duration::from_millis(20);
+const APPEAR_POLL: Duration = Duration::from_millis(20);
 /// The timeout for the graceful shutdown after the shell ends, in which this node and the others of
 /// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
 /// line editor may take half a second before this timeout starts.
-const END_MAX: Duration = Duration::from_millis(8_400);
-const _: () = assert!(END_MAX.as_millis() + editor::CLOSE_MAX.as_millis() < 9_000);
+const SHUTDOWN_MAX: Duration = Duration::from_millis(8_400);
+const _: () = assert!(SHUTDOWN_MAX.as_millis() + editor::CLOSE_MAX.as_millis() < 9_000);
 /// The timeout for a leave when all nodes that could take over are also shutting down.
 const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
 
 /// How a node leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Leave {
+enum LeaveMode {
     /// Until its restart: the other nodes expect it back.
     ForNow,
     /// For good.
@@ -116,7 +116,7 @@ fn main() -> ExitCode {
     let mut args = match Args::read(std::env::args_os()) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
-            complain(usage::complaint(error).trim_end());
+            print_error(usage::error_text(error).trim_end());
             return ExitCode::from(usage::BAD_ARGUMENTS);
         }
         Err(help) => {
@@ -132,14 +132,14 @@ fn main() -> ExitCode {
         return task::export_stores(&args.export_stores);
     }
     if args.remsh.is_none() {
-        allocator::reclaim();
+        allocator::reexec_with_reclaim();
     }
     args.no_shell |= shell::is_unattended();
     let log = Log::start(args.log, args.log_format, !args.no_shell, !args.tied);
     if args.remsh.is_none()
         && let Err(limit) = limits::check(args.threads)
     {
-        complain(&format!("error: {limit}"));
+        print_error(&format!("error: {limit}"));
         return ExitCode::FAILURE;
     }
     // tokio defaults to one worker per processor of the machine or its container.
@@ -150,7 +150,7 @@ fn main() -> ExitCode {
     let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            complain(&format!("error: cannot start a runtime: {error}"));
+            print_error(&format!("error: cannot start a runtime: {error}"));
             return ExitCode::FAILURE;
         }
     };
@@ -164,8 +164,8 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            if !log.last_error(&format!("{error:#}")) {
-                complain(&format!("error: {error:#}"));
+            if !log.fatal_error(&format!("{error:#}")) {
+                print_error(&format!("error: {error:#}"));
             }
             match error.downcast_ref::<StartError>() {
                 Some(
@@ -174,7 +174,7 @@ fn main() -> ExitCode {
                     | StartError::Backups(_)
                     | StartError::Waiting(_),
                 ) => {
-                    complain(&format!("\nUsage: {}", usage::usage()));
+                    print_error(&format!("\nUsage: {}", usage::usage()));
                     ExitCode::from(usage::BAD_ARGUMENTS)
                 }
                 Some(
@@ -192,7 +192,7 @@ fn main() -> ExitCode {
 
 /// Runs a shell, or one command, against a running node. Returns whether it succeeded.
 async fn attach(name: &str, args: &Args, log: &Log) -> Result<bool> {
-    let place = Place::There(find(name, args).await?);
+    let place = ShellTarget::Remote(find(name, args).await?);
     if let Some(line) = &args.eval {
         return Ok(!shell::run_one(&place, line).await);
     }
@@ -209,7 +209,7 @@ async fn find(name: &str, args: &Args) -> Result<Attached> {
             Err(AttachError::NotRunning { .. } | AttachError::Registry(_))
                 if Instant::now() < deadline =>
             {
-                sleep(APPEAR_LOOK).await;
+                sleep(APPEAR_POLL).await;
             }
             found => return Ok(found?),
         }
@@ -234,16 +234,16 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
     }
     let mut together = false;
     let ended = if !found {
-        Ended::SILENT
+        ShellExit::SILENT
     } else if args.no_shell {
         together = tokio::select! {
             together = wait(args.tied, &mut signals) => together,
             // An attached shell made the node leave, or the node failed internally.
             _ = node.departed() => false,
         };
-        Ended::SILENT
+        ShellExit::SILENT
     } else {
-        let here = Place::Here(node.clone());
+        let here = ShellTarget::Local(node.clone());
         shell::run(&here, log, &mut signals, args.concurrent).await?
     };
     service::stopping();
@@ -251,26 +251,26 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());
     }
-    let leave = match (together, ended.for_good || args.begins_anew()) {
-        (true, _) if args.keep => Leave::AllForNow,
-        (true, _) => Leave::Together,
-        (false, true) => Leave::ForGood,
-        (false, false) => Leave::ForNow,
+    let leave = match (together, ended.for_good || args.is_ephemeral()) {
+        (true, _) if args.keep => LeaveMode::AllForNow,
+        (true, _) => LeaveMode::Together,
+        (false, true) => LeaveMode::ForGood,
+        (false, false) => LeaveMode::ForNow,
     };
-    let patience = match (args.tied, together, &children) {
-        _ if leave == Leave::AllForNow => END_MAX - cluster::CHILD_END_MAX,
+    let leave_timeout = match (args.tied, together, &children) {
+        _ if leave == LeaveMode::AllForNow => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
         (true, _, _) => cluster::LEAVE_MAX,
         (false, true, _) => LEAVE_TOGETHER_MAX,
-        (false, false, Some(_)) => END_MAX - cluster::CHILD_END_MAX,
-        (false, false, None) => END_MAX,
+        (false, false, Some(_)) => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
+        (false, false, None) => SHUTDOWN_MAX,
     };
     tokio::select! {
-        left = end(&node, children.as_ref(), leave, (args.drain(), patience), ended) => match node.departed().now_or_never() {
+        left = shut_down(&node, children.as_ref(), leave, (args.drain(), leave_timeout), ended) => match node.departed().now_or_never() {
             Some(failed @ Stopped::Failed(_)) => Err(failed.into()),
             // None if the leave timed out, which `end` has reported.
             Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
         },
-        signal = signals.impatience() => {
+        signal = signals.forced_exit() => {
             if let Some(children) = &children {
                 children.kill();
             }
@@ -286,7 +286,7 @@ async fn start(
 ) -> Result<(Node, Option<Children>, Option<statekeeper::erlang::Door>)> {
     let name = args.name.clone().unwrap_or_else(|| cluster::name(1));
     args.erlang.check()?;
-    let door = Door::listen(&args.http, args.cluster.is_some()).await?;
+    let listener = HttpListener::listen(&args.http, args.cluster.is_some()).await?;
     let builder = args.builder(&name);
     let builder = match (args.no_players, args.share_actors) {
         (true, _) => builder,
@@ -294,7 +294,7 @@ async fn start(
         (false, false) => builder.register(Player),
     };
     let mut builder = builder.commands(execute::answer);
-    if args.begins_anew() {
+    if args.is_ephemeral() {
         builder = builder.begin_anew();
     }
     #[cfg(debug_assertions)]
@@ -321,15 +321,18 @@ async fn start(
         node.break_down();
     }
     let erlang = match erlang::open(&args.erlang, &node).await {
-        Ok(door) => door,
+        Ok(listener) => listener,
         Err(error) => return Err(give_up(&node, error).await),
     };
     let children = match args.cluster {
         Some(count) => Some(Children::start(count, &node, args, log).await?),
         None => None,
     };
-    let switches = cluster::switchboard().map(|board| board as _);
-    match door.map(|door| door.open(&node, switches)).transpose() {
+    let switches = cluster::child_control().map(|control| control as _);
+    match listener
+        .map(|listener| listener.open(&node, switches))
+        .transpose()
+    {
         Ok(lines) => lines.iter().flatten().for_each(|line| log.line(line)),
         Err(error) => {
             drop(children);
@@ -337,7 +340,7 @@ async fn start(
         }
     }
     if erlang.is_some() && !args.tied {
-        log.line(&erlang::way_in(&args.erlang, node.name()));
+        log.line(&erlang::connect_instructions(&args.erlang, node.name()));
     }
     Ok((node, children, erlang))
 }
@@ -373,13 +376,13 @@ async fn find_cluster(node: &Node, args: &Args, log: &Log) {
         log.line(&format!("looking for a cluster: {lacking}"));
     }
     if !args.connect.is_empty() && node.view().status == Status::Alone {
-        log.line(&nobody_yet(node.name(), args));
+        log.line(&no_peer_running(node.name(), args));
     }
 }
 
 /// The message for a node whose list names only nodes of this machine that are not running. A name
 /// may be misspelt.
-fn nobody_yet(name: &NodeName, args: &Args) -> String {
+fn no_peer_running(name: &NodeName, args: &Args) -> String {
     let running = Attached::all(args.data.as_deref()).unwrap_or_default();
     let running = running.iter().map(Attached::name);
     let others: Vec<&str> = running
@@ -413,27 +416,27 @@ async fn wait(tied: bool, signals: &mut Signals) -> bool {
 /// Graceful shutdown: hands over, leaves the cluster, and stops the children. Returns whether
 /// everything was handed over. Prints the result if a command asked for the shutdown or the
 /// handover failed.
-async fn end(
+async fn shut_down(
     node: &Node,
     children: Option<&Children>,
-    leave: Leave,
-    (drain, patience): (Duration, Duration),
-    ended: Ended,
+    leave: LeaveMode,
+    (drain, leave_timeout): (Duration, Duration),
+    ended: ShellExit,
 ) -> bool {
-    let (deadline, patience) = (Instant::now() + drain + END_MAX, drain + patience);
-    let together = matches!(leave, Leave::Together | Leave::AllForNow);
+    let (deadline, leave_timeout) = (Instant::now() + drain + SHUTDOWN_MAX, drain + leave_timeout);
+    let together = matches!(leave, LeaveMode::Together | LeaveMode::AllForNow);
     if let Some(children) = children.as_ref().filter(|_| together) {
         children.mute();
     }
     let leaving = async {
         match leave {
-            Leave::ForNow => node.leave().await,
-            Leave::AllForNow => {
+            LeaveMode::ForNow => node.leave().await,
+            LeaveMode::AllForNow => {
                 // If a disk rejects writes, the nodes stop anyway. Its node has logged the failure.
                 let _ = node.stop_all().await;
                 node.leave().await
             }
-            Leave::ForGood | Leave::Together => node.leave_for_good().await,
+            LeaveMode::ForGood | LeaveMode::Together => node.leave_for_good().await,
         }
     };
     // Once the node has departed, no peer needs this process. Remaining tasks end with it.
@@ -446,18 +449,18 @@ async fn end(
             },
         }
     };
-    let left = match timeout(patience, leaving).await {
-        _ if leave == Leave::Together => render::left(Ok(())),
+    let left = match timeout(leave_timeout, leaving).await {
+        _ if leave == LeaveMode::Together => render::left(Ok(())),
         Ok(result) => render::left(result),
         Err(_) => Err(render::error(&format!(
-            "not handed over within {patience:?}; the node exits anyway"
+            "not handed over within {leave_timeout:?}; the node exits anyway"
         ))),
     };
     // After a failure, its reason is printed later and is more specific.
     let has_failed = matches!(node.departed().now_or_never(), Some(Stopped::Failed(_)));
     if ended.asked || left.is_err() && !has_failed {
         // This fails if the reader is gone.
-        let _ = shell::tell(&left.clone().map(|line| vec![line]));
+        let _ = shell::print_answer(&left.clone().map(|line| vec![line]));
     }
     if let Some(children) = children {
         children.end(together, deadline).await;

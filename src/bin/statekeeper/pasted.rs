@@ -31,7 +31,7 @@ pub(crate) fn is_typographic_dash(c: char) -> bool {
 }
 
 /// A bidirectional control character, which changes the direction of the text after it.
-pub(crate) fn is_turn(c: char) -> bool {
+pub(crate) fn is_bidi_control(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
@@ -40,7 +40,7 @@ pub(crate) fn is_turn(c: char) -> bool {
 pub(crate) fn is_invisible(c: char) -> bool {
     let is_format = matches!(c, '\u{ad}' | '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180e}'
         | '\u{200b}'..='\u{200d}' | '\u{2060}'..='\u{206f}' | '\u{3164}' | '\u{feff}' | '\u{ffa0}' | '\u{fff9}'..='\u{fffb}');
-    is_format || is_turn(c) || c.is_control() && !c.is_whitespace()
+    is_format || is_bidi_control(c) || c.is_control() && !c.is_whitespace()
 }
 
 /// A line-break hint, such as a soft hyphen. Web pages put them within long words.
@@ -54,8 +54,8 @@ pub(crate) fn is_blank(c: char) -> bool {
 }
 
 /// Normalizes a line. `is_edge` selects the characters that end a word.
-pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
-    let mut mended = String::with_capacity(line.len());
+pub(crate) fn normalized(line: &str, is_edge: fn(char) -> bool) -> String {
+    let mut normalized = String::with_capacity(line.len());
     let mut remainder = line.trim_start_matches(is_invisible);
     // If one single quote is unclosed, so are all later ones. Searching again each time would take
     // quadratic time.
@@ -68,10 +68,10 @@ pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
             false => quoted(remainder, is_edge),
         };
         remainder = if is_edge(first) {
-            mended.push(first);
+            normalized.push(first);
             after
-        } else if let Some(bracket) = bracket(&mended, first, after) {
-            mended.push_str(bracket);
+        } else if let Some(bracket) = bracket(&normalized, first, after) {
+            normalized.push_str(bracket);
             after
         } else if let Some((quote, content, after)) = string {
             let is_straight = remainder.starts_with(quote);
@@ -79,19 +79,19 @@ pub(crate) fn mended(line: &str, is_edge: fn(char) -> bool) -> String {
                 true => content.to_owned(),
                 false => content.replace(is_break, ""),
             };
-            mended.extend([quote, &content, quote]);
+            normalized.extend([quote, &content, quote]);
             after
         } else {
             is_stray |= is_single(first);
             let (word, after) =
                 remainder.split_at(remainder.find(is_edge).unwrap_or(remainder.len()));
             let word = word.trim_end_matches(is_invisible).replace(is_break, "");
-            mended.push_str(&dashed(&word));
+            normalized.push_str(&dashed(&word));
             after
         };
         remainder = remainder.trim_start_matches(is_invisible);
     }
-    mended
+    normalized
 }
 
 /// Normalizes a command-line argument. The system's shell removes only straight quotes.
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     fn line(line: &str) -> String {
-        mended(line, char::is_whitespace)
+        normalized(line, char::is_whitespace)
     }
 
     #[test]
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_of_the_program_are_mended_too() {
+    fn command_line_arguments_are_normalized_too() {
         for (typed, meant) in [
             ("“app_node1”", "app_node1"),
             ("‘app_node1’", "app_node1"),

@@ -9,27 +9,27 @@ use crate::{execute, render};
 
 /// The node that executes a shell's commands.
 #[derive(Clone, Debug)]
-pub(crate) enum Place {
+pub(crate) enum ShellTarget {
     /// The node of this process. It stops with its shell.
-    Here(Node),
+    Local(Node),
     /// Another node, on this machine or another, to which the shell is attached.
-    There(Attached),
+    Remote(Attached),
 }
 
-impl Place {
+impl ShellTarget {
     /// The node's name, for the prompt.
     pub(crate) fn name(&self) -> &NodeName {
         match self {
-            Self::Here(node) => node.name(),
-            Self::There(node) => node.name(),
+            Self::Local(node) => node.name(),
+            Self::Remote(node) => node.name(),
         }
     }
 
     /// Sends a request to the node, and returns its reply.
     pub(crate) async fn ask(&self, question: Question) -> Answer {
         match self {
-            Self::Here(node) => execute::answer(node.clone(), question).await,
-            Self::There(node) => match node.ask(&question).await {
+            Self::Local(node) => execute::answer(node.clone(), question).await,
+            Self::Remote(node) => match node.ask(&question).await {
                 Ok(answer) => answer,
                 Err(failure) => Err(render::error(&failure)),
             },
@@ -40,8 +40,8 @@ impl Place {
     /// completes, since that node may come back.
     pub(crate) async fn stopped(&self) {
         match self {
-            Self::Here(node) => drop(node.departed().await),
-            Self::There(_) => std::future::pending().await,
+            Self::Local(node) => drop(node.departed().await),
+            Self::Remote(_) => std::future::pending().await,
         }
     }
 }

@@ -219,7 +219,7 @@ pub(crate) async fn points(node: &Node, player: &str) -> Result<Option<i64>, Cal
 
 /// A sorted page of player names.
 #[derive(Debug)]
-pub(crate) struct Names {
+pub(crate) struct PlayerNames {
     /// The names on this page.
     pub(crate) first: Vec<String>,
     /// How many names follow this page.
@@ -232,10 +232,10 @@ pub(crate) struct Names {
 /// `after`.
 pub(crate) async fn players(
     node: &Node,
-    beginning: &str,
+    prefix: &str,
     after: Option<&str>,
     most: usize,
-) -> Result<Names, CallError> {
+) -> Result<PlayerNames, CallError> {
     /// There may be millions of names, so this node collects them for one shell at a time.
     static TURN: Mutex<()> = Mutex::const_new(());
     let _turn = TURN.lock().await;
@@ -250,7 +250,7 @@ pub(crate) async fn players(
         error => Err(error),
     };
     while let Some(name) = all.try_next().await.or_else(&mut end)? {
-        if !name.starts_with(beginning) || after.is_some_and(|after| *name <= *after) {
+        if !name.starts_with(prefix) || after.is_some_and(|after| *name <= *after) {
             continue;
         }
         first.push(name);
@@ -260,7 +260,7 @@ pub(crate) async fn players(
         }
     }
     let first = first.into_sorted_vec();
-    Ok(Names {
+    Ok(PlayerNames {
         first,
         more,
         missing,
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_list_of_players_goes_on_after_its_last_name() {
+    async fn a_list_of_players_continues_after_its_last_name() {
         let node = Node::builder("a").register(Player).solo().start().await;
         let node = node.unwrap();
         for n in 0..30 {

@@ -9,7 +9,7 @@ use statekeeper::door::Answer;
 use statekeeper::{CallError, Counters, LocalServer, ViewInfo, Whereis};
 use statekeeper::{Failure, Status};
 
-use crate::players::{Names, State};
+use crate::players::{PlayerNames, State};
 use crate::syntax::is_escaped;
 use crate::syntax::quoted;
 use crate::verb::Verb;
@@ -145,7 +145,7 @@ pub(crate) fn local_players(players: &[LocalServer<State>], columns: bool) -> Ve
 
 /// One name per line, as it must be typed. If more follow, the last line has the command for the
 /// next page.
-pub(crate) fn players(found: &Names, beginning: &str) -> Vec<String> {
+pub(crate) fn players(found: &PlayerNames, prefix: &str) -> Vec<String> {
     let Some(last) = found.first.last() else {
         return vec![NONE.to_owned()];
     };
@@ -155,13 +155,13 @@ pub(crate) fn players(found: &Names, beginning: &str) -> Vec<String> {
         .map(|name| one_line(&quoted(name)))
         .collect();
     if found.more > 0 {
-        let beginning = match beginning {
+        let prefix = match prefix {
             "" => String::new(),
-            beginning => format!("{} ", quoted(beginning)),
+            prefix => format!("{} ", quoted(prefix)),
         };
         let (more, last) = (found.more, quoted(last));
         lines.push(format!(
-            "({more} more: 'players {beginning}--after {last}' goes on)"
+            "({more} more: 'players {prefix}--after {last}' goes on)"
         ));
     }
     lines
@@ -407,8 +407,8 @@ mod tests {
     }
 
     #[test]
-    fn a_long_list_says_how_it_goes_on() {
-        let found = Names {
+    fn a_long_list_shows_the_command_for_the_next_page() {
+        let found = PlayerNames {
             first: vec!["a".into(), "a b".into()],
             missing: None,
             more: 3,

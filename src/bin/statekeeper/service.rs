@@ -20,7 +20,7 @@ enum SystemdNotice {
 
 /// The channel to the thread that notifies systemd. systemd may not be reading, so no other thread
 /// blocks on it.
-static TELLER: OnceLock<Sender<SystemdNotice>> = OnceLock::new();
+static NOTIFIER: OnceLock<Sender<SystemdNotice>> = OnceLock::new();
 
 /// Notifies systemd that the node is ready, and of its status from now on. Ready means that the
 /// node is in its cluster or waits for others, not that it serves: the first of three nodes cannot
@@ -29,11 +29,11 @@ pub(crate) fn ready(node: &Node) {
     if std::env::var_os("NOTIFY_SOCKET").is_none_or(|socket| socket.is_empty()) {
         return;
     }
-    let (teller, notices) = channel();
-    let _ = TELLER.set(teller);
+    let (notifier, notices) = channel();
+    let _ = NOTIFIER.set(notifier);
     thread::spawn(move || {
         for notice in notices {
-            let told = match &notice {
+            let notified = match &notice {
                 SystemdNotice::Ready(status) => {
                     notify(&[NotifyState::Ready, NotifyState::Status(status)])
                 }
@@ -41,45 +41,45 @@ pub(crate) fn ready(node: &Node) {
                 SystemdNotice::Alive => notify(&[NotifyState::Watchdog]),
                 SystemdNotice::Stopping => notify(&[NotifyState::Stopping]),
             };
-            if let Err(error) = told {
+            if let Err(error) = notified {
                 tracing::warn!(%error, "cannot notify systemd");
             }
         }
     });
-    tell(SystemdNotice::Ready(status(&node.view())));
-    if let Some(patience) = watchdog_enabled() {
-        tokio::spawn(keep_alive(node.clone(), patience));
+    send_notice(SystemdNotice::Ready(status(&node.view())));
+    if let Some(watchdog_timeout) = watchdog_enabled() {
+        tokio::spawn(keep_alive(node.clone(), watchdog_timeout));
     }
     let node = node.clone();
     tokio::spawn(async move {
-        let mut told = node.view();
+        let mut notified = node.view();
         loop {
-            told = node.wait_for(|view| *view != told).await;
-            tell(SystemdNotice::Status(status(&told)));
+            notified = node.wait_for(|view| *view != notified).await;
+            send_notice(SystemdNotice::Status(status(&notified)));
         }
     });
 }
 
-/// Pings systemd's watchdog several times within its timeout, `patience`. If the node hangs
+/// Pings systemd's watchdog several times within its timeout, `watchdog_timeout`. If the node hangs
 /// internally, this task hangs too, and systemd restarts the node.
-async fn keep_alive(node: Node, patience: Duration) {
-    let mut beats = interval((patience / 3).max(Duration::from_millis(1)));
+async fn keep_alive(node: Node, watchdog_timeout: Duration) {
+    let mut beats = interval((watchdog_timeout / 3).max(Duration::from_millis(1)));
     loop {
         beats.tick().await;
         node.respond().await;
-        tell(SystemdNotice::Alive);
+        send_notice(SystemdNotice::Alive);
     }
 }
 
 /// Notifies systemd that the node is about to leave, which may take some seconds.
 pub(crate) fn stopping() {
-    tell(SystemdNotice::Stopping);
+    send_notice(SystemdNotice::Stopping);
 }
 
-fn tell(notice: SystemdNotice) {
-    if let Some(teller) = TELLER.get() {
+fn send_notice(notice: SystemdNotice) {
+    if let Some(notifier) = NOTIFIER.get() {
         // The thread lives as long as the process.
-        let _ = teller.send(notice);
+        let _ = notifier.send(notice);
     }
 }
 

@@ -23,7 +23,7 @@ use crate::input::{Input, lines};
 use crate::job;
 use crate::log::Log;
 use crate::pasted::is_blank;
-use crate::place::Place;
+use crate::place::ShellTarget;
 use crate::render;
 use crate::signals::{Received, Signals};
 use crate::transfer;
@@ -32,11 +32,11 @@ use crate::transfer;
 const GIVEN_UP: &str =
     "no longer waited for: the outcome is unknown; 'whereis' and 'local_players' tell more";
 /// The concurrency limit of `--concurrent`.
-const AT_ONCE_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// How the shell ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Ended {
+pub(crate) struct ShellExit {
     /// Whether a command asked for the exit, and expects a result.
     pub(crate) asked: bool,
     /// Whether the command was `leave`: this node will not be restarted.
@@ -45,7 +45,7 @@ pub(crate) struct Ended {
     pub(crate) failed: bool,
 }
 
-impl Ended {
+impl ShellExit {
     /// The input has ended, a signal arrived, the node has stopped, or the output is closed.
     pub(crate) const SILENT: Self = Self {
         asked: false,
@@ -54,25 +54,25 @@ impl Ended {
     };
 
     /// This result, for a shell that the command `last` ended.
-    const fn after(self, last: Last) -> Self {
+    const fn after(self, last: ExitCommand) -> Self {
         Self {
             asked: true,
-            for_good: matches!(last, Last::Leave),
+            for_good: matches!(last, ExitCommand::Leave),
             failed: self.failed,
         }
     }
 }
 
 /// The result of a line.
-struct Outcome {
+struct LineOutcome {
     answer: Answer,
     /// Set if the shell ends with this line.
-    last: Option<Last>,
+    last: Option<ExitCommand>,
 }
 
 /// Where a line comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Typed {
+enum LineSource {
     ByPerson,
     InScript,
     AsArgument,
@@ -80,7 +80,7 @@ enum Typed {
 
 /// A command that ends the shell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Last {
+enum ExitCommand {
     Quit,
     Leave,
 }
@@ -105,34 +105,34 @@ pub(crate) fn is_unattended() -> bool {
 /// # Errors
 /// If the terminal cannot be used.
 pub(crate) async fn run(
-    place: &Place,
+    target: &ShellTarget,
     log: &Log,
     signals: &mut Signals,
     concurrent: bool,
-) -> Result<Ended> {
+) -> Result<ShellExit> {
     if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
         let script = async {
             if concurrent {
-                run_side_by_side(place, signals).await
+                run_concurrently(target, signals).await
             } else {
-                run_lines(place, signals).await
+                run_lines(target, signals).await
             }
         };
         return Ok(tokio::select! {
             ended = script => ended,
-            () = place.stopped() => Ended::SILENT,
+            () = target.stopped() => ShellExit::SILENT,
         });
     }
-    let mut editor = Editor::start(place, log)?;
-    if let Place::There(node) = place {
+    let mut editor = Editor::start(target, log)?;
+    if let ShellTarget::Remote(node) = target {
         let name = node.name();
         let about =
             format!("attached to {name}: 'quit' or Ctrl-D detaches, and the node keeps running");
         let _ = print(&[about]);
     }
     let ended = tokio::select! {
-        ended = run_editor(place, &mut editor, signals) => ended,
-        () = place.stopped() => Ended::SILENT,
+        ended = run_editor(target, &mut editor, signals) => ended,
+        () = target.stopped() => ShellExit::SILENT,
     };
     if editor.close(log).await {
         // This includes the signal that ended the editor.
@@ -142,7 +142,7 @@ pub(crate) async fn run(
 }
 
 /// Executes one line, as in a script. Returns whether it failed.
-pub(crate) async fn run_one(place: &Place, line: &str) -> bool {
+pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
     // An export must remove its partial file. Any other command just ends with the process.
     let is_export = matches!(parse(line), Ok(Some(Command::Export { .. })));
     let signal = async {
@@ -154,9 +154,9 @@ pub(crate) async fn run_one(place: &Place, line: &str) -> bool {
     let answer = tokio::select! {
         biased;
         signal = signal => std::process::exit(signal.code()),
-        outcome = outcome(place, line, Typed::AsArgument) => outcome.answer,
+        outcome = outcome(target, line, LineSource::AsArgument) => outcome.answer,
     };
-    let written = tell(&answer);
+    let written = print_answer(&answer);
     answer.is_err() || written.is_err_and(|error| is_failure(&error))
 }
 
@@ -170,18 +170,18 @@ pub(crate) fn print(lines: &[String]) -> io::Result<()> {
 }
 
 /// Writes a result for a script: output to standard output, errors to standard error.
-pub(crate) fn tell(answer: &Answer) -> io::Result<()> {
+pub(crate) fn print_answer(answer: &Answer) -> io::Result<()> {
     match answer {
         Ok(lines) => print(lines),
         Err(line) => {
-            complain(line);
+            print_error(line);
             Ok(())
         }
     }
 }
 
 /// Writes an error to standard error. If that fails, the exit code still signals the error.
-pub(crate) fn complain(why: &str) {
+pub(crate) fn print_error(why: &str) {
     let _ = writeln!(io::stderr(), "{why}");
 }
 
@@ -191,15 +191,15 @@ fn is_failure(error: &io::Error) -> bool {
     let missed = error.kind() != io::ErrorKind::BrokenPipe;
     if missed {
         let why = format!("an answer could not be written: {error}");
-        let _ = tell(&Err(render::error(&why)));
+        let _ = print_answer(&Err(render::error(&why)));
     }
     missed
 }
 
 /// Executes the lines of a script sequentially. An error names the line that failed.
-async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
+async fn run_lines(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
     let mut inputs = lines();
-    let mut ended = Ended::SILENT;
+    let mut ended = ShellExit::SILENT;
     let mut number = 0;
     loop {
         let input = tokio::select! {
@@ -207,12 +207,12 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
             _ = signals.any() => return ended,
         };
         number += 1;
-        let Outcome { answer, last } = match input {
+        let LineOutcome { answer, last } = match input {
             Input::Line(line) => tokio::select! {
-                outcome = outcome(place, &line, Typed::InScript) => outcome,
+                outcome = outcome(target, &line, LineSource::InScript) => outcome,
                 _ = signals.any() => return ended,
             },
-            Input::Bad(why) => Outcome {
+            Input::Bad(why) => LineOutcome {
                 answer: Err(render::error(&why)),
                 last: None,
             },
@@ -222,7 +222,7 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
         // The number goes at the end, since scripts recognize errors by their prefix.
         let answer = answer.map_err(|error| format!("{error} (line {number})"));
         ended.failed |= answer.is_err();
-        if let Err(error) = tell(&answer) {
+        if let Err(error) = print_answer(&answer) {
             ended.failed |= is_failure(&error);
             return ended;
         }
@@ -234,94 +234,95 @@ async fn run_lines(place: &Place, signals: &mut Signals) -> Ended {
 
 /// Like [`run_lines`], but pipelined: a line does not wait for earlier lines, and errors are
 /// printed like results. At the end of the input, waits for the lines still in flight.
-async fn run_side_by_side(place: &Place, signals: &mut Signals) -> Ended {
+async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
     let mut inputs = lines();
-    let mut under_way = FuturesUnordered::new();
+    let mut in_flight = FuturesUnordered::new();
     let mut ending = None;
     let mut number = 0;
     loop {
-        if let (Some(ending), true) = (ending, under_way.is_empty()) {
+        if let (Some(ending), true) = (ending, in_flight.is_empty()) {
             return ending;
         }
         let input = tokio::select! {
-            Some((number, Outcome { answer, last })) = under_way.next() => {
+            Some((number, LineOutcome { answer, last })) = in_flight.next() => {
                 if let Some(last) = last {
-                    ending = Some(Ended::SILENT.after(last));
+                    ending = Some(ShellExit::SILENT.after(last));
                 } else if print(&render::numbered(number, &answer)).is_err() {
-                    return Ended::SILENT;
+                    return ShellExit::SILENT;
                 }
                 continue;
             }
-            input = inputs.recv(), if ending.is_none() && under_way.len() < AT_ONCE_MAX => input,
-            _ = signals.any() => return Ended::SILENT,
+            input = inputs.recv(), if ending.is_none() && in_flight.len() < IN_FLIGHT_MAX => input,
+            _ = signals.any() => return ShellExit::SILENT,
         };
         number += 1;
         match input.unwrap_or(Input::End) {
             Input::Line(line) => {
-                under_way
-                    .push(async move { (number, outcome(place, &line, Typed::InScript).await) });
+                in_flight.push(async move {
+                    (number, outcome(target, &line, LineSource::InScript).await)
+                });
             }
             Input::Bad(why) => {
                 let answer = Err(render::error(&why));
                 if print(&render::numbered(number, &answer)).is_err() {
-                    return Ended::SILENT;
+                    return ShellExit::SILENT;
                 }
             }
             Input::Cancelled { .. } => {}
-            Input::End => ending = Some(Ended::SILENT),
+            Input::End => ending = Some(ShellExit::SILENT),
         }
     }
 }
 
-async fn run_editor(place: &Place, editor: &mut Editor, signals: &mut Signals) -> Ended {
+async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Signals) -> ShellExit {
     let mut number = 1_u64;
     loop {
-        editor.ask(format!("({}){number}> ", place.name()));
+        editor.ask(format!("({}){number}> ", target.name()));
         let input = tokio::select! {
             input = editor.answer() => input,
             signal = signals.any() => match signal {
                 // This arrives only if the editor could not take over the terminal.
                 Received::Interrupt => Input::Cancelled { empty: true },
-                Received::Terminate | Received::Hangup => return Ended::SILENT,
+                Received::Terminate | Received::Hangup => return ShellExit::SILENT,
             },
         };
         let text = match input {
             Input::Line(text) => text,
             Input::Bad(why) => {
                 if print(&[render::error(&why)]).is_err() {
-                    return Ended::SILENT;
+                    return ShellExit::SILENT;
                 }
                 continue;
             }
             Input::Cancelled { empty } => {
-                let way_out = match place {
-                    Place::Here(_) => "(to leave: 'quit' or Ctrl-D)",
-                    Place::There(_) => "(to detach: 'quit' or Ctrl-D)",
+                let way_out = match target {
+                    ShellTarget::Local(_) => "(to leave: 'quit' or Ctrl-D)",
+                    ShellTarget::Remote(_) => "(to detach: 'quit' or Ctrl-D)",
                 };
                 if empty && print(&[way_out.to_owned()]).is_err() {
-                    return Ended::SILENT;
+                    return ShellExit::SILENT;
                 }
                 continue;
             }
-            Input::End => return Ended::SILENT,
+            Input::End => return ShellExit::SILENT,
         };
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             number += 1;
             let outcome = tokio::select! {
-                outcome = outcome(place, line, Typed::ByPerson) => outcome,
+                outcome = outcome(target, line, LineSource::ByPerson) => outcome,
                 signal = signals.any() => match signal {
                     // The lines that were pasted after this one are dropped, too.
                     Received::Interrupt if given_up().is_ok() && signals.forget_interrupts().is_ok() => break,
-                    Received::Interrupt | Received::Terminate | Received::Hangup => return Ended::SILENT,
+                    Received::Interrupt | Received::Terminate | Received::Hangup => return ShellExit::SILENT,
                 },
             };
             // In an interactive shell, results and errors both go to standard output.
             let printed = print(&outcome.answer.unwrap_or_else(|error| vec![error]));
             if let Some(last) = outcome.last {
-                return Ended::SILENT.after(last);
+                return ShellExit::SILENT.after(last);
             }
             if printed.is_err() {
-                return Ended::SILENT;
+                return ShellExit::SILENT;
             }
         }
     }
@@ -335,41 +336,42 @@ fn given_up() -> io::Result<()> {
 
 /// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process
 /// leaves after that.
-async fn outcome(place: &Place, line: &str, typed: Typed) -> Outcome {
-    let person = typed == Typed::ByPerson;
+async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
+    let person = typed == LineSource::ByPerson;
     let command = parse(line);
     let last = match command {
-        Ok(Some(Command::Quit)) => Some(Last::Quit),
-        Ok(Some(Command::Leave)) => Some(Last::Leave),
+        Ok(Some(Command::Quit)) => Some(ExitCommand::Quit),
+        Ok(Some(Command::Leave)) => Some(ExitCommand::Leave),
         Ok(_) | Err(_) => None,
     };
-    if last == Some(Last::Quit) || last.is_some() && matches!(place, Place::Here(_)) {
+    if last == Some(ExitCommand::Quit) || last.is_some() && matches!(target, ShellTarget::Local(_))
+    {
         let answer = Ok(Vec::new());
-        return Outcome { answer, last };
+        return LineOutcome { answer, last };
     }
     // The node may belong to another application, whose parser does not skip a byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
-    let answer = place.ask(Question::Run { line, person }).await;
+    let answer = target.ask(Question::Run { line, person }).await;
     // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to know the option.
     let is_import = matches!(command, Ok(Some(Command::Import { .. })));
     let is_for_shell = |error: &String| {
         error == FOR_THE_SHELL || is_import && error.contains("usage: import FILE [--replace]")
     };
     if !answer.as_ref().is_err_and(is_for_shell) {
-        return Outcome { answer, last };
+        return LineOutcome { answer, last };
     }
     let answer = match command {
-        Ok(Some(Command::Export { file })) => transfer::export(place, &file).await,
+        Ok(Some(Command::Export { file })) => transfer::export(target, &file).await,
         Ok(Some(Command::Import {
             file,
             replaces,
             allows_incomplete,
         })) => {
-            let is_input_free = typed == Typed::AsArgument;
-            transfer::import(place, &file, replaces, allows_incomplete, is_input_free).await
+            let is_input_free = typed == LineSource::AsArgument;
+            transfer::import(target, &file, replaces, allows_incomplete, is_input_free).await
         }
         Err(failure) => Err(render::error(&failure)),
         Ok(_) => answer,
     };
-    Outcome { answer, last }
+    LineOutcome { answer, last }
 }

@@ -55,7 +55,7 @@ impl Signals {
 
     /// During a graceful shutdown: waits for a request to exit at once. That is a second Ctrl-C or
     /// a second SIGTERM, some time after the first. SIGHUP never forces an exit.
-    pub(crate) async fn impatience(&mut self) -> Received {
+    pub(crate) async fn forced_exit(&mut self) -> Received {
         let mut firsts: Vec<(Received, Instant)> = self.last.into_iter().collect();
         loop {
             let received = self.any().await;

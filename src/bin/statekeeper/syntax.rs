@@ -5,7 +5,8 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use crate::pasted::{
-    self, is_blank, is_break, is_invisible, is_turn, is_typographic_dash, is_typographic_quote,
+    self, is_bidi_control, is_blank, is_break, is_invisible, is_typographic_dash,
+    is_typographic_quote,
 };
 
 /// One word of a line.
@@ -42,10 +43,10 @@ pub(crate) fn words(line: &str) -> Result<Vec<Word>, String> {
     match line[head..].strip_prefix('(') {
         Some(remainder) if head > 0 => {
             let mut words = vec![plain(&line[..head].replace(is_break, ""), false)];
-            words.extend(arguments(&pasted::mended(remainder, ends_term))?);
+            words.extend(arguments(&pasted::normalized(remainder, ends_term))?);
             Ok(words)
         }
-        Some(_) | None => own(&pasted::mended(line, char::is_whitespace)),
+        Some(_) | None => own(&pasted::normalized(line, char::is_whitespace)),
     }
 }
 
@@ -104,7 +105,7 @@ pub(crate) fn quoted(name: &str) -> String {
 /// Whether this character must be escaped in a name: it is invisible, or would not be read back
 /// unchanged.
 pub(crate) fn is_escaped(c: char) -> bool {
-    c.is_control() || is_turn(c) || is_break(c)
+    c.is_control() || is_bidi_control(c) || is_break(c)
 }
 
 /// Whether a word has an unmatched typographic quote.

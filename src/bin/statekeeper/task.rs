@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::args::{self, Task};
 use crate::players::Player;
-use crate::shell::complain;
+use crate::shell::print_error;
 use crate::verb::Verb;
 use crate::{render, shell, transfer, usage};
 
@@ -65,7 +65,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> ExitCode {
 }
 
 fn failed(why: &impl ToString) -> ExitCode {
-    complain(&render::error(why));
+    print_error(&render::error(why));
     ExitCode::FAILURE
 }
 
@@ -76,7 +76,7 @@ fn help(command: Option<&str>) -> ExitCode {
         Some(Some(verb)) => shell::print(&render::help_on(verb)),
         Some(None) => {
             let commands = Verb::ALL.map(|verb| verb.entry().name).join(", ");
-            complain(&format!(
+            print_error(&format!(
                 "error: no command of the shell has that name; there are: {commands}"
             ));
             return ExitCode::from(usage::BAD_ARGUMENTS);
@@ -103,14 +103,14 @@ async fn status(node: Option<&str>, data: Option<&Path>) -> ExitCode {
         Ok(nodes) => nodes,
         Err(error) => return failed(&error),
     };
-    let told = join_all(nodes.iter().map(told)).await;
+    let reported_state = join_all(nodes.iter().map(reported_state)).await;
     let lines: Vec<String> = nodes
         .iter()
-        .zip(&told)
+        .zip(&reported_state)
         .map(|(node, state)| format!("{}: {state}", node.name()))
         .collect();
     let printed = shell::print(&lines);
-    match printed.is_ok() && told.iter().all(|state| serves(state)) {
+    match printed.is_ok() && reported_state.iter().all(|state| serves(state)) {
         true => ExitCode::SUCCESS,
         false => ExitCode::FAILURE,
     }
@@ -124,7 +124,7 @@ fn serves(state: &str) -> bool {
 }
 
 /// Asks the node for its state, and returns it in one line.
-async fn told(node: &Attached) -> String {
+async fn reported_state(node: &Attached) -> String {
     let question = Question::Run {
         line: "view".to_owned(),
         person: false,

@@ -123,7 +123,7 @@ fn examples() -> String {
 }
 
 /// The text for bad arguments: clap's own, and always the usage.
-pub(crate) fn complaint(mut error: clap::Error) -> String {
+pub(crate) fn error_text(mut error: clap::Error) -> String {
     if error.kind() == ErrorKind::UnknownArgument {
         // Drop clap's tip on passing a value that starts like an option: no name does. Suggestions
         // of similar options stay.

@@ -56,7 +56,7 @@ pub(crate) enum Verb {
 
 /// The text of `help` about a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct HelpEntry {
     /// Its name.
     pub(crate) name: &'static str,
     /// Its arguments.
@@ -71,7 +71,7 @@ pub(crate) struct Entry {
     pub(crate) details: &'static str,
 }
 
-impl Entry {
+impl HelpEntry {
     /// The name and its arguments.
     pub(crate) fn usage(&self) -> String {
         format!("{} {}", self.name, self.arguments)
@@ -110,9 +110,9 @@ impl Verb {
     ];
 
     /// The text of `help` about this command.
-    pub(crate) const fn entry(self) -> Entry {
+    pub(crate) const fn entry(self) -> HelpEntry {
         match self {
-            Self::Connect => Entry {
+            Self::Connect => HelpEntry {
                 name: "connect",
                 arguments: "NAME[@HOST[:PORT]]",
                 erlang: "net_kernel:connect_node('app_node2@host').",
@@ -120,7 +120,7 @@ impl Verb {
                 about: "joins this node and another",
                 details: "Joins this node and another into one cluster. One connect to any member suffices.",
             },
-            Self::Ping => Entry {
+            Self::Ping => HelpEntry {
                 name: "ping",
                 arguments: "NAME[@HOST[:PORT]]",
                 erlang: "net_adm:ping('app_node2@host').",
@@ -128,7 +128,7 @@ impl Verb {
                 about: "connects, and answers pong or pang",
                 details: "Connects as 'connect' does, and answers pong, or pang if that failed. 'connect' tells why.",
             },
-            Self::Nodes => Entry {
+            Self::Nodes => HelpEntry {
                 name: "nodes",
                 arguments: "",
                 erlang: "nodes().",
@@ -136,7 +136,7 @@ impl Verb {
                 about: "lists the other nodes that are connected",
                 details: "Lists the other members of the cluster. A suspended node leaves out those that it waits for.",
             },
-            Self::RewardPlayer => Entry {
+            Self::RewardPlayer => HelpEntry {
                 name: "reward_player",
                 arguments: "PLAYER AMOUNT [--id N]",
                 erlang: "interface:reward_player(<<\"player1\">>, 5).",
@@ -144,7 +144,7 @@ impl Verb {
                 about: "adds points and shows the new total",
                 details: "Adds AMOUNT to the player's points. An AMOUNT that is not an integer crashes the player's actor. A retry with the same --id, on any node, counts only once: use a long random number, so that it is unique.",
             },
-            Self::Points => Entry {
+            Self::Points => HelpEntry {
                 name: "points",
                 arguments: "PLAYER",
                 erlang: "interface:points(<<\"player1\">>).",
@@ -152,7 +152,7 @@ impl Verb {
                 about: "shows a player's points",
                 details: "Shows the points of a player, wherever it is. Unlike 'reward_player', this creates no player.",
             },
-            Self::Players => Entry {
+            Self::Players => HelpEntry {
                 name: "players",
                 arguments: "[BEGINNING] [--after NAME]",
                 erlang: "interface:players().",
@@ -160,7 +160,7 @@ impl Verb {
                 about: "lists the players of the whole cluster",
                 details: "Lists the names of all players in the cluster, or of those that begin with BEGINNING. An interactive shell shows the first 100 and the command for the next page; a script gets all.",
             },
-            Self::LocalPlayers => Entry {
+            Self::LocalPlayers => HelpEntry {
                 name: "local_players",
                 arguments: "",
                 erlang: "interface:local_players().",
@@ -168,7 +168,7 @@ impl Verb {
                 about: "lists the players of this node",
                 details: "Lists the players that are active on this node, with their points. 'players' also lists passivated players and those on other nodes.",
             },
-            Self::Whereis => Entry {
+            Self::Whereis => HelpEntry {
                 name: "whereis",
                 arguments: "PLAYER",
                 erlang: "whereis(<<\"player1\">>).",
@@ -176,7 +176,7 @@ impl Verb {
                 about: "shows the nodes of a player and its keeper",
                 details: "Shows the node of the player, the node of its keeper, and the version of its state.",
             },
-            Self::View => Entry {
+            Self::View => HelpEntry {
                 name: "view",
                 arguments: "",
                 erlang: "view().",
@@ -184,7 +184,7 @@ impl Verb {
                 about: "shows the cluster and this node's state",
                 details: "Shows the id, the epoch and the members of the cluster, and what this node is doing.",
             },
-            Self::Counters => Entry {
+            Self::Counters => HelpEntry {
                 name: "counters",
                 arguments: "",
                 erlang: "counters().",
@@ -192,7 +192,7 @@ impl Verb {
                 about: "shows players, memory, queues and refusals",
                 details: "Shows how many players this node has, including backups and passivated ones (--players-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its players are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
             },
-            Self::Alarms => Entry {
+            Self::Alarms => HelpEntry {
                 name: "alarms",
                 arguments: "",
                 erlang: "alarms().",
@@ -200,7 +200,7 @@ impl Verb {
                 about: "lists what needs an operator",
                 details: "Lists the alarms of this node, each with its start time and what to do. An alarm ends by itself when its cause does.",
             },
-            Self::Drill => Entry {
+            Self::Drill => HelpEntry {
                 name: "drill",
                 arguments: "[NODE]",
                 erlang: "drill().",
@@ -210,7 +210,7 @@ impl Verb {
                           reward was lost or counted twice, and when all copies were back. It refuses if the cluster could not bear the \
                           loss. At the end the node runs again, or the report has the line that starts it.",
             },
-            Self::Kill => Entry {
+            Self::Kill => HelpEntry {
                 name: "kill",
                 arguments: "PLAYER",
                 erlang: "kill(<<\"player1\">>).",
@@ -218,7 +218,7 @@ impl Verb {
                 about: "crashes a player of this node",
                 details: "Kills the actor of a player that lives on this node. Its supervisor restarts it from the backup: the next reward shows that nothing is lost.",
             },
-            Self::DeletePlayer => Entry {
+            Self::DeletePlayer => HelpEntry {
                 name: "delete_player",
                 arguments: "PLAYER [--id N]",
                 erlang: "interface:delete_player(<<\"player1\">>).",
@@ -226,7 +226,7 @@ impl Verb {
                 about: "deletes a player and its points for good",
                 details: "Deletes a player with its points and its backups, wherever it is. The next reward creates a new one at 0. A retry with the same --id does not delete a player that was created later.",
             },
-            Self::Export => Entry {
+            Self::Export => HelpEntry {
                 name: "export",
                 arguments: "FILE",
                 erlang: "export(\"players.jsonl\").",
@@ -234,7 +234,7 @@ impl Verb {
                 about: "writes all players into a new file",
                 details: "Writes each actor of the cluster, such as a player, as one line of JSON, while the cluster keeps serving. The file must not exist yet, and is on the machine of this shell; '-' is standard output. A name with spaces stands in double quotes.",
             },
-            Self::Import => Entry {
+            Self::Import => HelpEntry {
                 name: "import",
                 arguments: "FILE [--replace]",
                 erlang: "import(\"players.jsonl\").",
@@ -242,7 +242,7 @@ impl Verb {
                 about: "reads what 'export' has written",
                 details: "Creates the actors of a file that 'export' has written, in this cluster or another one. An existing actor stays as it is; with --replace it gets the state and the timers of the file. A truncated or incomplete export is an error; --allow-incomplete imports what it has.",
             },
-            Self::Forget => Entry {
+            Self::Forget => HelpEntry {
                 name: "forget",
                 arguments: "NAME...",
                 erlang: "forget('app_node3@host').",
@@ -250,7 +250,7 @@ impl Verb {
                 about: "vouches that nodes are gone for good",
                 details: "Vouches that nodes are gone for good, so that no node waits for them or for their stores. Data that only they had is lost.",
             },
-            Self::AcceptLoss => Entry {
+            Self::AcceptLoss => HelpEntry {
                 name: "accept_loss",
                 arguments: "",
                 erlang: "accept_loss().",
@@ -258,7 +258,7 @@ impl Verb {
                 about: "continues although data may be lost",
                 details: "Resumes service if the nodes refuse requests because data may be lost (--on-possible-loss refuse), or wait for the disks of missing nodes: players stored only there start afresh. If the nodes are already serving, it clears their notice POSSIBLE LOSS.",
             },
-            Self::WaitSafe => Entry {
+            Self::WaitSafe => HelpEntry {
                 name: "wait_safe",
                 arguments: "",
                 erlang: "wait_safe().",
@@ -267,7 +267,7 @@ impl Verb {
                 details: "Ends when this node serves, and all copies are in place and on disk. In a rolling restart, run it on the \
                           node that was started last. After a minute it fails, and says what is missing.",
             },
-            Self::Rebalance => Entry {
+            Self::Rebalance => HelpEntry {
                 name: "rebalance",
                 arguments: "",
                 erlang: "rebalance().",
@@ -276,7 +276,7 @@ impl Verb {
                 details: "Makes all members move busy players now, to their callers or to nodes with less load, and reports how many \
                           have moved. It also works with --rebalance-after never. After five minutes it fails, and says what to do.",
             },
-            Self::StopAll => Entry {
+            Self::StopAll => HelpEntry {
                 name: "stop_all",
                 arguments: "",
                 erlang: "stop_all().",
@@ -285,7 +285,7 @@ impl Verb {
                 details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
                           If a member has no disk, or one that rejects writes, no node stops.",
             },
-            Self::Leave => Entry {
+            Self::Leave => HelpEntry {
                 name: "leave",
                 arguments: "",
                 erlang: "leave().",
@@ -293,7 +293,7 @@ impl Verb {
                 about: "hands everything over, leaves and ends",
                 details: "Hands everything over to the other nodes, leaves the cluster for good, and ends the node. In an attached shell as well. After any other end ('quit', a signal) the others expect the node back.",
             },
-            Self::Help => Entry {
+            Self::Help => HelpEntry {
                 name: "help",
                 arguments: "[COMMAND]",
                 erlang: "help().",
@@ -301,7 +301,7 @@ impl Verb {
                 about: "lists the commands, or explains one",
                 details: "Lists all commands, or explains one.",
             },
-            Self::Quit => Entry {
+            Self::Quit => HelpEntry {
                 name: "quit",
                 arguments: "",
                 erlang: "q().",
@@ -313,7 +313,7 @@ impl Verb {
     }
 
     /// Whether the command is read-only: it changes no player, nor the cluster, nor the shell.
-    pub(crate) const fn only_looks(self) -> bool {
+    pub(crate) const fn is_read_only(self) -> bool {
         match self {
             Self::Nodes
             | Self::Points
@@ -356,7 +356,7 @@ impl Verb {
 }
 
 /// Synonyms that users type for read-only commands.
-const OTHER_WORDS: [(Verb, &[&str]); 6] = [
+const SYNONYMS: [(Verb, &[&str]); 6] = [
     (
         Verb::Players,
         &[
@@ -401,9 +401,9 @@ pub(crate) fn guess(name: &str) -> Option<&'static str> {
     if !matches!(module, "interface" | "net_kernel" | "net_adm" | "erlang") {
         return None;
     }
-    let known = OTHER_WORDS.iter().find(|(_, words)| words.contains(&own));
+    let known = SYNONYMS.iter().find(|(_, words)| words.contains(&own));
     let verb = known.map_or_else(|| nearest(own), |(verb, _)| Some(*verb));
-    verb.filter(|verb| verb.only_looks())
+    verb.filter(|verb| verb.is_read_only())
         .map(|verb| verb.entry().name)
 }
 
@@ -441,7 +441,7 @@ mod tests {
 
     #[test]
     fn a_guess_never_changes_anything() {
-        for verb in Verb::ALL.into_iter().filter(|verb| !verb.only_looks()) {
+        for verb in Verb::ALL.into_iter().filter(|verb| !verb.is_read_only()) {
             let name = verb.entry().name;
             // Every prefix, and every omission of one letter.
             for at in 0..name.len() {
@@ -450,7 +450,7 @@ mod tests {
                     format!("{}{}", &name[..at], &name[at + 1..]),
                 ] {
                     let guess = guess(&typed).and_then(Verb::named);
-                    assert!(guess.is_none_or(Verb::only_looks), "{typed}: {guess:?}");
+                    assert!(guess.is_none_or(Verb::is_read_only), "{typed}: {guess:?}");
                 }
             }
         }
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_near_a_command_that_looks_is_understood() {
+    fn a_word_near_a_read_only_command_is_understood() {
         for (typed, meant) in [
             ("player", "players"),
             ("playrs", "players"),

@@ -30,7 +30,7 @@ const TOKEN_FILE: &str = "http-token";
 
 /// A listener that is bound but does not serve yet. Binding early makes a wrong option fail before
 /// the node joins a cluster.
-pub(crate) struct Door {
+pub(crate) struct HttpListener {
     options: Options,
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
@@ -38,7 +38,7 @@ pub(crate) struct Door {
     token: Option<Token>,
 }
 
-impl Door {
+impl HttpListener {
     /// Binds the listener. None if the options enable no HTTP API.
     pub(crate) async fn listen(options: &Options, is_cluster: bool) -> Result<Option<Self>> {
         if options.is_off {
@@ -147,14 +147,14 @@ fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor> {
         anyhow!(
             "--http-cert {}: {}; name a PEM file with certificates",
             cert.display(),
-            flaw(&error)
+            describe_pem_error(&error)
         )
     })?;
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| {
         anyhow!(
             "--http-key {}: {}; name a PEM file with a private key that has no password",
             key.display(),
-            flaw(&error)
+            describe_pem_error(&error)
         )
     })?;
     let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
@@ -172,7 +172,7 @@ fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor> {
 
 /// Describes a PEM error. The default text of these variants would print lines of the file as
 /// numbers.
-fn flaw(error: &pem::Error) -> String {
+fn describe_pem_error(error: &pem::Error) -> String {
     match error {
         pem::Error::MissingSectionEnd { .. } | pem::Error::IllegalSectionStart { .. } => {
             "it is truncated or damaged".to_owned()

@@ -11,12 +11,12 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use super::files::{Files, numbers, path};
-use crate::disk::batch::{self, Entry};
+use crate::disk::batch::{self, StoreEntry};
 use crate::disk::error::{Error, at};
-use crate::disk::file::{self, HEAD_LEN, Head, NoHead, Piece, Window};
+use crate::disk::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
 use crate::disk::newest::Newest;
-use crate::disk::refusal::Refusal;
-use crate::protocol::disks::Found;
+use crate::disk::refusal::RefusedMarker;
+use crate::protocol::disks::StoreSummary;
 use crate::protocol::growing;
 use crate::protocol::types::Epoch;
 
@@ -30,7 +30,7 @@ const WINDOW_LEN: usize = 2 << 20;
 /// What a scan of a store finds, apart from the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Contents {
-    pub(crate) found: Found,
+    pub(crate) found: StoreSummary,
     /// When the last batch was written, in milliseconds since 1970.
     pub(crate) written_ms: Option<u64>,
     /// Whether the store was closed cleanly after its last batch, so that no change is missing.
@@ -82,17 +82,17 @@ impl fmt::Display for Damage {
 
 /// A log file, as far as its first bytes describe it.
 #[derive(Clone, Copy, Debug)]
-pub(in super::super) struct Listed {
+pub(in super::super) struct ListedFile {
     pub(in super::super) number: u64,
     /// None if the header is truncated or damaged.
-    pub(in super::super) head: Option<Head>,
+    pub(in super::super) head: Option<FileHeader>,
     pub(in super::super) has_frames: bool,
 }
 
 /// Passes all intact entries of the store in `dir` to `take`, oldest first.
 pub(in super::super) fn all(
     dir: &Path,
-    mut take: impl FnMut(&Entry<'_>),
+    mut take: impl FnMut(&StoreEntry<'_>),
 ) -> Result<(Files, Contents), Error> {
     let mut listed = list(dir)?;
     let last_head = listed.iter().rev().find_map(|file| file.head);
@@ -120,9 +120,9 @@ pub(in super::super) fn all(
         }
         let next = listed.get(index + 1);
         let next = next.filter(|next| next.number == file.number + 1);
-        let told = newest.as_ref().filter(|it| it.number == file.number);
+        let reported = newest.as_ref().filter(|it| it.number == file.number);
         let durable = next.and_then(|next| next.head).map(|head| head.before);
-        let durable = durable.or(told.map(|newest| newest.durable));
+        let durable = durable.or(reported.map(|newest| newest.durable));
         let (len, read) = one(
             dir,
             file,
@@ -139,27 +139,27 @@ pub(in super::super) fn all(
         contents.damage.push(missing(named));
         files.next = named + 1;
     }
-    contents.found.has_refused = Refusal::is_in(dir);
+    contents.found.has_refused = RefusedMarker::is_in(dir);
     contents.found.is_damaged = !contents.damage.is_empty();
     contents.was_closed &= contents.damage.is_empty();
     Ok((files, contents))
 }
 
 /// All files in `dir`, in order.
-pub(in super::super) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
+pub(in super::super) fn list(dir: &Path) -> Result<Vec<ListedFile>, Error> {
     let look = |number| {
         let (path, mut bytes) = (path(dir, number), Vec::new());
-        let read = File::open(&path).map(|file| file.take(HEAD_LEN as u64 + 1));
+        let read = File::open(&path).map(|file| file.take(HEADER_LEN as u64 + 1));
         let has_frames = match read.and_then(|mut file| file.read_to_end(&mut bytes)) {
             Err(error) if is_bad_block(&error) => true,
-            read => read.map_err(at("read", &path))? > HEAD_LEN,
+            read => read.map_err(at("read", &path))? > HEADER_LEN,
         };
-        let head = match Head::read(&bytes, number) {
+        let head = match FileHeader::read(&bytes, number) {
             Ok(head) => Some(head).filter(|head| head.first <= number),
-            Err(NoHead::Damaged) => None,
-            Err(NoHead::Later(format)) => return Err(Error::Later { path, format }),
+            Err(HeaderError::Damaged) => None,
+            Err(HeaderError::Later(format)) => return Err(Error::NewerFormat { path, format }),
         };
-        Ok(Listed {
+        Ok(ListedFile {
             number,
             head,
             has_frames,
@@ -172,27 +172,27 @@ pub(in super::super) fn list(dir: &Path) -> Result<Vec<Listed>, Error> {
 /// length according to the next header or to `newest`.
 fn one(
     dir: &Path,
-    file: &Listed,
+    file: &ListedFile,
     (durable, is_last): (Option<u64>, bool),
     contents: &mut Contents,
-    take: &mut impl FnMut(&Entry<'_>),
-) -> Result<(u64, file::Read), Error> {
+    take: &mut impl FnMut(&StoreEntry<'_>),
+) -> Result<(u64, file::ScanState), Error> {
     let (number, path) = (file.number, path(dir, file.number));
     let found = &mut contents.found;
-    let mut take = |entry: &Entry<'_>| {
+    let mut take = |entry: &StoreEntry<'_>| {
         match *entry {
-            Entry::Record { gen_, .. } => {
+            StoreEntry::Record { gen_, .. } => {
                 (found.generation, found.has_records) = (found.generation.max(gen_), true);
             }
-            Entry::Manifest(manifest) => found.manifest = growing::read(manifest).ok()?,
-            Entry::Removal { .. } => {}
+            StoreEntry::Manifest(manifest) => found.manifest = growing::read(manifest).ok()?,
+            StoreEntry::Removal { .. } => {}
         }
         take(entry);
         Some(())
     };
-    let mut damaged = file.head.is_none().then_some(0..HEAD_LEN as u64);
+    let mut damaged = file.head.is_none().then_some(0..HEADER_LEN as u64);
     let mut damage = |start, end| damaged.get_or_insert(start..end).end = end;
-    let (mut read, mut window_len) = (file::Read::default(), WINDOW_LEN);
+    let (mut read, mut window_len) = (file::ScanState::default(), WINDOW_LEN);
     let (len, durable) = loop {
         let before = read.end as usize;
         let start = before / BLOCK_LEN * BLOCK_LEN;
@@ -203,9 +203,10 @@ fn one(
             bytes: &bytes,
         };
         let mut take = |piece| match piece {
-            Piece::Whole(range) if batch::read(window.get(range.clone()), &mut take).is_some() => {}
-            Piece::Whole(range) => damage(range.start as u64, range.end as u64),
-            Piece::Damaged(range) => {
+            Extent::Intact(range)
+                if batch::read(window.get(range.clone()), &mut take).is_some() => {}
+            Extent::Intact(range) => damage(range.start as u64, range.end as u64),
+            Extent::Damaged(range) => {
                 let start = range.start as u64;
                 damage(start, range.end as u64);
                 batch::salvage(window.get(range), number, start, |entry| _ = take(entry));
@@ -221,7 +222,7 @@ fn one(
             window.read_to_end(&mut read, durable, &mut take);
             break (len, durable);
         }
-        window.read_whole(&mut read, &mut take);
+        window.read_intact(&mut read, &mut take);
         if read.end as usize == before {
             window_len *= 2;
         }

@@ -19,10 +19,10 @@ use std::path::{Path, PathBuf};
 
 use super::files::{self, Files};
 use super::{Store, create_file, stamp};
-use crate::disk::batch::Batch;
+use crate::disk::batch::WriteBatch;
 use crate::disk::dir::{create, remove, rename};
 use crate::disk::error::{Error, at};
-use crate::disk::file::{self, FRAME_LEN, HEAD_LEN, Head};
+use crate::disk::file::{self, FRAME_HEADER_LEN, FileHeader, HEADER_LEN};
 use crate::disk::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::disk::newest::Newest;
 use crate::protocol::disks::Manifest;
@@ -43,8 +43,8 @@ impl Store {
         manifest: &Manifest,
         sets_aside: bool,
     ) -> Result<Vec<PathBuf>, Error> {
-        self.place.keep()?;
-        let new = self.place.dir().join(NEW);
+        self.store_dir.ensure_present()?;
+        let new = self.store_dir.dir().join(NEW);
         let (file, files) = self.write_new(&new, manifest).inspect_err(|_| {
             // The next attempt removes it too, but until then it would take space.
             let _ = remove(&new);
@@ -55,7 +55,7 @@ impl Store {
         };
         rename(&new, &self.dir)?;
         (self.files, self.open) = (files, Some(file));
-        self.refusal.renew();
+        self.refused_marker.renew();
         Ok(aside)
     }
 
@@ -66,7 +66,7 @@ impl Store {
         // eventually be deleted.
         let mut aside = Vec::new();
         for previous in self.previous(false)? {
-            aside.push(move_to_next(self.place.dir(), &previous, ASIDE)?);
+            aside.push(move_to_next(self.store_dir.dir(), &previous, ASIDE)?);
         }
         aside.extend(self.retire(ASIDE)?);
         Ok(aside)
@@ -75,7 +75,7 @@ impl Store {
     /// The previous stores, oldest first. With `is_replaced`, the list is the one that a
     /// [`replace`](Self::replace) would leave.
     pub(crate) fn previous(&self, is_replaced: bool) -> Result<Vec<PathBuf>, Error> {
-        let mut previous = previous_stores(self.place.dir())?;
+        let mut previous = previous_stores(self.store_dir.dir())?;
         previous.extend(is_replaced.then(|| self.dir.clone()));
         Ok(previous)
     }
@@ -85,7 +85,7 @@ impl Store {
     pub(crate) fn delete_previous(&mut self) -> Result<(), Error> {
         if self.may_have_previous {
             for previous in self.previous(false)? {
-                delete_store(self.place.dir(), &previous)?;
+                delete_store(self.store_dir.dir(), &previous)?;
             }
             self.may_have_previous = false;
         }
@@ -100,23 +100,23 @@ impl Store {
 
     /// Finishes or rolls back a replacement or a deletion that a crash has interrupted.
     pub(super) fn recover(&self) -> Result<(), Error> {
-        let new = self.place.dir().join(NEW);
+        let new = self.store_dir.dir().join(NEW);
         if new.exists() && !self.dir.exists() {
             rename(&new, &self.dir)?;
         }
         remove(&new)?;
-        remove(&self.place.dir().join(TRASH))
+        remove(&self.store_dir.dir().join(TRASH))
     }
 
     /// Writes a durable store into `dir`, and returns its only file.
     fn write_new(&self, dir: &Path, manifest: &Manifest) -> Result<(File, Files), Error> {
-        let (mut batch, mut files) = (Batch::of_manifest(manifest), Files::none());
-        let (start, entries_at) = (HEAD_LEN as u64, (HEAD_LEN + FRAME_LEN) as u64);
+        let (mut batch, mut files) = (WriteBatch::of_manifest(manifest), Files::none());
+        let (start, entries_at) = (HEADER_LEN as u64, (HEADER_LEN + FRAME_HEADER_LEN) as u64);
         let (store, number, len) = (files.store, files.next, entries_at + batch.len());
         remove(dir)?;
-        self.limit.check(self.place.dir(), 0, len)?;
+        self.limit.check(self.store_dir.dir(), 0, len)?;
         create(dir)?;
-        let head = Head {
+        let head = FileHeader {
             store,
             first: number,
             before: 0,
@@ -131,7 +131,7 @@ impl Store {
             store,
             number,
             durable: len,
-            node: self.place.node().to_owned(),
+            node: self.store_dir.node().to_owned(),
         };
         newest.write(dir)?;
         files.push(len);
@@ -140,16 +140,16 @@ impl Store {
 
     /// Moves the files to the next directory with that prefix, and returns it. Files without any record are deleted instead.
     fn retire(&mut self, prefix: &str) -> Result<Option<PathBuf>, Error> {
-        let disk = self.place.dir();
+        let store_dir = self.store_dir.dir();
         self.may_have_previous = true;
         let moved = match (self.dir.exists(), self.has_records) {
             (false, _) => None,
-            (true, false) => delete_store(disk, &self.dir).map(|()| None)?,
-            (true, true) => Some(move_to_next(disk, &self.dir, prefix)?),
+            (true, false) => delete_store(store_dir, &self.dir).map(|()| None)?,
+            (true, true) => Some(move_to_next(store_dir, &self.dir, prefix)?),
         };
         self.unsynced.iter_mut().for_each(Vec::clear);
         (self.files, self.open, self.has_records) = (Files::none(), None, false);
-        (self.compaction, self.rewritten, self.has_lost) = (None, 0, false);
+        (self.compaction, self.compacted_bytes, self.has_lost) = (None, 0, false);
         self.has_failed_sync = false;
         Ok(moved)
     }

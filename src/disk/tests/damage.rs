@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::{Data, KIND, Records, bytes_of, manifest, read, replace, run};
-use crate::disk::{Batch, Error, Store};
-use crate::protocol::engine::Records as _;
+use crate::disk::{Error, Store, WriteBatch};
+use crate::protocol::engine::RecordSink as _;
 use crate::protocol::types::Epoch;
 
 /// What a node does with its store.
@@ -61,10 +61,10 @@ impl History {
     }
 
     fn take(&mut self, step: &Step) -> Result<(), Error> {
-        let (mut records, noted) = self.last().clone();
+        let (mut records, manifest_number) = self.last().clone();
         match step {
             Step::Write(changes) => {
-                let mut batch = Batch::default();
+                let mut batch = WriteBatch::default();
                 for (name, data) in changes {
                     let name = name.to_string();
                     if let Some(data) = data {
@@ -75,14 +75,14 @@ impl History {
                         records.remove(&name);
                     }
                 }
-                self.states.push((records, noted));
+                self.states.push((records, manifest_number));
                 return self.store().write(&mut batch);
             }
             Step::Manifest => {
-                self.states.push((records, noted + 1));
+                self.states.push((records, manifest_number + 1));
                 return self
                     .store()
-                    .write(&mut Batch::of_manifest(&manifest(noted + 1)));
+                    .write(&mut WriteBatch::of_manifest(&manifest(manifest_number + 1)));
             }
             Step::Sync => self.store().sync()?,
             Step::Close => {
@@ -91,7 +91,7 @@ impl History {
             }
             Step::Kill => drop(self.start_again()),
             Step::BeginCompaction => {
-                let mut batch = Batch::of_manifest(&manifest(noted));
+                let mut batch = WriteBatch::of_manifest(&manifest(manifest_number));
                 for (name, data) in &records {
                     batch.put(KIND, name, Epoch(1), 1, data);
                 }
@@ -264,15 +264,15 @@ proptest! {
         replace(&file, bytes);
 
         let (_, contents, mut records) = history.data.open();
-        let noted = contents.found.manifest.changes;
+        let manifest_number = contents.found.manifest.changes;
         prop_assert!(!contents.was_closed && !contents.found.is_damaged);
-        prop_assert!(history.states[history.synced..].contains(&(records.clone(), noted)));
+        prop_assert!(history.states[history.synced..].contains(&(records.clone(), manifest_number)));
 
         // The hole does not count as damage later, and the batches behind it do not come back.
         run(&history.data, &[("later", "1")]);
         records.insert("later".to_owned(), b"1".to_vec());
         let (_, contents, later) = history.data.open();
         prop_assert!(!contents.found.is_damaged);
-        prop_assert_eq!((later, contents.found.manifest.changes), (records, noted));
+        prop_assert_eq!((later, contents.found.manifest.changes), (records, manifest_number));
     }
 }

@@ -5,19 +5,19 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use super::{Data, bytes_of, replace, run, tree};
-use crate::disk::{Error, Limit, Place, Store};
+use crate::disk::{Error, Limit, Store, StoreDir};
 use crate::protocol::types::NodeName;
 
-fn try_take(data: &Data, node: &str) -> Result<Place, Error> {
-    Place::take(data.0.path(), &NodeName::new(node))
+fn try_take(data: &Data, node: &str) -> Result<StoreDir, Error> {
+    StoreDir::take(data.0.path(), &NodeName::new(node))
 }
 
 #[track_caller]
-fn take(data: &Data, node: &str) -> Place {
+fn take(data: &Data, node: &str) -> StoreDir {
     try_take(data, node).expect("a store directory")
 }
 
-fn name(place: &Place) -> &str {
+fn name(place: &StoreDir) -> &str {
     let name = place.dir().file_name().and_then(|name| name.to_str());
     name.expect("a name")
 }
@@ -99,7 +99,7 @@ fn the_store_of_a_later_release_is_left_alone() {
     let before = tree(data.0.path());
     for node in ["a@one", "a@two"] {
         let refused = try_take(&data, node);
-        assert!(matches!(refused, Err(Error::Later { format: 2, .. })));
+        assert!(matches!(refused, Err(Error::NewerFormat { format: 2, .. })));
         assert_eq!(tree(data.0.path()), before);
     }
 }
@@ -131,15 +131,15 @@ fn only_its_user_can_read_a_store() {
 fn a_store_directory_that_is_replaced_while_it_is_open_is_left_as_it_is() {
     let data = tempfile::tempdir().unwrap();
     let (node, away) = (NodeName::new("a@h"), data.path().join("away"));
-    let mut place = Place::take(data.path(), &node).unwrap();
+    let mut place = StoreDir::take(data.path(), &node).unwrap();
     fs::rename(place.dir(), &away).unwrap();
-    let other = Place::take(data.path(), &node).unwrap().id();
-    assert!(matches!(place.keep(), Err(Error::Replaced(_))));
-    assert_eq!(Place::take(data.path(), &node).unwrap().id(), other);
+    let other = StoreDir::take(data.path(), &node).unwrap().id();
+    assert!(matches!(place.ensure_present(), Err(Error::Replaced(_))));
+    assert_eq!(StoreDir::take(data.path(), &node).unwrap().id(), other);
 
     fs::remove_dir_all(place.dir()).unwrap();
     fs::rename(&away, place.dir()).unwrap();
-    place.keep().unwrap();
+    place.ensure_present().unwrap();
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_store_notices_overwritten_or_removed_files_and_sets_only_remaining_ones_asi
     let root = tempfile::tempdir().unwrap();
     let data = root.path().join("data");
     fs::create_dir(&data).unwrap();
-    let place = Place::take(&data, &NodeName::new("a@h")).unwrap();
+    let place = StoreDir::take(&data, &NodeName::new("a@h")).unwrap();
     let (id, dir) = (place.id(), place.dir().to_owned());
     let first = dir.join("records/0000000001.records");
     let mut store = Store::new(place, Limit::DEFAULT);
@@ -159,11 +159,14 @@ fn a_store_notices_overwritten_or_removed_files_and_sets_only_remaining_ones_asi
     ];
     for (harm, has_remainder) in harms {
         store.close().unwrap();
-        assert!(!store.look_at_files().unwrap());
+        assert!(!store.detect_external_change().unwrap());
         harm().unwrap();
-        assert!(store.look_at_files().unwrap() && store.has_lost());
+        assert!(store.detect_external_change().unwrap() && store.has_lost());
         assert_eq!(dir.join("aside-1").exists(), has_remainder);
     }
     drop(store);
-    assert_eq!(Place::take(&data, &NodeName::new("a@h")).unwrap().id(), id);
+    assert_eq!(
+        StoreDir::take(&data, &NodeName::new("a@h")).unwrap().id(),
+        id
+    );
 }

@@ -1,9 +1,9 @@
 //! Marker files inform the next process of a refused or stalled checkpoint, and of a failed fsync.
 
 use super::*;
-use crate::disk::Refusal;
+use crate::disk::RefusedMarker;
 
-fn stall(refusal: &std::sync::Arc<Refusal>) {
+fn stall(refusal: &std::sync::Arc<RefusedMarker>) {
     let thread = refusal.mark_stalled().expect("a thread");
     thread.join().expect("the thread ends");
 }
@@ -26,7 +26,9 @@ fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
 fn a_stall_is_marked_only_while_its_checkpoint_is_due() -> Result<(), Error> {
     let data = Data::new();
     let (mut store, ..) = data.open();
-    let (refusal, is_marked) = (store.refusal(), || data.dir().join("refused").exists());
+    let (refusal, is_marked) = (store.refused_marker(), || {
+        data.dir().join("refused").exists()
+    });
     refusal.expect_checkpoint();
     stall(&refusal);
     assert!(is_marked() && !store.has_lost());

@@ -19,7 +19,7 @@ fn old(data: &Data) -> Vec<String> {
     let describe = |dir: PathBuf| {
         let mut last = String::new();
         let read = read_store(&dir, |entry| {
-            if let Entry::Record { name, .. } = entry {
+            if let StoreEntry::Record { name, .. } = entry {
                 last = String::from_utf8_lossy(name).into_owned();
             }
         });
@@ -146,7 +146,7 @@ fn a_store_shows_the_least_purged_of_the_previous_stores_of_its_cluster() -> Res
     let (mut store, ..) = data.open();
     for (cluster, purged, generation) in [(2, 1, 99), (1, 5, 6), (1, 7, 8)] {
         store.replace(&member(cluster, purged), false)?;
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         batch.put(KIND, "a", Epoch(generation), 1, b"x");
         store.write(&mut batch)?;
     }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use super::*;
-use crate::disk::file::Head;
+use crate::disk::file::FileHeader;
 use crate::disk::{store_of_old_name, unused_stores};
 use crate::protocol::disks::MemberEntry;
 use crate::protocol::types::{NodeId, StoreId};
@@ -19,7 +19,7 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
     let label = format!("statekeeper folder, format 1\nid 01\nnode {node}\n");
     replace(&data.disk().join("folder"), label);
     if let Some(number) = file {
-        let head = Head {
+        let head = FileHeader {
             store: 0,
             first: 1,
             before: 0,
@@ -31,7 +31,7 @@ fn run_earlier_release(data: &Data, node: &str, file: Option<u64>) {
 /// Gives `node` a store whose manifest names it and these peers. Returns the store, which is still
 /// locked.
 fn member(data: &Data, node: &str, peers: &[&str], records: &[(&str, &str)]) -> Store {
-    let place = Place::take(data.0.path(), &NodeName::new(node)).expect("a place");
+    let place = StoreDir::take(data.0.path(), &NodeName::new(node)).expect("a place");
     let entry = |name: &str, store_id| MemberEntry {
         incarnation: NodeId {
             name: NodeName::new(name),
@@ -75,7 +75,7 @@ fn a_backup_over_a_later_store_is_refused_until_the_directory_is_emptied_or_acce
 }
 
 #[test]
-fn a_backup_over_another_store_is_refused_though_only_a_head_is_left() -> Result<(), Error> {
+fn a_backup_over_another_store_is_refused_though_only_a_header_is_left() -> Result<(), Error> {
     let data = Data::new();
     run(&data, &[("a", "1")]);
     let backup = tree(&data.disk());
@@ -198,9 +198,9 @@ fn on_another_host_a_store_gets_a_new_id_only_if_nobody_knows_it() -> Result<(),
         let data = Data::new();
         let mut store = member(&data, "a@1", peers, records);
         store.set_refused(has_refused);
-        let id = store.place().id();
+        let id = store.store_dir().id();
         drop(store);
-        let place = Place::take(data.0.path(), &NodeName::new(node))?;
+        let place = StoreDir::take(data.0.path(), &NodeName::new(node))?;
         assert_eq!(place.id() != id, is_new);
         let last_manifest = Store::new(place, Limit::DEFAULT).open()?.found.manifest;
         assert_eq!(

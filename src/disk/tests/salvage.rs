@@ -102,7 +102,7 @@ fn a_missing_file_costs_only_its_records_and_is_damage_until_a_compaction_ends()
         assert_eq!((files, all.len()), (vec![data.file(lost)], 2));
 
         let (mut store, ..) = data.open();
-        assert!(!store.look_at_files()?);
+        assert!(!store.detect_external_change()?);
         store.begin_compaction()?;
         write(&mut store, &[("4", "x")]);
         assert!(read(&mut store)?.0.found.is_damaged);
@@ -140,7 +140,7 @@ fn a_damaged_frame_without_checks_costs_only_itself() {
     assert!(!whole.found.is_damaged && !all.is_empty());
     // The first frame has a manifest, which later ones supersede.
     let mut bytes = bytes_of(&data.file(1));
-    bytes[HEAD_LEN + FRAME_LEN] ^= 1;
+    bytes[HEADER_LEN + FRAME_HEADER_LEN] ^= 1;
     replace(&data.file(1), bytes);
     assert_eq!(damaged(&data), (vec![data.file(1)], all));
 }
@@ -174,14 +174,14 @@ fn a_damaged_previous_store_counts_as_never_purged_and_is_kept_without_a_record(
 #[test]
 fn entries_inside_a_state_do_not_pass_for_real_ones() {
     let mut inner = batch(&[("forged", "x")]);
-    let mut outer = Batch::default();
+    let mut outer = WriteBatch::default();
     outer.put(KIND, "a", Epoch(1), 1, inner.seal(1, 0));
     outer.remove(KIND, "b");
     let mut bytes = outer.seal(1, 0).to_vec();
     bytes[0] ^= 4;
     let mut count = 0;
     salvage(&bytes, 1, 0, |entry| {
-        assert!(matches!(entry, Entry::Removal { name: b"b", .. }));
+        assert!(matches!(entry, StoreEntry::Removal { name: b"b", .. }));
         count += 1;
     });
     assert_eq!(count, 1);

@@ -8,25 +8,25 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::actors::journal::TARGET;
 use crate::actors::messages::{ToDisks, ToMembers};
 use crate::actors::shared::Shared;
-use crate::actors::writer::{Last, Order};
+use crate::actors::writer::{FinalAction, WriterCommand};
 use crate::error::Stopped;
 use crate::log::warn;
-use crate::protocol::disks::{Ending, Input};
+use crate::protocol::disks::{Input, ShutdownMode};
 use crate::protocol::members::Failure;
 
 /// The timeout for calls in progress, after which the node announces its stop.
 const CLIENTS_MAX: Duration = Duration::from_millis(500);
 
 /// Waits until the durability rules have reached `ending`, or a later stage of the shutdown.
-pub(super) async fn reached(shared: &Shared, ending: Ending) {
+pub(super) async fn reached(shared: &Shared, ending: ShutdownMode) {
     let mut endings = shared.ending.subscribe();
     // This cannot fail, because `shared` owns the sender.
     let _ = endings.wait_for(|it| *it >= Some(ending)).await;
 }
 
 /// Whether this is a full shutdown, in which all members stop together.
-pub(super) fn stop_together(shared: &Shared) -> bool {
-    *shared.ending.borrow() == Some(Ending::Together)
+pub(super) fn is_full_shutdown(shared: &Shared) -> bool {
+    *shared.ending.borrow() == Some(ShutdownMode::Together)
 }
 
 /// Announces to the members that this node is stopping. Returns only if this is no full shutdown,
@@ -41,7 +41,9 @@ pub(super) async fn announce(shared: &Shared) {
     let stopping = ToDisks::Input(Input::Stopping);
     shared.members.push(ToMembers::Disk(stopping));
     let mut endings = shared.ending.subscribe();
-    let _ = endings.wait_for(|it| *it == Some(Ending::HandsOver)).await;
+    let _ = endings
+        .wait_for(|it| *it == Some(ShutdownMode::HandsOver))
+        .await;
 }
 
 /// Writes the final checkpoint of a node that is no longer reachable, and sets the records aside if
@@ -59,17 +61,17 @@ pub(super) async fn close(
     // Nothing else ends the lease of a solo node, and it must answer no call after its final
     // checkpoint.
     shared.lease.end();
-    let has_heirs = shared.info.borrow().members.len() > 1
+    let has_successors = shared.info.borrow().members.len() > 1
         && !shared.standings.borrow().1.is_empty()
-        && !stop_together(shared);
-    let is_handed_over = has_heirs && why == Stopped::Left(Ok(()));
+        && !is_full_shutdown(shared);
+    let is_handed_over = has_successors && why == Stopped::Left(Ok(()));
     let last = match why {
-        Stopped::Failed(_) => Last::Nothing,
-        Stopped::Left(_) if for_good => Last::SetAside,
-        Stopped::Left(_) => Last::Close,
+        Stopped::Failed(_) => FinalAction::Nothing,
+        Stopped::Left(_) if for_good => FinalAction::SetAside,
+        Stopped::Left(_) => FinalAction::Close,
     };
-    let (port, ended) = oneshot::channel();
-    writer.order(Order::End(last, port));
+    let (reply_tx, ended) = oneshot::channel();
+    writer.send(WriterCommand::End(last, reply_tx));
     let ended = timeout_at(until, ended).await;
     if ended.is_err() {
         warn!(target: TARGET, node = %shared.name, "the disk of this node is too slow, and may lack the last changes");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::super::platform::{Platform, Rebalancing};
-use super::disk::stop_together;
+use super::disk::is_full_shutdown;
 use crate::actors::journal::TARGET;
 use crate::actors::shared::Shared;
 use crate::actors::terms::options;
@@ -12,12 +12,12 @@ use crate::config::Config;
 use crate::disk::Limit;
 use crate::error::Stopped;
 use crate::log::{info, warn};
-use crate::net::registry::Claim;
+use crate::net::registry::NameClaim;
 use crate::protocol::types::{ClusterConfig, NodeName};
 
 /// Logs the release, the address and the options. A second line reports if the node's previous
 /// process ended without leaving.
-pub(super) fn tell_start(shared: &Shared, platform: &Platform, claim: &Claim) {
+pub(super) fn log_start(shared: &Shared, platform: &Platform, claim: &NameClaim) {
     let node = &shared.name;
     let release = env!("CARGO_PKG_VERSION");
     let addr = shared.net().map(|net| net.local_addr().to_string());
@@ -30,7 +30,7 @@ pub(super) fn tell_start(shared: &Shared, platform: &Platform, claim: &Claim) {
 }
 
 /// Logs the last line: whether other nodes have this node's data.
-pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
+pub(super) fn log_end(shared: &Shared, why: &Stopped) {
     let node = &shared.name;
     let info = shared.info.borrow().clone();
     let stays = |name: &&NodeName| *name != node && !info.leaving.contains(name);
@@ -46,10 +46,10 @@ pub(super) fn tell_end(shared: &Shared, why: &Stopped) {
     match why {
         // The reason is already in the log.
         Stopped::Failed(_) => {}
-        Stopped::Left(Ok(())) if stop_together(shared) => {
+        Stopped::Left(Ok(())) if is_full_shutdown(shared) => {
             info!(target: TARGET, %node, "this node has stopped together with the others, and its disk has all that it held");
         }
-        Stopped::Left(Err(_)) if stop_together(shared) => {}
+        Stopped::Left(Err(_)) if is_full_shutdown(shared) => {}
         // The disk writer has already logged what went wrong.
         Stopped::Left(Err(_)) if others.is_empty() && shared.writer().is_some() => {}
         Stopped::Left(Ok(())) if others.is_empty() || waits_for_stores => {
@@ -89,7 +89,10 @@ fn in_force(config: &Config, platform: &Platform) -> String {
         .zip(own(&Config::within(usize::MAX, "")));
     let unusual = own.filter(|(mine, usual)| mine != usual);
     let unusual = unusual.map(|(mine, _)| mine);
-    let all = shared.into_iter().chain(unusual).chain(told(platform));
+    let all = shared
+        .into_iter()
+        .chain(unusual)
+        .chain(platform_options(platform));
     let mut texts: Vec<String> = all.map(|(name, value)| format!("{name} {value}")).collect();
     if platform.budget.reserves_for_failover {
         texts.push("--reserve-for-failover".to_owned());
@@ -104,7 +107,7 @@ fn in_force(config: &Config, platform: &Platform) -> String {
 }
 
 /// The platform options that were set.
-fn told(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
+fn platform_options(platform: &Platform) -> impl Iterator<Item = (&'static str, String)> {
     let begin_with = Some(platform.begin_with).filter(|nodes| *nodes > 0);
     let zone = Some(&platform.zone).filter(|zone| !zone.is_empty());
     let limit = Some(platform.disk.limit).filter(|limit| *limit != Limit::DEFAULT);

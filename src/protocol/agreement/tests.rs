@@ -48,10 +48,10 @@ impl Net {
     fn propose(&mut self, node: usize, desired: &View) {
         let mut effects = Vec::new();
         self.nodes[node].propose(desired.clone(), &mut effects);
-        self.settle(node, effects);
+        self.perform(node, effects);
     }
 
-    fn settle(&mut self, node: usize, effects: Vec<Effect>) {
+    fn perform(&mut self, node: usize, effects: Vec<Effect>) {
         let from = self.nodes[node].me.clone();
         for effect in effects {
             match effect {
@@ -69,7 +69,7 @@ impl Net {
     fn deliver(&mut self, from: &NodeId, to: usize, msg: &Msg) {
         let mut effects = Vec::new();
         self.nodes[to].receive(from, msg.clone(), &self.dead, |_| true, &mut effects);
-        self.settle(to, effects);
+        self.perform(to, effects);
     }
 }
 
@@ -97,7 +97,7 @@ fn half_the_members_decide_only_if_the_others_are_known_dead() {
     net.dead.push(id("d"));
     let mut effects = Vec::new();
     net.nodes[0].reconsider(&net.dead.clone(), &mut effects);
-    net.settle(0, effects);
+    net.perform(0, effects);
     assert_eq!(net.decided, [view("ab")]);
 }
 

@@ -11,7 +11,7 @@ const B: Caller = Caller(2);
 /// An actor that is sampled every five seconds.
 struct Actor {
     callers: Callers,
-    history: History,
+    history: CallHistory,
     tick: u32,
 }
 
@@ -19,7 +19,7 @@ impl Actor {
     fn new() -> Self {
         Self {
             callers: Callers::default(),
-            history: History::new(0),
+            history: CallHistory::new(0),
             tick: 0,
         }
     }
@@ -30,7 +30,7 @@ impl Actor {
             self.callers = u64::from(self.callers.after(caller)).into();
         }
         self.tick += 50;
-        self.history.look(self.callers, self.tick);
+        self.history.sample(self.callers, self.tick);
         self.history.affinity(self.tick, false)
     }
 
@@ -69,7 +69,10 @@ fn an_actor_that_is_rarely_called_through_its_own_node_stays_although_its_timer_
     );
     let mut actor = Actor::new();
     actor.after([Some(Caller::LOCAL)]);
-    assert!(!actor.history.is_busy(actor.tick), "one call is no load");
+    assert!(
+        !actor.history.has_recent_traffic(actor.tick),
+        "one call is no load"
+    );
     assert_eq!(
         [(); 4].map(|()| actor.after([None; 9]))[3],
         Affinity::Anywhere
@@ -86,7 +89,7 @@ fn an_actor_with_mixed_callers_may_move_until_it_is_idle() {
     );
     actor.over_time(&[]);
     assert_eq!(actor.over_time(&[])[3], Affinity::Here);
-    assert!(!actor.history.is_busy(actor.tick));
+    assert!(!actor.history.has_recent_traffic(actor.tick));
 }
 
 #[test]

@@ -24,15 +24,15 @@
 //! [`Checkpoints`] owns the next manifest, and tracks the durable one.
 
 use super::interface::{Checkpoint, Effect};
-use super::note::{Found, Manifest, MemberEntry, StoreInfo};
-use super::progress::Progress;
+use super::note::{Manifest, MemberEntry, StoreInfo, StoreSummary};
+use super::progress::DiskProgress;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Millis, NodeId};
 use crate::protocol::view::{Restored, View};
 
 /// The checkpoint interval. Including a tick, the write and its fsync, a change is durable within a
 /// second.
-const EVERY: Millis = Millis(380);
+const CHECKPOINT_INTERVAL: Millis = Millis(380);
 
 /// The stall timeout: a checkpoint that takes longer is marked as stalled.
 const STALLED_AFTER: Millis = Millis(3_000);
@@ -48,10 +48,10 @@ pub(super) struct Checkpoints {
     /// The durable manifest.
     written: Manifest,
     /// The number of the last requested checkpoint, and the time of the request.
-    ordered: (u64, Millis),
+    requested: (u64, Millis),
     is_under_way: bool,
     /// Whether the next checkpoint starts as soon as possible.
-    is_hurried: bool,
+    is_expedited: bool,
     /// The number of the last complete checkpoint.
     complete: u64,
     /// When that checkpoint was requested.
@@ -66,7 +66,7 @@ pub(super) struct Checkpoints {
     /// While the view waits for stores: since when, and the last checkpoint to request before the
     /// store is read.
     waits: Option<(Millis, u64)>,
-    has_ordered_read: bool,
+    has_requested_read: bool,
     /// See [`Checkpoint::released`].
     released: u64,
     incarnation: u64,
@@ -77,9 +77,9 @@ impl Checkpoints {
         Self {
             written: store.manifest().clone(),
             store,
-            ordered: (0, Millis(0)),
+            requested: (0, Millis(0)),
             is_under_way: false,
-            is_hurried: false,
+            is_expedited: false,
             complete: 0,
             complete_at: Millis(0),
             tried_at: None,
@@ -87,7 +87,7 @@ impl Checkpoints {
             is_stalled: false,
             is_given_up: false,
             waits: None,
-            has_ordered_read: false,
+            has_requested_read: false,
             released: 0,
             incarnation: 0,
         }
@@ -106,7 +106,7 @@ impl Checkpoints {
             let may_be_needed = manifest.predates_loss(view) || !manifest.leads_to(view);
             self.clear(view, may_be_needed, out);
             if planted.has(Defect::JoinerEmpties) {
-                self.manifest_mut().settle();
+                self.manifest_mut().advance_base();
             }
         } else if !self.is_attached() {
             self.manifest_mut().purged = view.epoch;
@@ -119,12 +119,16 @@ impl Checkpoints {
 
     /// Handles the first view that waits for stores.
     pub(super) fn wait(&mut self, now: Millis) {
-        let last = if self.is_attached() { self.hurry() } else { 0 };
-        (self.waits, self.has_ordered_read) = (Some((now, last)), false);
+        let last = if self.is_attached() {
+            self.expedite()
+        } else {
+            0
+        };
+        (self.waits, self.has_requested_read) = (Some((now, last)), false);
         self.store.is_read = None;
     }
 
-    pub(super) fn on_read(&mut self, found: Option<Box<Found>>) {
+    pub(super) fn on_read(&mut self, found: Option<Box<StoreSummary>>) {
         self.store.is_read = Some(found.is_some());
         let Some(mut found) = found else { return };
         if self.is_attached() {
@@ -137,7 +141,7 @@ impl Checkpoints {
                 ..self.manifest().clone()
             };
         }
-        self.store.found = *found;
+        self.store.summary = *found;
     }
 
     /// Handles the view that recovers from the stores.
@@ -187,8 +191,8 @@ impl Checkpoints {
 
     /// Checks the timeouts: marks the store if its checkpoint has stalled, and gives the disk up if
     /// none has completed for too long.
-    pub(super) fn look_at_clock(&mut self, now: Millis, out: &mut Vec<Effect>) {
-        let began = self.ordered.1.max(self.tried_at.unwrap_or_default());
+    pub(super) fn check_timeouts(&mut self, now: Millis, out: &mut Vec<Effect>) {
+        let began = self.requested.1.max(self.tried_at.unwrap_or_default());
         let is_late = self.is_under_way && now - began >= STALLED_AFTER;
         if !std::mem::replace(&mut self.is_stalled, is_late) && is_late {
             out.push(Effect::Stalled);
@@ -211,19 +215,27 @@ impl Checkpoints {
 
     /// Requests the next checkpoint, or the read of the store, if it is due. Returns whether a
     /// checkpoint was requested. `is_wanted`: another member waits for it.
-    pub(super) fn order(&mut self, now: Millis, is_wanted: bool, out: &mut Vec<Effect>) -> bool {
-        let (number, at) = self.ordered;
+    pub(super) fn request_if_due(
+        &mut self,
+        now: Millis,
+        is_wanted: bool,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let (number, at) = self.requested;
         if self.waits.is_some_and(|(_, last)| number >= last) {
-            if !std::mem::replace(&mut self.has_ordered_read, true) {
+            if !std::mem::replace(&mut self.has_requested_read, true) {
                 out.push(Effect::Read);
             }
             return false;
         }
-        let is_hurried = (self.is_hurried || is_wanted) && !self.has_failed;
-        if !self.is_attached() || self.is_under_way || !is_hurried && now - at < EVERY {
+        let is_expedited = (self.is_expedited || is_wanted) && !self.has_failed;
+        if !self.is_attached()
+            || self.is_under_way
+            || !is_expedited && now - at < CHECKPOINT_INTERVAL
+        {
             return false;
         }
-        (self.ordered, self.is_under_way, self.is_hurried) = ((number + 1, now), true, false);
+        (self.requested, self.is_under_way, self.is_expedited) = ((number + 1, now), true, false);
         self.tried_at.get_or_insert(now);
         out.push(Effect::Checkpoint(Box::new(Checkpoint {
             number: number + 1,
@@ -236,14 +248,14 @@ impl Checkpoints {
 
     /// Records that the last checkpoint is durable, and returns its number.
     pub(super) fn on_written(&mut self, manifest: Manifest, has_records: bool) -> u64 {
-        let found = &mut self.store.found;
+        let found = &mut self.store.summary;
         (found.has_records, found.has_refused) = (found.has_records || has_records, false);
         found.manifest.changes = found.manifest.changes.max(manifest.changes);
         self.written = manifest;
-        self.complete_at = self.complete_at.max(self.ordered.1);
+        self.complete_at = self.complete_at.max(self.requested.1);
         self.tried_at = None;
         (self.is_under_way, self.has_failed, self.is_given_up) = (false, false, false);
-        self.complete = self.ordered.0;
+        self.complete = self.requested.0;
         self.complete
     }
 
@@ -252,9 +264,9 @@ impl Checkpoints {
     }
 
     /// Makes the next checkpoint start as soon as possible, and returns its number.
-    pub(super) fn hurry(&mut self) -> u64 {
-        self.is_hurried = true;
-        self.ordered.0 + 1
+    pub(super) fn expedite(&mut self) -> u64 {
+        self.is_expedited = true;
+        self.requested.0 + 1
     }
 
     /// Lets the disk remove the records that were dropped before that checkpoint began.
@@ -277,7 +289,7 @@ impl Checkpoints {
     }
 
     pub(super) fn manifest_mut(&mut self) -> &mut Manifest {
-        &mut self.store.found.manifest
+        &mut self.store.summary.manifest
     }
 
     /// The durable manifest.
@@ -294,22 +306,22 @@ impl Checkpoints {
         self.is_given_up
     }
 
-    pub(super) fn progress(&self, now: Millis) -> Progress {
+    pub(super) fn progress(&self, now: Millis) -> DiskProgress {
         let is_mine = |entry: &MemberEntry| {
             entry.store == Some(self.store.id) && entry.incarnation.incarnation == self.incarnation
         };
         // Until its first checkpoint, the disk has nothing of this incarnation. If the others
         // expected any changes, they would count the store as lost.
         let is_expected = self.is_given_up || self.written.entries.iter().any(is_mine);
-        Progress {
+        DiskProgress {
             behind: now - self.complete_at,
             changes: if is_expected { self.written.changes } else { 0 },
-            noted: self.written.epoch,
+            manifest_epoch: self.written.epoch,
             base: self.written.base,
             purged: self.written.purged,
             gc_epoch: self.written.gc_epoch,
             is_given_up: self.is_given_up,
-            ..Progress::default()
+            ..DiskProgress::default()
         }
     }
 
@@ -319,17 +331,17 @@ impl Checkpoints {
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {
-        let (found, manifest) = (&self.store.found, self.manifest().emptied_in(view));
+        let (found, manifest) = (&self.store.summary, self.manifest().emptied_in(view));
         out.push(Effect::Clear {
             manifest: Box::new(manifest.clone()),
             sets_aside: may_be_needed && (found.has_records || found.previous.is_some()),
         });
         let replaced = found.has_records.then_some(found.manifest.purged);
         let previous = found.previous.into_iter().chain(replaced).min();
-        self.store.found = Found {
+        self.store.summary = StoreSummary {
             manifest,
             previous: previous.filter(|_| !may_be_needed),
-            ..Found::default()
+            ..StoreSummary::default()
         };
     }
 
@@ -338,6 +350,6 @@ impl Checkpoints {
             self.complete_at = now;
         }
         self.manifest_mut().enter(view);
-        (self.is_hurried, self.waits) = (true, None);
+        (self.is_expedited, self.waits) = (true, None);
     }
 }

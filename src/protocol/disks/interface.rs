@@ -1,15 +1,15 @@
-//! The inputs and effects between the durability rules ([`Disks`](super::Disks)) and their driver.
+//! The inputs and effects between the durability rules ([`Durability`](super::Durability)) and their driver.
 
-use super::note::{Found, Manifest};
-use crate::protocol::types::{Epoch, Kind, Millis, NodeName};
+use super::note::{Manifest, StoreSummary};
+use crate::protocol::types::{ActorKind, Epoch, Millis, NodeName};
 
 /// An input from the driver.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Input {
     /// The response to [`Effect::Read`]. None if the store cannot be read.
-    Read(Option<Box<Found>>),
+    Read(Option<Box<StoreSummary>>),
     /// The last checkpoint is durable.
-    Written(Box<Written>),
+    Written(Box<CheckpointResult>),
     /// The last checkpoint has failed, wholly or in part. The next one makes up for it.
     NotWritten,
     /// A batch of clients waits until their replies are durable. The next batch follows the
@@ -21,15 +21,15 @@ pub enum Input {
     /// This node was told to stop, and has answered its clients. [`Effect::End`] says how to
     /// proceed.
     Stopping,
-    /// The response to [`Effect::AwaitQuiet`].
-    Quiet,
+    /// The response to [`Effect::AwaitDrained`].
+    Drained,
     /// An operator requests a full shutdown.
-    StopAll,
+    FullShutdown,
 }
 
 /// The result of a successful checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Written {
+pub struct CheckpointResult {
     /// The manifest that is durable now: see [`Checkpoint::written`].
     pub manifest: Manifest,
     /// Whether the checkpoint contained records.
@@ -52,7 +52,7 @@ pub enum Effect {
         /// Whether to keep what the shards have in memory.
         has_memory: bool,
         /// The actor types that must not be restored from a disk.
-        off_disk: Vec<Kind>,
+        off_disk: Vec<ActorKind>,
     },
     /// Start a new store with this manifest, and keep the old one as a previous store. Nothing else
     /// is written until that has succeeded.
@@ -75,10 +75,10 @@ pub enum Effect {
     /// they will be.
     Durable(bool),
     /// Have the shards stop firing timers, wait until each has drained its casts, and respond with
-    /// [`Input::Quiet`].
-    AwaitQuiet,
+    /// [`Input::Drained`].
+    AwaitDrained,
     /// Proceed with the shutdown of this node.
-    End(Ending),
+    End(ShutdownMode),
 }
 
 /// The request to write one checkpoint.
@@ -96,12 +96,12 @@ pub struct Checkpoint {
 
 impl Checkpoint {
     /// The result to report when this checkpoint is durable.
-    pub fn written(&self, has_records: bool, holds_removals: bool) -> Written {
+    pub fn written(&self, has_records: bool, holds_removals: bool) -> CheckpointResult {
         let mut manifest = self.manifest.clone();
         // If a new manifest alone counted as a change, each disk would report it to the others, and
         // they would never become idle.
         manifest.changes += u64::from(has_records);
-        Written {
+        CheckpointResult {
             manifest,
             has_records,
             holds_removals,
@@ -111,7 +111,7 @@ impl Checkpoint {
 
 /// How a node shuts down.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Ending {
+pub enum ShutdownMode {
     /// Some members keep running, so this node hands over.
     HandsOver,
     /// A full shutdown was requested. This node must accept no more calls, and then send
@@ -124,7 +124,7 @@ pub enum Ending {
 
 /// The status of one member's disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Standing {
+pub struct DiskStatus {
     /// The member.
     pub node: NodeName,
     /// The lag: all changes older than this are durable. None if the member has no store.

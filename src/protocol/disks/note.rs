@@ -9,11 +9,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::progress::Progress;
+use super::progress::DiskProgress;
 use crate::protocol::growing;
-use crate::protocol::outage::{Loss, Outage};
+use crate::protocol::outage::{Outage, ReportedLoss};
 use crate::protocol::site::Site;
-use crate::protocol::types::{ClusterId, Epoch, Kind, Mark, Member, NodeId, StoreId};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Mark, Member, NodeId, StoreId};
 use crate::protocol::view::View;
 
 /// The maximum number of member entries in a manifest. Beyond it, the member that left first is
@@ -49,11 +49,11 @@ pub struct Manifest {
     /// The names of all actor types that a member has hosted. Records have only their hashes.
     pub types: Vec<SmolStr>,
     /// The actor types that are not persisted.
-    pub off_disk: Vec<Kind>,
+    pub off_disk: Vec<ActorKind>,
     /// The possible losses that the node reports, each with its epoch and the members that have
     /// vanished.
     #[serde(default, skip_serializing_if = "growing::is_default")]
-    pub losses: Vec<Loss>,
+    pub losses: Vec<ReportedLoss>,
     /// The open outages of the view.
     #[serde(default, skip_serializing_if = "growing::is_default")]
     pub outages: Vec<Outage>,
@@ -80,7 +80,7 @@ pub struct MemberEntry {
 
 /// What a reader finds in a store, apart from the records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Found {
+pub struct StoreSummary {
     /// The last manifest.
     pub manifest: Manifest,
     /// The latest generation of any record. After a power loss, a torn checkpoint may have a later
@@ -106,7 +106,7 @@ pub struct StoreInfo {
     /// Identifies the store, whichever node uses it.
     pub id: StoreId,
     /// The summary of its contents.
-    pub found: Found,
+    pub summary: StoreSummary,
     /// Whether the node has kept running since its last view, and still has its memory.
     pub has_memory: bool,
     /// Whether the node could read the records. None until it has finished trying.
@@ -115,10 +115,10 @@ pub struct StoreInfo {
 
 impl StoreInfo {
     /// The store of a starting node.
-    pub fn new(id: StoreId, found: Found) -> Self {
+    pub fn new(id: StoreId, summary: StoreSummary) -> Self {
         Self {
             id,
-            found,
+            summary,
             has_memory: false,
             is_read: None,
         }
@@ -126,12 +126,12 @@ impl StoreInfo {
 
     /// The last manifest of the store.
     pub fn manifest(&self) -> &Manifest {
-        &self.found.manifest
+        &self.summary.manifest
     }
 
     /// Whether the store has records of that cluster.
     pub fn has_records_of(&self, cluster: ClusterId) -> bool {
-        self.found.has_records && self.manifest().is_of(cluster)
+        self.summary.has_records && self.manifest().is_of(cluster)
     }
 }
 
@@ -228,14 +228,14 @@ impl Manifest {
 
     /// Makes the manifest's view the base, because its copies are on all disks. Earlier members
     /// have nothing that these disks lack, so their entries are dropped.
-    pub fn settle(&mut self) {
+    pub fn advance_base(&mut self) {
         self.base = self.epoch;
         self.entries.retain(|entry| entry.until >= self.base);
     }
 
     /// Records the progress of a member's disk. A newcomer learns the GC epoch in this way.
-    pub fn hear(&mut self, from: &NodeId, progress: &Progress) {
-        if progress.noted == self.epoch {
+    pub fn hear(&mut self, from: &NodeId, progress: &DiskProgress) {
+        if progress.manifest_epoch == self.epoch {
             self.gc_epoch = self.gc_epoch.max(progress.gc_epoch.min(self.epoch));
         }
         if let Some(entry) = self
@@ -258,7 +258,7 @@ impl Manifest {
             }
         }
         self.off_disk
-            .retain(|kind| hosted().all(|name| Kind::of(name) != *kind));
+            .retain(|kind| hosted().all(|name| ActorKind::of(name) != *kind));
         self.off_disk
             .extend(view.members.iter().flat_map(|it| &it.off_disk));
         self.off_disk.sort_unstable();

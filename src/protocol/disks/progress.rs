@@ -10,7 +10,7 @@ use crate::protocol::types::{Epoch, Millis};
 #[derive(
     Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
 )]
-pub struct Progress {
+pub struct DiskProgress {
     /// A sequence number, so that a reordered ping is dropped.
     pub serial: u64,
     /// The lag: all changes older than this are durable.
@@ -19,7 +19,7 @@ pub struct Progress {
     /// the sender's incarnation is complete.
     pub changes: u64,
     /// The durable [`Note::epoch`](super::Note::epoch).
-    pub noted: Epoch,
+    pub manifest_epoch: Epoch,
     /// The durable [`Note::base`](super::Note::base).
     pub base: Epoch,
     /// The durable [`Note::purged`](super::Note::purged).
@@ -31,13 +31,13 @@ pub struct Progress {
     /// The sender's latest sync round in this view.
     pub asks: u64,
     /// The sender's latest urgent sync round, which cannot wait for the next regular checkpoint.
-    pub hurries: u64,
+    pub urgent: u64,
     /// The receiver's latest sync round that the sender's disk has caught up with.
     pub answers: u64,
     /// Whether the sender was told to stop, and has no clients left.
     pub is_stopping: bool,
     /// Whether a full shutdown is under way.
-    pub stops_all: bool,
+    pub is_full_shutdown: bool,
     /// The [drain phase](super::DrainPhases) of a stopping sender. It is 0 if the sender hands over, and
     /// in releases up to 0.2.6.
     #[serde(default, skip_serializing_if = "growing::is_default")]

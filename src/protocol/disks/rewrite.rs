@@ -10,15 +10,15 @@
 //!
 //! [`Compaction`] owns the progress of one compaction. The writer thread drives it.
 
-use crate::protocol::engine::{CheckpointEnd, Walk};
+use crate::protocol::engine::{CheckpointEnd, CompactionShare};
 
-/// Throttles compaction: how much of its table a shard walks per checkpoint. See [`Walk::steps`].
+/// Throttles compaction: how much of its table a shard walks per checkpoint. See [`CompactionShare::steps`].
 const STEPS: usize = 128 * 1024;
 
 /// A compaction in progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Compaction {
-    walk: Walk,
+    walk: CompactionShare,
     /// The checkpoint in which the last shard wrote its last record.
     walked: Option<u64>,
 }
@@ -29,7 +29,7 @@ impl Compaction {
     pub fn begin(checkpoint: u64, is_urgent: bool) -> Self {
         let steps = if is_urgent { usize::MAX } else { STEPS };
         Self {
-            walk: Walk {
+            walk: CompactionShare {
                 since: checkpoint,
                 steps,
             },
@@ -38,7 +38,7 @@ impl Compaction {
     }
 
     /// What the shards have to walk in the next checkpoint.
-    pub fn walk(&self) -> Walk {
+    pub fn walk(&self) -> CompactionShare {
         self.walk
     }
 

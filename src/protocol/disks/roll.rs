@@ -38,7 +38,7 @@ use crate::protocol::view::{Restored, View};
 pub struct RecoveryPlan<'a> {
     cluster: ClusterId,
     /// Each store, with the incarnation that has it now.
-    there: Vec<(&'a NodeId, &'a StoreInfo)>,
+    present: Vec<(&'a NodeId, &'a StoreInfo)>,
     /// Members of the base view, and all who joined later.
     entries: Vec<MemberEntry>,
     latest: Epoch,
@@ -67,11 +67,11 @@ impl<'a> RecoveryPlan<'a> {
     /// Compares these stores. The contents of other clusters' stores are ignored.
     pub fn of(
         cluster: ClusterId,
-        there: Vec<(&'a NodeId, &'a StoreInfo)>,
+        present: Vec<(&'a NodeId, &'a StoreInfo)>,
         planted: Planted,
     ) -> Self {
         let manifests = || {
-            let manifests = there.iter().map(|(_, store)| store.manifest());
+            let manifests = present.iter().map(|(_, store)| store.manifest());
             manifests.filter(|manifest| manifest.is_of(cluster))
         };
         let latest_of =
@@ -92,7 +92,7 @@ impl<'a> RecoveryPlan<'a> {
             gc_epoch: latest_of(|it| it.gc_epoch),
             backups: backups.min().unwrap_or_default() as usize,
             cluster,
-            there,
+            present,
             entries,
             latest,
             base,
@@ -113,10 +113,10 @@ impl<'a> RecoveryPlan<'a> {
     /// The latest epoch in any manifest or record.
     pub fn last_epoch(&self) -> Epoch {
         let ours = self
-            .there
+            .present
             .iter()
             .filter(|(_, it)| it.manifest().is_of(self.cluster));
-        let generations = ours.map(|(_, store)| store.found.generation);
+        let generations = ours.map(|(_, store)| store.summary.generation);
         generations.fold(self.latest, Epoch::max)
     }
 
@@ -133,9 +133,9 @@ impl<'a> RecoveryPlan<'a> {
         let counts = |it: &StoreInfo| self.has_disk(it) || takes_all && self.is_readable(it);
         let has_previous = |it: &StoreInfo| {
             let is_fresh = |purged| takes_all || purged >= self.gc_epoch;
-            self.is_readable(it) && it.found.previous.is_some_and(is_fresh)
+            self.is_readable(it) && it.summary.previous.is_some_and(is_fresh)
         };
-        let ours = self.there.iter().filter(|(_, it)| counts(it));
+        let ours = self.present.iter().filter(|(_, it)| counts(it));
         let mut view = waiting.next(&[], None, &[]).with_restored(Restored {
             epoch,
             disks: self.incarnations(counts),
@@ -162,7 +162,7 @@ impl<'a> RecoveryPlan<'a> {
     /// reason. Empty unless data may be lost.
     pub fn outdated(&self) -> Vec<(&NodeId, Absence)> {
         let why = |store: &StoreInfo| {
-            let found = &store.found;
+            let found = &store.summary;
             let is_outdated = found.has_records && !self.has_disk(store)
                 || found.previous.is_some_and(|purged| purged < self.gc_epoch);
             let why = match found.is_damaged {
@@ -171,9 +171,9 @@ impl<'a> RecoveryPlan<'a> {
             };
             (is_outdated && self.is_readable(store)).then_some(why)
         };
-        let there = self.there.iter();
+        let present = self.present.iter();
         let mut outdated =
-            Vec::from_iter(there.filter_map(|(incarnation, it)| Some((*incarnation, why(it)?))));
+            Vec::from_iter(present.filter_map(|(incarnation, it)| Some((*incarnation, why(it)?))));
         if !outdated.is_empty() && !self.is_lossy() {
             outdated.clear();
         }
@@ -199,18 +199,18 @@ impl<'a> RecoveryPlan<'a> {
                 .iter()
                 .filter(|it| it.store == Some(store.id))
                 .peekable();
-            entries.peek().is_none() || entries.any(|entry| !self.is_brought(entry))
+            entries.peek().is_none() || entries.any(|entry| !self.is_present(entry))
         })
     }
 
     /// Whether some node has kept running since its last view.
     pub fn has_survivor(&self) -> bool {
-        self.there.iter().any(|(_, store)| store.has_memory)
+        self.present.iter().any(|(_, store)| store.has_memory)
     }
 
     /// The members that do not bring everything that they had, each as its last incarnation.
     pub fn missing(&self) -> Vec<&MemberEntry> {
-        self.last_incarnations(|it| !self.is_brought(it) && !self.had_nothing(it))
+        self.last_incarnations(|it| !self.is_present(it) && !self.had_nothing(it))
     }
 
     /// The members that the recovering view reports as missing. After a possible loss, these
@@ -237,15 +237,15 @@ impl<'a> RecoveryPlan<'a> {
     pub fn is_lossy(&self) -> bool {
         let lacking = self.lacking();
         if self.missing().is_empty() {
-            return !lacking.is_empty() && !self.stands(&lacking);
+            return !lacking.is_empty() && !self.has_copies_without(&lacking);
         }
         // Half of the members may have continued in a view that no store here has recorded. One
         // member of two cannot serve unless a third node has joined.
         let (witnesses, members) = self.count_members(|it| {
-            (self.is_brought(it) || self.had_nothing(it)) && !self.has_refused(it)
+            (self.is_present(it) || self.had_nothing(it)) && !self.has_refused(it)
         });
         let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
-        self.holders().is_empty() || may_have_gone_on || !self.stands(&lacking)
+        self.holders().is_empty() || may_have_gone_on || !self.has_copies_without(&lacking)
     }
 
     /// The stores to wait for.
@@ -268,20 +268,20 @@ impl<'a> RecoveryPlan<'a> {
 
     /// Whether the stores of a majority of the latest view are present.
     pub fn has_majority(&self) -> bool {
-        let (there, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
-        2 * there > members
+        let (present, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
+        2 * present > members
     }
 
     /// Whether the stores of all members of the latest view are present, and nothing is lost.
     pub fn has_all_members(&self) -> bool {
-        let (there, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
-        there == members && !self.is_lossy()
+        let (present, members) = self.count_members(|entry| self.stores_of(entry).next().is_some());
+        present == members && !self.is_lossy()
     }
 
     /// Copies the losses and outages of the latest manifests into `view`, and records which missing
     /// stores are back.
     fn carry_losses(&self, view: &mut View) {
-        let manifests = self.there.iter().map(|(_, store)| store.manifest());
+        let manifests = self.present.iter().map(|(_, store)| store.manifest());
         let latest = manifests
             .filter(|manifest| manifest.is_of(self.cluster) && manifest.epoch == self.latest);
         let recovery = view.recovery.get_or_insert_default();
@@ -310,8 +310,8 @@ impl<'a> RecoveryPlan<'a> {
     /// Updates the entry of a missing member: whether its store is present in `epoch`, complete
     /// except for its last changes.
     fn look_for(&self, absent: &Absent, outage: &Outage, epoch: Epoch) -> Absent {
-        let found = self.there.iter().find(|(incarnation, store)| {
-            let (found, manifest) = (&store.found, store.manifest());
+        let found = self.present.iter().find(|(incarnation, store)| {
+            let (found, manifest) = (&store.summary, store.manifest());
             let is_on_disk = self.has_disk(store)
                 && !found.has_refused
                 && manifest.begun <= absent.until
@@ -343,7 +343,7 @@ impl<'a> RecoveryPlan<'a> {
     fn has_disk(&self, store: &StoreInfo) -> bool {
         let is_fresh =
             store.manifest().purged >= self.gc_epoch || self.planted.has(Defect::StaleStoreCounts);
-        self.is_readable(store) && is_fresh && !store.found.is_damaged
+        self.is_readable(store) && is_fresh && !store.summary.is_damaged
     }
 
     fn has_memory(&self, store: &StoreInfo) -> bool {
@@ -352,8 +352,8 @@ impl<'a> RecoveryPlan<'a> {
     }
 
     /// Whether that member's data is present, except for its last changes.
-    fn is_brought(&self, entry: &MemberEntry) -> bool {
-        self.there.iter().any(|(incarnation, store)| {
+    fn is_present(&self, entry: &MemberEntry) -> bool {
+        self.present.iter().any(|(incarnation, store)| {
             let is_on_disk = self.has_disk(store)
                 && store.manifest().begun <= entry.until
                 && store.manifest().epoch >= self.base
@@ -369,14 +369,14 @@ impl<'a> RecoveryPlan<'a> {
 
     /// Whether that member has lost its memory, and the last checkpoint of its store failed.
     fn has_refused(&self, entry: &MemberEntry) -> bool {
-        let has_refused = |store: &StoreInfo| store.found.has_refused && !store.has_memory;
+        let has_refused = |store: &StoreInfo| store.summary.has_refused && !store.has_memory;
         self.stores_of(entry).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
     }
 
     /// Whether that member brings all its copies of the base. A store that was emptied after the
     /// base has only what has reached it since.
     fn is_whole(&self, entry: &MemberEntry) -> bool {
-        self.is_brought(entry)
+        self.is_present(entry)
             && self
                 .stores_of(entry)
                 .any(|it| it.manifest().begun <= self.base)
@@ -396,19 +396,19 @@ impl<'a> RecoveryPlan<'a> {
     fn absence(&self, entry: &MemberEntry) -> Option<Absence> {
         entry.store?;
         if let Some(store) = self.stores_of(entry).next() {
-            let has_reason = entry.was_given_up || store.found.is_damaged;
+            let has_reason = entry.was_given_up || store.summary.is_damaged;
             return (self.is_behind(store, entry) && !has_reason).then_some(Absence::OldCopy);
         }
         let is_named =
             |(incarnation, _): &(&NodeId, &StoreInfo)| incarnation.name == entry.incarnation.name;
-        Some(match self.there.iter().any(is_named) {
+        Some(match self.present.iter().any(is_named) {
             true => Absence::OtherStore,
             false => Absence::NotThere,
         })
     }
 
     /// Whether each actor has a copy left without these members: see `placement.rs`.
-    fn stands(&self, missing: &[&MemberEntry]) -> bool {
+    fn has_copies_without(&self, missing: &[&MemberEntry]) -> bool {
         let holders: BTreeSet<_> = self.entries.iter().map(holder).collect();
         let machines = || {
             let gone: Option<Vec<Site>> = missing.iter().map(|entry| entry.site).collect();
@@ -417,7 +417,7 @@ impl<'a> RecoveryPlan<'a> {
                 missing.iter().any(|gone| holder(gone) == holder(it)) || self.is_whole(it)
             });
             let all: Option<Vec<Site>> = of_base.map(|entry| entry.site).collect();
-            Some(site::stands(self.backups, &gone?, &all?))
+            Some(site::survives(self.backups, &gone?, &all?))
         };
         missing.len() <= self.backups && missing.len() < holders.len()
             || machines().unwrap_or(false)
@@ -442,12 +442,12 @@ impl<'a> RecoveryPlan<'a> {
     }
 
     fn stores_of(&self, entry: &MemberEntry) -> impl Iterator<Item = &StoreInfo> {
-        let stores = self.there.iter().map(|(_, store)| *store);
+        let stores = self.present.iter().map(|(_, store)| *store);
         stores.filter(move |store| entry.store == Some(store.id))
     }
 
     fn incarnations(&self, counts: impl Fn(&StoreInfo) -> bool) -> Vec<NodeId> {
-        let counting = self.there.iter().filter(|(_, store)| counts(store));
+        let counting = self.present.iter().filter(|(_, store)| counts(store));
         let incarnations: BTreeSet<&NodeId> =
             counting.map(|(incarnation, _)| *incarnation).collect();
         incarnations.into_iter().cloned().collect()
@@ -474,7 +474,7 @@ fn merged<'a>(manifests: impl Iterator<Item = &'a Manifest>) -> Vec<MemberEntry>
 /// Whether the store's node has lost its memory, and the store has everything that was written to
 /// it.
 fn is_stopped_and_intact(store: &StoreInfo) -> bool {
-    !store.has_memory && store.is_read != Some(false) && !store.found.is_damaged
+    !store.has_memory && store.is_read != Some(false) && !store.summary.is_damaged
 }
 
 /// What identifies a member across incarnations: its store, or else its name.

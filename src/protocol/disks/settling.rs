@@ -28,7 +28,7 @@
 
 use super::cuts::Checkpoints;
 use super::interface::Effect;
-use super::rounds::Rounds;
+use super::rounds::SyncRounds;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::view::View;
 
@@ -47,7 +47,7 @@ pub(super) struct Gc {
 impl Gc {
     pub(super) fn on_synced(&mut self, checkpoints: Option<&mut Checkpoints>) {
         if !std::mem::replace(&mut self.is_synced, true) {
-            self.first_checkpoint = checkpoints.map(Checkpoints::hurry);
+            self.first_checkpoint = checkpoints.map(Checkpoints::expedite);
         }
     }
 
@@ -62,7 +62,7 @@ impl Gc {
         checkpoint: u64,
         holds: bool,
         checkpoints: &Checkpoints,
-        rounds: &mut Rounds,
+        rounds: &mut SyncRounds,
     ) {
         let follows_barrier = self
             .first_checkpoint
@@ -78,7 +78,7 @@ impl Gc {
         &mut self,
         view: &View,
         checkpoints: &mut Checkpoints,
-        rounds: &Rounds,
+        rounds: &SyncRounds,
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
@@ -90,29 +90,26 @@ impl Gc {
             return;
         }
         let is_answered = |(round, _): &mut (u64, u64)| {
-            rounds.is_answered(*round) || planted.has(Defect::BaseWithoutRound)
+            rounds.is_answered(*round) || planted.has(Defect::BaseWithoutSyncRound)
         };
         if let Some((_, checkpoint)) = self.round.take_if(is_answered) {
             checkpoints.release(checkpoint);
             if checkpoints.manifest().base < view.epoch {
-                checkpoints.manifest_mut().settle();
+                checkpoints.manifest_mut().advance_base();
                 checkpoints.manifest_mut().purged = view.epoch;
-                checkpoints.hurry();
+                checkpoints.expedite();
             }
         }
         // A sole member may be lost with its store. Then the stores of the earlier members must
         // still be usable.
         let mut working = rounds.disks().filter(|it| !it.is_given_up).peekable();
-        let has_company = view.members.len() > 1;
+        let has_peers = view.members.len() > 1;
         let misses_nobody = view.outages().is_empty() || planted.has(Defect::GcDuringOutage);
         let is_purged = if checkpoints.is_given_up() {
             working.peek().is_some() && working.all(|it| it.gc_epoch == view.epoch)
         } else {
             let are_purged = working.all(|it| it.purged == view.epoch);
-            if has_company
-                && misses_nobody
-                && are_purged
-                && checkpoints.written().base == view.epoch
+            if has_peers && misses_nobody && are_purged && checkpoints.written().base == view.epoch
             {
                 checkpoints.manifest_mut().gc_epoch = view.epoch;
             }

@@ -4,29 +4,29 @@
 //! Rule: **Full shutdown** (durability).
 //!
 //! If all members handed over, the last ones would need memory for everything. So a node first
-//! announces that it is stopping, and waits for [`TOGETHER`]. If all members have working disks and
+//! announces that it is stopping, and waits for [`TOGETHER_WINDOW`]. If all members have working disks and
 //! announce the same, nobody hands over. They drain their last casts ([`DrainPhases`]), and each writes
 //! its final checkpoint. An operator can request a full shutdown on any member.
 //!
 //! [`Stop`] owns the progress of this node's shutdown. It reads the progress that the members have
 //! reported.
 
-use super::interface::{Effect, Ending};
-use super::rounds::Rounds;
-use super::waves::{DrainPhases, Step};
+use super::interface::{Effect, ShutdownMode};
+use super::rounds::SyncRounds;
+use super::waves::{DrainPhases, DrainStep};
 use crate::protocol::defect::Planted;
 use crate::protocol::types::Millis;
 use crate::protocol::view::View;
 
 /// Members that are told to stop within this time stop together.
-const TOGETHER: Millis = Millis(1_000);
+const TOGETHER_WINDOW: Millis = Millis(1_000);
 
 /// The timeout of a full shutdown: a node waits at most this long for the others and for the drain.
-const ORDERED_MAX: Millis = Millis(3_000);
+const DRAIN_TIMEOUT: Millis = Millis(3_000);
 
 /// The shutdown state of this node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Stop {
+pub(super) struct FullShutdown {
     /// Since when this node has had no clients left.
     since: Option<Millis>,
     /// The drain phases begin at that time. A node that hands over skips them: it starts no cast of
@@ -34,10 +34,10 @@ pub(super) struct Stop {
     drain: Option<DrainPhases>,
     is_ordered: bool,
     /// The shutdown mode last reported to the driver.
-    told: Option<Ending>,
+    reported: Option<ShutdownMode>,
 }
 
-impl Stop {
+impl FullShutdown {
     pub(super) fn begin(&mut self, now: Millis) {
         if self.since.is_none() {
             (self.since, self.drain) = (Some(now), Some(DrainPhases::FIRST));
@@ -48,8 +48,8 @@ impl Stop {
         self.is_ordered = true;
     }
 
-    pub(super) fn on_quiet(&mut self) {
-        self.drain.iter_mut().for_each(DrainPhases::on_quiet);
+    pub(super) fn on_drained(&mut self) {
+        self.drain.iter_mut().for_each(DrainPhases::on_drained);
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -71,7 +71,7 @@ impl Stop {
         now: Millis,
         view: &View,
         is_given_up: bool,
-        rounds: &Rounds,
+        rounds: &SyncRounds,
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
@@ -81,31 +81,34 @@ impl Stop {
         let all_stop = self.is_stopping() && rounds.disks().all(|it| it.is_stopping);
         // A member that began to hand over a moment ago also hears of the full shutdown, and stops
         // too.
-        self.is_ordered |= could_stop_together && all_stop || rounds.disks().any(|it| it.stops_all);
+        self.is_ordered |=
+            could_stop_together && all_stop || rounds.disks().any(|it| it.is_full_shutdown);
         let ending = match self.since.map(|since| now - since) {
-            None => self.is_ordered.then_some(Ending::Ordered),
+            None => self.is_ordered.then_some(ShutdownMode::Ordered),
             Some(waited) if self.is_ordered => match self.step(waited, rounds, planted) {
-                Some(Step::AwaitQuiet) => return out.push(Effect::AwaitQuiet),
-                Some(Step::Stop) => Some(Ending::Together),
+                Some(DrainStep::AwaitDrained) => return out.push(Effect::AwaitDrained),
+                Some(DrainStep::Stop) => Some(ShutdownMode::Together),
                 None => None,
             },
-            Some(waited) if could_stop_together && waited < TOGETHER && !view.waits() => None,
+            Some(waited) if could_stop_together && waited < TOGETHER_WINDOW && !view.waits() => {
+                None
+            }
             Some(_) => {
                 self.drain = None;
-                Some(Ending::HandsOver)
+                Some(ShutdownMode::HandsOver)
             }
         };
-        if ending > self.told {
-            self.told = ending;
+        if ending > self.reported {
+            self.reported = ending;
             out.extend(ending.map(Effect::End));
         }
     }
 
     /// Decides this node's next step in a full shutdown. A member that is in no drain phase stops
     /// at once, and nobody waits for it.
-    fn step(&mut self, waited: Millis, rounds: &Rounds, planted: Planted) -> Option<Step> {
-        let Some(drain) = self.drain.as_mut().filter(|_| waited < ORDERED_MAX) else {
-            return Some(Step::Stop);
+    fn step(&mut self, waited: Millis, rounds: &SyncRounds, planted: Planted) -> Option<DrainStep> {
+        let Some(drain) = self.drain.as_mut().filter(|_| waited < DRAIN_TIMEOUT) else {
+            return Some(DrainStep::Stop);
         };
         let others = rounds
             .disks()

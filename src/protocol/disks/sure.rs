@@ -16,7 +16,7 @@
 
 use super::cuts::Checkpoints;
 use super::interface::Effect;
-use super::rounds::Rounds;
+use super::rounds::SyncRounds;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
@@ -50,7 +50,7 @@ impl DurableWait {
         view: &View,
         is_synced: bool,
         checkpoints: Option<&mut Checkpoints>,
-        rounds: &mut Rounds,
+        rounds: &mut SyncRounds,
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
@@ -65,7 +65,7 @@ impl DurableWait {
             return self.fail(out);
         };
         if self.awaited.is_none() && (since == view.epoch || is_synced) {
-            self.awaited = Some((rounds.ask(true), checkpoints.hurry()));
+            self.awaited = Some((rounds.ask(true), checkpoints.expedite()));
         }
         let is_written = |(round, checkpoint)| {
             checkpoints.has_written(checkpoint)

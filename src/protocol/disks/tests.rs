@@ -25,7 +25,7 @@ fn view(epoch: u64, nodes: &[usize]) -> View {
 struct Three {
     now: Millis,
     view: View,
-    nodes: Vec<Disks>,
+    nodes: Vec<Durability>,
     /// The pending checkpoint of each disk.
     checkpoints: [Option<Box<Checkpoint>>; 3],
     /// The nodes whose disks hang.
@@ -45,11 +45,11 @@ impl Three {
     }
 
     fn with(has_records: bool) -> Self {
-        let store = |node| StoreInfo::new(StoreId(node), Found::default());
+        let store = |node| StoreInfo::new(StoreId(node), StoreSummary::default());
         let mut three = Self {
             now: Millis(0),
             view: view(1, &[0]),
-            nodes: Vec::from_iter((0..3).map(|it| Disks::new(Some(store(it)), Planted::NONE))),
+            nodes: Vec::from_iter((0..3).map(|it| Durability::new(Some(store(it)), Planted::NONE))),
             checkpoints: Default::default(),
             hanging: Vec::new(),
             has_records,
@@ -97,8 +97,8 @@ impl Three {
                     None,
                     "one at a time"
                 ),
-                Effect::AwaitQuiet if !self.casting.contains(&node) => {
-                    self.give(node, Input::Quiet)
+                Effect::AwaitDrained if !self.casting.contains(&node) => {
+                    self.give(node, Input::Drained)
                 }
                 other => self.effects[node].push(other),
             }
@@ -116,7 +116,7 @@ impl Three {
     /// The store of that node, as its next process finds it.
     fn store(&self, node: usize) -> StoreInfo {
         let store = self.nodes[node].store().expect("a store");
-        StoreInfo::new(store.id, store.found.clone())
+        StoreInfo::new(store.id, store.summary.clone())
     }
 }
 
@@ -146,11 +146,11 @@ fn a_disk_that_works_is_less_than_a_second_behind() {
     let mut three = Three::new();
     for _ in 0..30 {
         three.pass(Millis(100));
-        let standings = three.nodes[0].standings(three.now, &id(0), three.view.epoch);
-        assert_eq!(standings.len(), 3);
-        for Standing {
+        let statuses = three.nodes[0].disk_statuses(three.now, &id(0), three.view.epoch);
+        assert_eq!(statuses.len(), 3);
+        for DiskStatus {
             behind, has_all, ..
-        } in standings
+        } in statuses
         {
             assert!(
                 has_all && behind.is_some_and(|it| it < Millis(1_000)),
@@ -226,11 +226,11 @@ fn members_stop_together_if_all_are_told_within_a_second() {
     };
     assert_eq!(
         ending_of_first(Millis(500)),
-        Some(Effect::End(Ending::Together))
+        Some(Effect::End(ShutdownMode::Together))
     );
     assert_eq!(
         ending_of_first(Millis(1_500)),
-        Some(Effect::End(Ending::HandsOver))
+        Some(Effect::End(ShutdownMode::HandsOver))
     );
 }
 
@@ -240,10 +240,10 @@ fn members_wait_for_an_open_cast_but_not_for_ever() {
     three.casting = vec![2];
     (0..3).for_each(|node| three.give(node, Input::Stopping));
     three.pass(Millis(2_900));
-    assert_eq!(three.effects, [vec![], vec![], vec![Effect::AwaitQuiet]]);
+    assert_eq!(three.effects, [vec![], vec![], vec![Effect::AwaitDrained]]);
     three.pass(Millis(100));
     for effects in &three.effects {
-        assert_eq!(effects.last(), Some(&Effect::End(Ending::Together)));
+        assert_eq!(effects.last(), Some(&Effect::End(ShutdownMode::Together)));
     }
 }
 
@@ -258,26 +258,26 @@ fn nobody_waits_for_a_member_that_has_handed_over() {
     for _ in 0..3 * CHAIN_MAX {
         (1..3).for_each(|node| three.step(node));
     }
-    assert_eq!(three.effects[1], [Effect::End(Ending::Together)]);
+    assert_eq!(three.effects[1], [Effect::End(ShutdownMode::Together)]);
 }
 
 #[test]
 fn nobody_waits_for_the_drain_phases_of_a_release_that_has_none() {
     let mut three = Three::new();
     let (now, view) = (three.now, three.view.clone());
-    let old = Progress {
+    let old = DiskProgress {
         serial: u64::MAX,
         is_stopping: true,
-        ..Progress::default()
+        ..DiskProgress::default()
     };
     let (node, mut out) = (&mut three.nodes[0], Vec::new());
     (1..3).for_each(|other| node.hear(now, &id(other), old));
     node.handle(now, Input::Stopping);
     for _ in 0..2 * CHAIN_MAX {
         node.drive(now, &view, &mut out);
-        node.handle(now, Input::Quiet);
+        node.handle(now, Input::Drained);
     }
-    assert_eq!(out.last(), Some(&Effect::End(Ending::Together)));
+    assert_eq!(out.last(), Some(&Effect::End(ShutdownMode::Together)));
 }
 
 #[test]
@@ -289,17 +289,17 @@ fn members_hand_over_if_a_disk_is_given_up() {
     (0..3).for_each(|node| three.give(node, Input::Stopping));
     three.pass(Millis(300));
     for effects in &three.effects {
-        assert_eq!(*effects, [Effect::End(Ending::HandsOver)]);
+        assert_eq!(*effects, [Effect::End(ShutdownMode::HandsOver)]);
     }
 }
 
 #[test]
 fn an_order_to_stop_reaches_all_members() {
     let mut three = Three::new();
-    three.give(1, Input::StopAll);
+    three.give(1, Input::FullShutdown);
     three.pass(Millis(300));
     for effects in &three.effects {
-        assert_eq!(*effects, [Effect::End(Ending::Ordered)]);
+        assert_eq!(*effects, [Effect::End(ShutdownMode::Ordered)]);
     }
 }
 
@@ -361,7 +361,7 @@ fn a_store_that_was_in_no_view_since_the_base_holds_no_copies() {
 #[test]
 fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
     let sets_aside = |next: View| {
-        let mut disks = Disks::new(Some(Three::new().store(2)), Planted::NONE);
+        let mut disks = Durability::new(Some(Three::new().store(2)), Planted::NONE);
         let mut out = Vec::new();
         disks.install(Millis(0), &id(2), &next, &mut out);
         match out[..] {
@@ -380,7 +380,7 @@ fn a_newcomer_deletes_its_records_unless_the_cluster_may_lack_them() {
 #[test]
 fn emptied_stores_are_missed_also_in_a_cluster_that_had_written_no_record() {
     let three = Three::with(false);
-    let emptied = |node| StoreInfo::new(StoreId(node), Found::default());
+    let emptied = |node| StoreInfo::new(StoreId(node), StoreSummary::default());
     let (awaited, is_lossy, _) = plan(&[emptied(0), emptied(1), three.store(2)]);
     assert_eq!((awaited.len(), is_lossy), (2, true));
 }

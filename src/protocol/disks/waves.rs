@@ -28,14 +28,14 @@ const LAST: u8 = CHAIN_MAX + 2;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct DrainPhases {
     phase: u8,
-    awaits_quiet: bool,
+    is_draining: bool,
 }
 
 /// The next step of a node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Step {
-    /// The node waits until none of its casts is outstanding, and then calls [`DrainPhases::on_quiet`].
-    AwaitQuiet,
+pub enum DrainStep {
+    /// The node waits until none of its casts is outstanding, and then calls [`DrainPhases::on_drained`].
+    AwaitDrained,
     /// All members are in the last phase, so the node stops.
     Stop,
 }
@@ -44,7 +44,7 @@ impl DrainPhases {
     /// The state of a node that has answered all its clients.
     pub const FIRST: Self = Self {
         phase: 1,
-        awaits_quiet: false,
+        is_draining: false,
     };
 
     /// The phase to report to the other members.
@@ -54,21 +54,25 @@ impl DrainPhases {
 
     /// Decides the next step from the phases that the other members have reported. None while this
     /// node has to wait.
-    pub fn step(&mut self, mut others: impl Iterator<Item = u8>, planted: Planted) -> Option<Step> {
+    pub fn step(
+        &mut self,
+        mut others: impl Iterator<Item = u8>,
+        planted: Planted,
+    ) -> Option<DrainStep> {
         let runs_ahead = self.phase < LAST && planted.has(Defect::DrainsAlone);
-        if self.awaits_quiet || !runs_ahead && others.any(|phase| phase < self.phase) {
+        if self.is_draining || !runs_ahead && others.any(|phase| phase < self.phase) {
             return None;
         }
-        self.awaits_quiet = self.phase < LAST;
-        Some(match self.awaits_quiet {
-            true => Step::AwaitQuiet,
-            false => Step::Stop,
+        self.is_draining = self.phase < LAST;
+        Some(match self.is_draining {
+            true => DrainStep::AwaitDrained,
+            false => DrainStep::Stop,
         })
     }
 
     /// Records that this node had no outstanding cast at some moment after the last
-    /// [`Step::AwaitQuiet`].
-    pub fn on_quiet(&mut self) {
-        self.phase += u8::from(std::mem::take(&mut self.awaits_quiet));
+    /// [`DrainStep::AwaitDrained`].
+    pub fn on_drained(&mut self) {
+        self.phase += u8::from(std::mem::take(&mut self.is_draining));
     }
 }

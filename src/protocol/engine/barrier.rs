@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::effect::{Effect, Effects, Progress};
+use super::effect::{BarrierProgress, Effect, Effects};
 use super::layout::Layout;
 use super::messages::Msg;
 use crate::protocol::types::NodeId;
@@ -62,11 +62,11 @@ impl Barrier {
     }
 
     /// Sends `Done` to all members: the copies of this node are in place.
-    pub(super) fn say_done(&mut self, layout: &Layout, out: &mut dyn Effects) {
+    pub(super) fn send_done(&mut self, layout: &Layout, out: &mut dyn Effects) {
         self.done_sent = true;
         self.done_from.insert(layout.me().clone());
         self.send_to_all(layout, out);
-        out.push(Effect::Progress(layout.epoch(), Progress::Sent));
+        out.push(Effect::Progress(layout.epoch(), BarrierProgress::Sent));
     }
 
     /// Retransmits our `Done` while the `Done` of another member is missing.

@@ -4,7 +4,7 @@
 //! Rule: **Pending requests** (owner).
 //!
 //! [`PendingRequests`] owns the counters and their limits, and touches nothing else. No other rule counts:
-//! only this type can create a [`Pending`], a [`Handled`] or a [`Question`] or change its size, and
+//! only this type can create a [`PendingRequest`], a [`HeldReply`] or a [`LocateQuery`] or change its size, and
 //! it consumes the value at the end. These values are not drop guards: that would need a shared
 //! counter, and the models clone and hash a shard.
 //!
@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::effect::{Effect, Effects};
-use super::messages::{Answer, Msg, REQUEST_BYTES, Request};
+use super::messages::{CallAnswer, Msg, REQUEST_BYTES, Request};
 use super::store::peer_requests::PeerRequests;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
@@ -40,7 +40,7 @@ pub enum Origin {
 
 impl Origin {
     /// Sends the answer to a request that is not counted as pending.
-    pub(super) fn answer(self, answer: Answer, out: &mut dyn Effects) {
+    pub(super) fn answer(self, answer: CallAnswer, out: &mut dyn Effects) {
         match self {
             Self::Local(token) => out.answer(token, answer),
             Self::Peer(to, token) => {
@@ -54,12 +54,12 @@ impl Origin {
 /// A request that is counted against the quota, and not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "a request is counted until it is finished or discarded"]
-pub(super) struct Pending {
+pub(super) struct PendingRequest {
     origin: Origin,
     request: Request,
 }
 
-impl Pending {
+impl PendingRequest {
     pub(super) fn origin(&self) -> &Origin {
         &self.origin
     }
@@ -77,7 +77,7 @@ impl Pending {
     }
 
     /// Whether a peer has forwarded the request.
-    pub(super) fn is_of_peer(&self) -> bool {
+    pub(super) fn is_from_peer(&self) -> bool {
         self.token().is_none()
     }
 
@@ -88,28 +88,28 @@ impl Pending {
 
     /// The answer for the client when this attempt ends with `answer`. The refusal of a retry
     /// becomes `Unknown`, since an earlier attempt may have been executed.
-    fn outcome(&self, answer: Answer) -> Answer {
+    fn outcome(&self, answer: CallAnswer) -> CallAnswer {
         match answer {
-            Answer::Overloaded
-            | Answer::Leaving
-            | Answer::NotServing
-            | Answer::Full
-            | Answer::Unavailable
-            | Answer::NotHosted
+            CallAnswer::Overloaded
+            | CallAnswer::Leaving
+            | CallAnswer::NotServing
+            | CallAnswer::Full
+            | CallAnswer::Unavailable
+            | CallAnswer::NotHosted
                 if self.request.again =>
             {
-                Answer::Unknown
+                CallAnswer::Unknown
             }
-            Answer::Reply(_)
-            | Answer::Overloaded
-            | Answer::Leaving
-            | Answer::NotServing
-            | Answer::Full
-            | Answer::Unavailable
-            | Answer::NotHosted
-            | Answer::Unknown
-            | Answer::Elsewhere(_)
-            | Answer::Quarantined(_) => answer,
+            CallAnswer::Reply(_)
+            | CallAnswer::Overloaded
+            | CallAnswer::Leaving
+            | CallAnswer::NotServing
+            | CallAnswer::Full
+            | CallAnswer::Unavailable
+            | CallAnswer::NotHosted
+            | CallAnswer::Unknown
+            | CallAnswer::Elsewhere(_)
+            | CallAnswer::Quarantined(_) => answer,
         }
     }
 }
@@ -117,15 +117,15 @@ impl Pending {
 /// A request that was handled, and whose reply waits for the keepers.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "a reply is counted until it is sent or dropped"]
-pub(super) struct Handled {
+pub(super) struct HeldReply {
     ver: u64,
     /// Whether the request changed nothing, and is not a retry of one that may have been a write.
     is_read: bool,
-    pending: Pending,
+    pending: PendingRequest,
     reply: Blob,
 }
 
-impl Handled {
+impl HeldReply {
     /// The version that the reply was computed from.
     pub(super) fn ver(&self) -> u64 {
         self.ver
@@ -140,11 +140,11 @@ impl Handled {
         self.is_read = false;
     }
 
-    pub(super) fn pending(&self) -> &Pending {
+    pub(super) fn pending(&self) -> &PendingRequest {
         &self.pending
     }
 
-    pub(super) fn pending_mut(&mut self) -> &mut Pending {
+    pub(super) fn pending_mut(&mut self) -> &mut PendingRequest {
         &mut self.pending
     }
 
@@ -156,9 +156,9 @@ impl Handled {
 /// A client's query for the location of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[must_use = "a query is counted until it is closed"]
-pub(super) struct Question(Key);
+pub(super) struct LocateQuery(Key);
 
-impl Question {
+impl LocateQuery {
     pub(super) fn key(&self) -> &Key {
         &self.0
     }
@@ -226,36 +226,41 @@ impl PendingRequests {
     }
 
     /// Counts an accepted request.
-    pub(super) fn enter(&mut self, origin: Origin, request: Request) -> Pending {
+    pub(super) fn enter(&mut self, origin: Origin, request: Request) -> PendingRequest {
         self.pending += 1;
         self.bytes += request.weight();
         self.add_origin(&origin);
-        Pending { origin, request }
+        PendingRequest { origin, request }
     }
 
     /// Ends a request with an answer.
-    pub(super) fn finish(&mut self, pending: Pending, answer: Answer, out: &mut dyn Effects) {
-        self.count_off(&pending);
+    pub(super) fn finish(
+        &mut self,
+        pending: PendingRequest,
+        answer: CallAnswer,
+        out: &mut dyn Effects,
+    ) {
+        self.release(&pending);
         let answer = pending.outcome(answer);
         pending.origin.answer(answer, out);
     }
 
     /// Ends a request without an answer: its client has cancelled it, or its peer will forward it
     /// again.
-    pub(super) fn discard(&mut self, pending: Pending) {
-        self.count_off(&pending);
+    pub(super) fn discard(&mut self, pending: PendingRequest) {
+        self.release(&pending);
     }
 
     /// Counts a reply that waits until the keepers have the version `ver`.
     pub(super) fn hold_reply(
         &mut self,
-        pending: Pending,
+        pending: PendingRequest,
         ver: u64,
         is_read: bool,
         reply: Blob,
-    ) -> Handled {
+    ) -> HeldReply {
         self.bytes += reply.len();
-        Handled {
+        HeldReply {
             ver,
             is_read,
             pending,
@@ -264,40 +269,40 @@ impl PendingRequests {
     }
 
     /// Ends a request by sending its held reply.
-    pub(super) fn send_reply(&mut self, handled: Handled, out: &mut dyn Effects) {
+    pub(super) fn send_reply(&mut self, handled: HeldReply, out: &mut dyn Effects) {
         self.bytes -= handled.reply.len();
-        self.count_off(&handled.pending);
-        let answer = Answer::Reply(handled.reply);
+        self.release(&handled.pending);
+        let answer = CallAnswer::Reply(handled.reply);
         handled.pending.origin.answer(answer, out);
     }
 
     /// Drops a reply. Its request still waits for an answer.
-    pub(super) fn drop_reply(&mut self, handled: Handled) -> Pending {
+    pub(super) fn drop_reply(&mut self, handled: HeldReply) -> PendingRequest {
         self.bytes -= handled.reply.len();
         handled.pending
     }
 
     /// Counts a locate query. None if it exceeds the quota.
-    pub(super) fn open_question(&mut self, key: &Key) -> Option<Question> {
+    pub(super) fn open_query(&mut self, key: &Key) -> Option<LocateQuery> {
         self.has_room(REQUEST_BYTES).then(|| {
             self.bytes += REQUEST_BYTES;
-            Question(key.clone())
+            LocateQuery(key.clone())
         })
     }
 
-    pub(super) fn close_question(&mut self, _: Question) {
+    pub(super) fn close_query(&mut self, _: LocateQuery) {
         self.bytes -= REQUEST_BYTES;
     }
 
     /// Redirects the answer to a request to `origin`, instead of its former origin.
-    pub(super) fn readdress(&mut self, pending: &mut Pending, origin: Origin) {
+    pub(super) fn readdress(&mut self, pending: &mut PendingRequest, origin: Origin) {
         self.forget_origin(pending);
         self.add_origin(&origin);
         pending.origin = origin;
     }
 
     /// Gives a request the id and the span that it needs to be forwarded.
-    pub(super) fn issue_id(&mut self, pending: &mut Pending, planted: Planted) {
+    pub(super) fn issue_id(&mut self, pending: &mut PendingRequest, planted: Planted) {
         let request = &mut pending.request;
         // A retry without an id was already handled here. A new id would make it look unhandled.
         if !request.again {
@@ -308,13 +313,13 @@ impl PendingRequests {
         }
     }
 
-    /// [Quarantines](Request::condemn) a request. The request carries the names of the dead nodes
+    /// [Quarantines](Request::quarantine) a request. The request carries the names of the dead nodes
     /// if they fit into the quota.
-    pub(super) fn condemn(&mut self, pending: &mut Pending, dead: &[NodeName]) {
+    pub(super) fn quarantine(&mut self, pending: &mut PendingRequest, dead: &[NodeName]) {
         let before = pending.request.weight();
-        pending.request.condemn(dead);
+        pending.request.quarantine(dead);
         if !self.has_room(pending.request.weight().saturating_sub(before)) {
-            pending.request.condemn_briefly();
+            pending.request.quarantine_briefly();
         }
         self.bytes = self.bytes + pending.request.weight() - before;
     }
@@ -353,19 +358,19 @@ impl PendingRequests {
     /// check.
     pub(super) fn audit(
         &self,
-        all: &[&Pending],
+        all: &[&PendingRequest],
         reply_bytes: usize,
-        questions: usize,
+        queries: usize,
     ) -> [(&'static str, bool); 6] {
         let request_bytes: usize = all.iter().map(|p| p.request.weight()).sum();
-        let bytes = request_bytes + reply_bytes + questions * REQUEST_BYTES;
+        let bytes = request_bytes + reply_bytes + queries * REQUEST_BYTES;
         let of_peers = all.iter().filter_map(|p| match &p.origin {
             Origin::Peer(from, token) => Some((*token, from.clone())),
             Origin::Local(_) => None,
         });
         let of_peers: BTreeSet<(u64, NodeId)> = of_peers.collect();
         let has_those_of_peers = of_peers.iter().eq(self.peer_requests.sorted());
-        let locals = all.iter().filter(|p| !p.is_of_peer());
+        let locals = all.iter().filter(|p| !p.is_from_peer());
         let ids: BTreeSet<RequestId> = locals.filter_map(|p| p.request.id).collect();
         let open_ids_wait = self.issuer.open().all(|id| ids.contains(&id));
         [
@@ -374,11 +379,11 @@ impl PendingRequests {
             ("the requests of peers", has_those_of_peers),
             ("the ids that may be retried", open_ids_wait),
             ("the limit of requests", self.pending <= self.pending_max),
-            ("the limit of locate queries", questions <= self.pending_max),
+            ("the limit of locate queries", queries <= self.pending_max),
         ]
     }
 
-    fn count_off(&mut self, pending: &Pending) {
+    fn release(&mut self, pending: &PendingRequest) {
         self.pending -= 1;
         self.bytes -= pending.request.weight();
         self.forget_origin(pending);
@@ -391,7 +396,7 @@ impl PendingRequests {
     }
 
     /// Records that the origin of a request no longer waits for it.
-    fn forget_origin(&mut self, pending: &Pending) {
+    fn forget_origin(&mut self, pending: &PendingRequest) {
         match (&pending.origin, pending.request.id) {
             (Origin::Local(_), Some(id)) => self.issuer.close(id),
             (Origin::Local(_), None) => {}

@@ -31,28 +31,28 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::messages::{Answer, Msg};
+use super::messages::{CallAnswer, Msg};
 use super::selection::{Page, Selection};
 use super::slots::{Slot, Slots};
 use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::is_tombstone;
-use crate::protocol::types::{Kind, NodeId};
+use crate::protocol::types::{ActorKind, NodeId};
 
 /// The page size: about how many of its own keys the scanning node has in the range that it
 /// requests. A member answers for at most twice as many.
-const PAGE: u64 = 4_096;
+const PAGE_KEYS: u64 = 4_096;
 
 /// The most concurrent scans of a shard. Further scans are refused.
 pub(crate) const SCANS_MAX: usize = 16;
 
 /// The ticks before a request for backups is first retransmitted. The wait then doubles
 /// (exponential backoff), since each request causes a large answer.
-const BACKUPS_AGAIN: u64 = 5;
+const BACKUPS_RETRY_TICKS: u64 = 5;
 
 /// The timeout of a scan, in ticks.
-const PATIENCE: u64 = 100;
+const TIMEOUT_TICKS: u64 = 100;
 
 /// The running key scans.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -63,13 +63,13 @@ pub(super) struct KeyScans {
 /// A running key scan.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct KeyScan {
-    kind: Kind,
+    kind: ActorKind,
     hashes: Range<u64>,
     selection: Selection,
     /// The tick at which the scan began.
     since: u64,
     /// The tick from which the request is retransmitted to the members that have not answered.
-    again: u64,
+    retry_at: u64,
     /// The members that have answered in this epoch, for these hashes.
     heard: BTreeMap<NodeId, Page>,
 }
@@ -83,21 +83,21 @@ impl KeyScans {
     pub(super) fn forget_answers(&mut self) {
         for scan in self.by_token.values_mut() {
             scan.heard.clear();
-            scan.again = 0;
+            scan.retry_at = 0;
         }
     }
 
     /// Rejects all scans, since this node does not serve.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
         for token in std::mem::take(&mut self.by_token).into_keys() {
-            out.answer(token, Answer::NotServing);
+            out.answer(token, CallAnswer::NotServing);
         }
     }
 }
 
 /// The key scan rule, with everything that it may read.
 pub(super) struct Lister<'a> {
-    pub(super) cx: &'a Context,
+    pub(super) cx: &'a StepContext,
     pub(super) scans: &'a mut KeyScans,
     pub(super) slots: &'a Slots,
 }
@@ -108,20 +108,20 @@ impl Lister<'_> {
         &mut self,
         leased: bool,
         token: u64,
-        kind: Kind,
+        kind: ActorKind,
         from: u64,
         selection: Selection,
         out: &mut dyn Effects,
     ) {
         if self.scans.by_token.len() >= SCANS_MAX {
-            return out.answer(token, Answer::Overloaded);
+            return out.answer(token, CallAnswer::Overloaded);
         }
         let scan = KeyScan {
             kind,
-            hashes: from..self.end(from, PAGE),
+            hashes: from..self.end(from, PAGE_KEYS),
             selection,
             since: self.cx.tick,
-            again: 0,
+            retry_at: 0,
             heard: BTreeMap::new(),
         };
         self.scans.by_token.insert(token, scan);
@@ -132,8 +132,8 @@ impl Lister<'_> {
     /// reports the timeout to their clients.
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
         let all = &mut self.scans.by_token;
-        all.retain(|_, scan| self.cx.tick - scan.since < PATIENCE);
-        let due = all.iter().filter(|(_, scan)| scan.again <= self.cx.tick);
+        all.retain(|_, scan| self.cx.tick - scan.since < TIMEOUT_TICKS);
+        let due = all.iter().filter(|(_, scan)| scan.retry_at <= self.cx.tick);
         for token in due.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.ask(leased, token, out);
         }
@@ -144,7 +144,7 @@ impl Lister<'_> {
     pub(super) fn page(
         &self,
         leased: bool,
-        kind: Kind,
+        kind: ActorKind,
         hashes: Range<u64>,
         selection: &Selection,
     ) -> Option<Page> {
@@ -155,16 +155,16 @@ impl Lister<'_> {
         }
         // A complete barrier implies that the sweep has ended.
         let table = self.slots.unswept();
-        let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE));
-        let server_at = |place| {
+        let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE_KEYS));
+        let server_at = |bucket| {
             let (hash, _) = table
-                .role_at(place)
+                .role_at(bucket)
                 .filter(|(hash, _)| hashes.contains(hash))?;
-            let (key, slot) = table.content_at(place)?;
+            let (key, slot) = table.content_at(bucket)?;
             let is_wanted = selection.backups || key.kind() == kind;
             (is_wanted && !is_tombstone(slot.data())).then(|| (key.with(hash), slot))
         };
-        let servers = (0..table.places())
+        let servers = (0..table.buckets())
             .filter_map(server_at)
             .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key))
             .filter(|(key, slot)| !slot.lacks_proof(self.cx, key));
@@ -264,7 +264,7 @@ impl Lister<'_> {
             return;
         };
         if scan.selection.backups {
-            scan.again = self.cx.tick + BACKUPS_AGAIN.max(self.cx.tick - scan.since);
+            scan.retry_at = self.cx.tick + BACKUPS_RETRY_TICKS.max(self.cx.tick - scan.since);
         }
         for to in self
             .cx

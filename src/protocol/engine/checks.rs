@@ -9,7 +9,7 @@
 //! The rule owns no state, and only reads the context. Each error states what arrived and what was
 //! expected.
 
-use super::context::Context;
+use super::context::StepContext;
 use super::layout::Layout;
 use super::messages::{Msg, Report};
 use crate::protocol::defect::Defect;
@@ -19,7 +19,7 @@ use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 const VERSION_MAX: u64 = 1 << 60;
 
 /// Why a shard does not accept a message now.
-pub(super) enum Objection {
+pub(super) enum RejectReason {
     /// The sender has a later view.
     Early,
     /// The sender has an earlier view, or is not a member.
@@ -30,22 +30,22 @@ pub(super) enum Objection {
 
 /// Checks a message that `from` has sent in `epoch`.
 pub(super) fn message(
-    cx: &Context,
+    cx: &StepContext,
     from: &NodeId,
     epoch: Epoch,
     msg: &Msg,
-) -> Result<(), Objection> {
+) -> Result<(), RejectReason> {
     let layout = &cx.layout;
     if epoch > layout.epoch() {
-        return Err(Objection::Early);
+        return Err(RejectReason::Early);
     }
     if !layout.view().contains(from) {
-        return Err(Objection::Late);
+        return Err(RejectReason::Late);
     }
     if epoch < layout.epoch() {
-        return takes_late(cx, msg).then_some(()).ok_or(Objection::Late);
+        return takes_late(cx, msg).then_some(()).ok_or(RejectReason::Late);
     }
-    content(layout, from, msg).map_err(Objection::Forged)
+    content(layout, from, msg).map_err(RejectReason::Forged)
 }
 
 /// Checks the numbers of a Put.
@@ -60,7 +60,7 @@ pub(super) fn hold(layout: &Layout, key: &Key, gen_: Epoch, ver: u64) -> Result<
 }
 
 /// Whether to accept a message from an earlier epoch. Always false, unless a defect is planted.
-fn takes_late(cx: &Context, msg: &Msg) -> bool {
+fn takes_late(cx: &StepContext, msg: &Msg) -> bool {
     let (put, grant) = (Defect::NoEpochCheckOnPut, Defect::LateGrant);
     matches!(msg, Msg::Put { .. } | Msg::PutAck { .. }) && cx.planted.has(put)
         || matches!(msg, Msg::Grant { .. }) && cx.planted.has(grant)
@@ -79,7 +79,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
             from_home("a Grant", key)
         }
         Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
-        Msg::Inquire { key } => from_home("an Inquire", key),
+        Msg::RecoverKey { key } => from_home("an Inquire", key),
         Msg::Full { key } => from_home("a Full", key),
         Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {

@@ -9,7 +9,7 @@ use crate::protocol::defect::Planted;
 
 /// The read-only context of a step.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Context {
+pub(super) struct StepContext {
     pub(super) layout: Layout,
     pub(super) barrier: Barrier,
     pub(super) proof: Proof,

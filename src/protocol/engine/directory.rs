@@ -8,7 +8,7 @@
 //! The records of the home are the directory. [`Directory`] reads the context, stores the record of
 //! a grant, and starts key recoveries.
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::Effects;
 use super::inquiry::{Claims, KeyRecoveries};
 use super::keeper::Keeper;
@@ -21,14 +21,14 @@ use crate::protocol::types::{Key, NodeId};
 
 /// The directory rule, with everything that it may touch.
 pub(super) struct Directory<'a> {
-    pub(super) cx: &'a Context,
+    pub(super) cx: &'a StepContext,
     pub(super) slots: &'a mut Slots,
     pub(super) key_recoveries: &'a mut KeyRecoveries,
     pub(super) moves: &'a mut Moves,
 }
 
 /// The decision of a home on its own claim.
-pub(super) enum Verdict {
+pub(super) enum ClaimDecision {
     /// The home has no authority yet, and asks all members.
     Wait,
     /// This member owns the key, or is to claim it.
@@ -75,9 +75,9 @@ impl Directory<'_> {
         {
             // `from` already owns the key, or has passivated the actor. In the second case its Hold
             // is in flight, and it will claim again. Only a record of an earlier epoch may be
-            // wrong: then we ask `from`, see `inquiry::disbelieve`.
+            // wrong: then we ask `from`, see `inquiry::forget_stale_owner`.
             if rec.gen_ < layout.epoch() {
-                out.send(from, Msg::Inquire { key: key.to_key() });
+                out.send(from, Msg::RecoverKey { key: key.to_key() });
             }
             return;
         }
@@ -109,22 +109,22 @@ impl Directory<'_> {
         key: Swept<'_>,
         host: &NodeId,
         out: &mut dyn Effects,
-    ) -> Verdict {
+    ) -> ClaimDecision {
         let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
         if !has_authority(self.cx, self.key_recoveries, &key, slot) {
             self.key_recoveries.ask(&self.cx.layout, &key, None, out);
-            return Verdict::Wait;
+            return ClaimDecision::Wait;
         }
         let next = self.next_owner(&key, host);
         match live_owner(self.cx, slot) {
-            Some(owner) if owner != me => Verdict::OwnerIs(owner.clone()),
-            _ if self.slots.is_unavailable(self.cx, &key) => Verdict::Unavailable,
-            None if self.slots.is_full_for(self.cx, key) => Verdict::Full,
-            None if next != *me => Verdict::OwnerIs(next),
+            Some(owner) if owner != me => ClaimDecision::OwnerIs(owner.clone()),
+            _ if self.slots.is_unavailable(self.cx, &key) => ClaimDecision::Unavailable,
+            None if self.slots.is_full_for(self.cx, key) => ClaimDecision::Full,
+            None if next != *me => ClaimDecision::OwnerIs(next),
             Some(_) | None => {
                 self.moves.granted(&key);
                 let (ver, data) = self.state_to_grant(key);
-                Verdict::Grant { ver, data }
+                ClaimDecision::Grant { ver, data }
             }
         }
     }
@@ -191,7 +191,7 @@ impl Directory<'_> {
 /// home since its last complete barrier, or have a report from every member in this epoch. The
 /// first condition makes failover immediate for keys whose home did not change.
 pub(super) fn has_authority(
-    cx: &Context,
+    cx: &StepContext,
     key_recoveries: &KeyRecoveries,
     key: &Key,
     slot: Option<&Slot>,
@@ -206,7 +206,11 @@ pub(super) fn has_authority(
 
 /// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type,
 /// otherwise the first host. None if no member hosts the type.
-pub(super) fn owner_for<'a>(cx: &'a Context, key: &Key, wants: &'a NodeId) -> Option<&'a NodeId> {
+pub(super) fn owner_for<'a>(
+    cx: &'a StepContext,
+    key: &Key,
+    wants: &'a NodeId,
+) -> Option<&'a NodeId> {
     let placement = cx.layout.placement();
     if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
         return Some(wants);
@@ -216,7 +220,7 @@ pub(super) fn owner_for<'a>(cx: &'a Context, key: &Key, wants: &'a NodeId) -> Op
 
 /// The active owner that a record names. An unconfirmed owner counts too: it may have received our
 /// grant.
-fn live_owner<'a>(cx: &Context, slot: Option<&'a Slot>) -> Option<&'a NodeId> {
+fn live_owner<'a>(cx: &StepContext, slot: Option<&'a Slot>) -> Option<&'a NodeId> {
     let rec = slot?.as_rec()?;
     if cx.planted.has(Defect::RegrantUnconfirmed) && !rec.confirmed {
         return None;

@@ -2,12 +2,12 @@
 
 use super::super::blob::Blob;
 use super::super::types::{Epoch, Key, NodeId};
-use super::messages::{Answer, Located, Msg, Request};
+use super::messages::{CallAnswer, Located, Msg, Request};
 use super::selection::Page;
 
 /// The progress of the barrier of an epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Progress {
+pub enum BarrierProgress {
     /// This node's copies are in place, and it has sent `Done`.
     Sent,
     /// Every member's copies are in place: this node has authority over all keys whose home it is,
@@ -66,7 +66,7 @@ pub enum Effect {
         /// The request's token.
         token: u64,
         /// The answer.
-        answer: Answer,
+        answer: CallAnswer,
     },
     /// The answer to a client's locate query.
     Found {
@@ -89,7 +89,7 @@ pub enum Effect {
     /// The peer is in a later epoch: ask it for its view.
     WantView(NodeId),
     /// The barrier has advanced (see [`Progress`]).
-    Progress(Epoch, Progress),
+    Progress(Epoch, BarrierProgress),
     /// An invariant of the protocol is violated: a bug in this code. The text states what happened
     /// and what was expected.
     Broken(String),
@@ -118,7 +118,7 @@ pub trait Effects {
     }
 
     /// Receives an [`Effect::Answer`].
-    fn answer(&mut self, token: u64, answer: Answer) {
+    fn answer(&mut self, token: u64, answer: CallAnswer) {
         self.push(Effect::Answer { token, answer });
     }
 }

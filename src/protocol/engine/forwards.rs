@@ -16,10 +16,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::books::{Pending, PendingRequests};
-use super::context::Context;
+use super::books::{PendingRequest, PendingRequests};
+use super::context::StepContext;
 use super::effect::Effects;
-use super::messages::{Answer, Msg};
+use super::messages::{CallAnswer, Msg};
 use super::store::index::Index;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Key, NodeId, NodeName, spread};
@@ -69,7 +69,7 @@ pub(super) struct Forwarded {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Outbound {
     pub(super) key: Key,
-    pub(super) pending: Pending,
+    pub(super) pending: PendingRequest,
     /// The nodes that died while they had this request: see `suspects`.
     pub(super) dead: Vec<NodeName>,
 }
@@ -79,15 +79,15 @@ impl Forwards {
     /// the owner.
     pub(super) fn pass_on(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         pending_requests: &mut PendingRequests,
         key: Key,
         owner: NodeId,
-        pending: Pending,
+        pending: PendingRequest,
         out: &mut dyn Effects,
     ) {
-        if pending.is_of_peer() {
-            return pending_requests.finish(pending, Answer::Elsewhere(owner), out);
+        if pending.is_from_peer() {
+            return pending_requests.finish(pending, CallAnswer::Elsewhere(owner), out);
         }
         let dead = Vec::new();
         self.send(
@@ -103,7 +103,7 @@ impl Forwards {
     /// of its key, unless it is on probation.
     pub(super) fn send(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         pending_requests: &mut PendingRequests,
         to: NodeId,
         mut outbound: Outbound,
@@ -112,8 +112,8 @@ impl Forwards {
         self.last_token += 1;
         let token = self.last_token;
         pending_requests.issue_id(&mut outbound.pending, cx.planted);
-        if let Some(of_driver) = outbound.pending.token() {
-            self.forwarded_as.insert(of_driver, token);
+        if let Some(driver_token) = outbound.pending.token() {
+            self.forwarded_as.insert(driver_token, token);
         }
         let route = self
             .routes
@@ -141,11 +141,11 @@ impl Forwards {
     /// Removes the request that `from` has answered.
     pub(super) fn take_answered(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         from: &NodeId,
         token: u64,
         out: &mut dyn Effects,
-    ) -> Option<(Pending, Returned)> {
+    ) -> Option<(PendingRequest, Returned)> {
         let Outbound { key, pending, .. } = self.take_if(token, |it| it.is_at(from))?;
         Some((pending, self.end_flight(cx, key.hash(), out)))
     }
@@ -153,7 +153,7 @@ impl Forwards {
     /// Holds a request for `owner`, to which `from` has redirected it.
     pub(super) fn redirect(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         from: &NodeId,
         token: u64,
         owner: NodeId,
@@ -176,11 +176,11 @@ impl Forwards {
     /// Removes a request that its client has cancelled.
     pub(super) fn withdraw(
         &mut self,
-        cx: &Context,
-        of_driver: u64,
+        cx: &StepContext,
+        driver_token: u64,
         out: &mut dyn Effects,
-    ) -> Option<(Pending, Returned)> {
-        let token = self.forwarded_as.remove(of_driver)?;
+    ) -> Option<(PendingRequest, Returned)> {
+        let token = self.forwarded_as.remove(driver_token)?;
         let forwarded = self.by_token.remove(token)?;
         let Outbound { key, pending, .. } = forwarded.outbound;
         if forwarded.sent_at.is_some() {
@@ -232,7 +232,7 @@ impl Forwards {
         self.by_token.get(token).is_some()
     }
 
-    pub(super) fn requests(&self) -> impl Iterator<Item = &Pending> {
+    pub(super) fn requests(&self) -> impl Iterator<Item = &PendingRequest> {
         self.by_token.iter().map(|(_, f)| &f.outbound.pending)
     }
 
@@ -274,15 +274,15 @@ impl Forwards {
         is_meant: impl FnOnce(&Forwarded) -> bool,
     ) -> Option<Outbound> {
         let outbound = self.by_token.remove_if(token, |it| is_meant(it))?.outbound;
-        if let Some(of_driver) = outbound.pending.token() {
-            self.forwarded_as.remove(of_driver);
+        if let Some(driver_token) = outbound.pending.token() {
+            self.forwarded_as.remove(driver_token);
         }
         Some(outbound)
     }
 
     /// Records that a request for the key with this hash is no longer in flight. After the last
     /// one, sends the held requests.
-    fn end_flight(&mut self, cx: &Context, hash: u64, out: &mut dyn Effects) -> Returned {
+    fn end_flight(&mut self, cx: &StepContext, hash: u64, out: &mut dyn Effects) -> Returned {
         let is_last = |route: &mut Route| {
             route.in_flight -= 1;
             route.in_flight == 0

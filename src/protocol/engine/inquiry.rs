@@ -36,7 +36,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::Effects;
 use super::keeper::Keeper;
 use super::layout::Layout;
@@ -70,7 +70,7 @@ struct KeyRecovery {
 }
 
 /// The result of a key recovery.
-pub(super) enum Finding {
+pub(super) enum KeyRecoveryResult {
     /// The member that has just reported owns the key. The claimants were notified, and the
     /// recovery has ended.
     Owner,
@@ -97,7 +97,7 @@ impl KeyRecoveries {
     }
 
     /// As [`ask`](Self::ask), for a member's locate query with this token.
-    pub(super) fn ask_for_question(
+    pub(super) fn ask_for_query(
         &mut self,
         layout: &Layout,
         key: &Key,
@@ -132,9 +132,9 @@ impl KeyRecoveries {
         key: Swept<'_>,
         report: Report,
         out: &mut dyn Effects,
-    ) -> Option<Finding> {
+    ) -> Option<KeyRecoveryResult> {
         if report == Report::Nothing {
-            disbelieve(keeper, from, key, out);
+            forget_stale_owner(keeper, from, key, out);
         }
         let recovery = self.by_key.get_mut(&key)?;
         match report {
@@ -144,7 +144,7 @@ impl KeyRecoveries {
                     out.send(to, Msg::OwnerIs { key, owner });
                 }
                 self.end(&key);
-                return Some(Finding::Owner);
+                return Some(KeyRecoveryResult::Owner);
             }
             Report::Copy { gen_, ver, data } => {
                 if !keeper.merge(from, key, Copied::hold(gen_, ver, &data), true, out) {
@@ -156,12 +156,12 @@ impl KeyRecoveries {
         recovery.heard.insert(from.clone());
         let cx = keeper.cx;
         let is_over = is_granted(cx, keeper.slots.get(key)) || recovery.has_all_reports(cx);
-        is_over.then(|| Finding::Authority(std::mem::take(&mut recovery.claims)))
+        is_over.then(|| KeyRecoveryResult::Authority(std::mem::take(&mut recovery.claims)))
     }
 
     /// Whether every member has reported on `key` in this epoch. The open recovery shows that, or
     /// the grant that followed it.
-    pub(super) fn has_heard_all(&self, cx: &Context, key: &Key, slot: Option<&Slot>) -> bool {
+    pub(super) fn has_heard_all(&self, cx: &StepContext, key: &Key, slot: Option<&Slot>) -> bool {
         let has_all = |recovery: &KeyRecovery| recovery.has_all_reports(cx);
         is_granted(cx, slot) || self.by_key.get(key).is_some_and(has_all)
     }
@@ -190,18 +190,18 @@ impl KeyRecoveries {
 impl KeyRecovery {
     fn ask(&self, layout: &Layout, key: &Key, out: &mut dyn Effects) {
         for to in layout.peers().filter(|id| !self.heard.contains(id)) {
-            out.send(to, Msg::Inquire { key: key.clone() });
+            out.send(to, Msg::RecoverKey { key: key.clone() });
         }
     }
 
-    fn has_all_reports(&self, cx: &Context) -> bool {
+    fn has_all_reports(&self, cx: &StepContext) -> bool {
         cx.layout.peers().all(|id| self.heard.contains(id))
             || cx.planted.has(Defect::PartialKeyRecovery) && !self.heard.is_empty()
     }
 }
 
 /// The report that a member with this slot sends to the home.
-pub(super) fn report_of(cx: &Context, slot: Option<&Slot>) -> Report {
+pub(super) fn report_of(cx: &StepContext, slot: Option<&Slot>) -> Report {
     match slot {
         Some(Slot::Own(_)) => Report::Owner,
         Some(Slot::Rec(rec)) if !rec.has_confirmed_owner(cx) => Report::Copy {
@@ -214,7 +214,7 @@ pub(super) fn report_of(cx: &Context, slot: Option<&Slot>) -> Report {
 }
 
 /// Whether the slot is the record of a grant of this epoch.
-fn is_granted(cx: &Context, slot: Option<&Slot>) -> bool {
+fn is_granted(cx: &StepContext, slot: Option<&Slot>) -> bool {
     matches!(slot, Some(Slot::Rec(rec)) if rec.gen_ == cx.layout.epoch())
 }
 
@@ -222,7 +222,12 @@ fn is_granted(cx: &Context, slot: Option<&Slot>) -> bool {
 /// predates the passivation of the actor, and all later copies are lost. A late report is harmless:
 /// since then, `member` can only have become the owner by a grant of this epoch, and the record of
 /// such a grant has this epoch as its generation.
-fn disbelieve(keeper: &mut Keeper<'_>, member: &NodeId, key: Swept<'_>, out: &mut dyn Effects) {
+fn forget_stale_owner(
+    keeper: &mut Keeper<'_>,
+    member: &NodeId,
+    key: Swept<'_>,
+    out: &mut dyn Effects,
+) {
     if let Some(Slot::Rec(rec)) = keeper.slots.get(key)
         && rec.gen_ < keeper.cx.layout.epoch()
         && rec.owner.as_deref() == Some(member)

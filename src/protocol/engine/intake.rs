@@ -3,17 +3,17 @@
 //!
 //! Rule: **Backpressure** (retries).
 //!
-//! The rule owns no state. [`Intake`] counts a request in [`PendingRequests`], and queues it in the slot of
+//! The rule owns no state. [`RequestIntake`] counts a request in [`PendingRequests`], and queues it in the slot of
 //! its key if the actor runs here. It reads the unrouted requests, the moves and the leave state.
 
-use super::books::{Origin, Pending, PendingRequests};
+use super::books::{Origin, PendingRequest, PendingRequests};
 use super::effect::Effects;
-use super::leave::Leave;
-use super::messages::{Answer, Request};
+use super::leave::LeaveState;
+use super::messages::{CallAnswer, Request};
 use super::moves::Moves;
 use super::server;
 use super::slots::{Slots, Swept};
-use super::wanted::Wanted;
+use super::wanted::Unrouted;
 use crate::protocol::defect::{Defect, Planted};
 
 /// The per-key quota: one key may have `pending_max / KEY_SHARE` pending requests. A hung actor
@@ -29,16 +29,16 @@ pub fn key_max(pending_max: usize) -> usize {
 }
 
 /// The backpressure rule, with everything that it may touch.
-pub(super) struct Intake<'a> {
+pub(super) struct RequestIntake<'a> {
     pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
-    pub(super) wanted: &'a Wanted,
+    pub(super) unrouted: &'a Unrouted,
     pub(super) moves: &'a Moves,
-    pub(super) leave: &'a Leave,
+    pub(super) leave: &'a LeaveState,
     pub(super) planted: Planted,
 }
 
-impl Intake<'_> {
+impl RequestIntake<'_> {
     /// Accepts a request from a client or a peer. Returns the request if it was accepted and still
     /// needs routing: no local actor has it.
     #[must_use]
@@ -48,12 +48,12 @@ impl Intake<'_> {
         origin: Origin,
         request: Request,
         out: &mut dyn Effects,
-    ) -> Option<Pending> {
+    ) -> Option<PendingRequest> {
         if self.pending_requests.is_known(&origin) {
             return None;
         }
         if let Some(reply) = self.pending_requests.refusal_of(&origin) {
-            origin.answer(Answer::Reply(reply.clone()), out);
+            origin.answer(CallAnswer::Reply(reply.clone()), out);
             return None;
         }
         let mut own = self.slots.owned(key);
@@ -67,11 +67,11 @@ impl Intake<'_> {
             self.pending_requests.readdress(first, origin);
             return None;
         }
-        let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.wanted.count(&key);
+        let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
         if !self.pending_requests.has_room_for(&request)
             || of_key >= key_max(self.pending_requests.pending_max())
         {
-            origin.answer(Answer::Overloaded, out);
+            origin.answer(CallAnswer::Overloaded, out);
             return None;
         }
         let pending = self.pending_requests.enter(origin, request);

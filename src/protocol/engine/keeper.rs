@@ -5,7 +5,7 @@
 //!
 //! The state of the rule is in the records. [`Keeper`] reads the context, and changes records.
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::Effects;
 use super::messages::Copied;
 use super::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
@@ -13,7 +13,7 @@ use crate::protocol::types::{Key, NodeId};
 
 /// The keeper rule, with everything that it may touch.
 pub(super) struct Keeper<'a> {
-    pub(super) cx: &'a Context,
+    pub(super) cx: &'a StepContext,
     pub(super) slots: &'a mut Slots,
 }
 
@@ -138,10 +138,11 @@ impl Keeper<'_> {
             return;
         }
         let (gen_, ver) = (rec.gen_, rec.ver);
-        let is_unsettled = !self.cx.barrier.is_done_sent() && !rec.has_confirmed_owner(self.cx);
-        rec.acks = is_unsettled.then_some(0);
+        let is_under_replicated =
+            !self.cx.barrier.is_done_sent() && !rec.has_confirmed_owner(self.cx);
+        rec.acks = is_under_replicated.then_some(0);
         self.slots.insert(key, Slot::Rec(rec));
-        if is_unsettled {
+        if is_under_replicated {
             if let Some(from) = from {
                 self.slots.hold_ack(self.cx, from, key, gen_, ver);
             }

@@ -33,7 +33,7 @@ pub(super) struct Layout {
 }
 
 /// How a view differs from the previously installed one.
-pub(super) struct Change {
+pub(super) struct ViewDiff {
     pub(super) is_same_cluster: bool,
     /// Whether the view has the next epoch of the same cluster.
     pub(super) is_next: bool,
@@ -65,7 +65,7 @@ impl Layout {
 
     /// Installs a view of a later epoch, or of another cluster. Returns None, and changes nothing, for any other view, and for a view
     /// without this node.
-    pub(super) fn install(&mut self, view: View, planted: Planted) -> Option<Change> {
+    pub(super) fn install(&mut self, view: View, planted: Planted) -> Option<ViewDiff> {
         let is_same_cluster = view.cluster == self.view.cluster;
         if is_same_cluster && view.epoch <= self.view.epoch || !view.contains(&self.me) {
             return None;
@@ -81,7 +81,7 @@ impl Layout {
         let backups = view.cluster_config.backups as usize;
         // With a different number of backups, the keepers of all slots change.
         let is_comparable = is_same_cluster && backups == self.backups;
-        let change = Change {
+        let change = ViewDiff {
             is_same_cluster,
             is_next: is_same_cluster && view.epoch.0 == self.view.epoch.0 + 1,
             growth: self.growth_to(&placement).filter(|_| is_comparable),

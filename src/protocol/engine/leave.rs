@@ -4,23 +4,23 @@
 //!
 //! Rule: **Quiesce** (views).
 //!
-//! [`Leave`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
+//! [`LeaveState`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
 //! to the unrouted requests, or ends them in [`PendingRequests`].
 
-use super::books::{Pending, PendingRequests};
+use super::books::{PendingRequest, PendingRequests};
 use super::effect::{Effect, Effects};
-use super::messages::Answer;
+use super::messages::CallAnswer;
 use super::slots::Own;
-use super::wanted::Wanted;
+use super::wanted::Unrouted;
 use crate::protocol::types::Key;
 
 /// Whether this node is about to leave.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Leave {
+pub(super) struct LeaveState {
     quiescing: bool,
 }
 
-impl Leave {
+impl LeaveState {
     pub(super) fn quiesce(&mut self) {
         self.quiescing = true;
     }
@@ -31,21 +31,21 @@ impl Leave {
 
     /// Whether a request must wait for the next view. A leaving node starts no requests of peers;
     /// the peers retransmit them.
-    pub(super) fn defers(&self, pending: &Pending) -> bool {
-        self.quiescing && pending.is_of_peer()
+    pub(super) fn defers(&self, pending: &PendingRequest) -> bool {
+        self.quiescing && pending.is_from_peer()
     }
 }
 
 /// Whether the only requests left are those of peers that this node has not started.
-pub(super) fn is_quiet(pending_requests: &PendingRequests, wanted: &Wanted) -> bool {
-    pending_requests.pending() == wanted.requests().filter(|p| p.is_of_peer()).count()
+pub(super) fn is_quiet(pending_requests: &PendingRequests, unrouted: &Unrouted) -> bool {
+    pending_requests.pending() == unrouted.requests().filter(|p| p.is_from_peer()).count()
 }
 
 /// Stops the actor of a key that this node has given up. The requests of local clients wait without
 /// a claim, since a leaving node does not serve. `passivations`: the shard's count of passivations.
 pub(super) fn give_up(
     pending_requests: &mut PendingRequests,
-    wanted: &mut Wanted,
+    unrouted: &mut Unrouted,
     passivations: u64,
     key: &Key,
     own: Own,
@@ -55,12 +55,12 @@ pub(super) fn give_up(
         key: key.clone(),
         gen_: own.gen_,
     });
-    let mut take_back = |pending_requests: &mut PendingRequests, pending: Pending| {
-        if pending.is_of_peer() {
+    let mut take_back = |pending_requests: &mut PendingRequests, pending: PendingRequest| {
+        if pending.is_from_peer() {
             // The peer forwards it again, under the same id.
             pending_requests.discard(pending);
         } else {
-            wanted.push(key, pending, passivations);
+            unrouted.push(key, pending, passivations);
         }
     };
     for handled in own.waiting {
@@ -71,7 +71,7 @@ pub(super) fn give_up(
         if pending.request().has_id() {
             take_back(pending_requests, pending);
         } else {
-            pending_requests.finish(pending, Answer::Unknown, out);
+            pending_requests.finish(pending, CallAnswer::Unknown, out);
         }
     }
     // The actor has not handled these requests: the record has the state before them.

@@ -7,28 +7,28 @@
 //!
 //! Rule: **Locate** (directory).
 //!
-//! [`Questions`] owns the open queries of this node's clients. [`Locator`] counts them in
+//! [`LocateQueries`] owns the open queries of this node's clients. [`Locator`] counts them in
 //! [`PendingRequests`], reads slots, and starts key recoveries.
 
 use std::collections::BTreeMap;
 
-use super::books::{PendingRequests, Question};
-use super::context::Context;
+use super::books::{LocateQuery, PendingRequests};
+use super::context::StepContext;
 use super::directory::has_authority;
 use super::effect::{Effect, Effects};
 use super::inquiry::KeyRecoveries;
-use super::messages::{Answer, Located, Msg};
+use super::messages::{CallAnswer, Located, Msg};
 use super::slots::{Slot, Slots, Swept};
-use super::store::table::{Role, Tagged};
+use super::store::table::{SlotRole, Tagged};
 use crate::protocol::types::{Key, NodeId};
 
 /// The locate queries that have no answer yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Questions {
-    by_token: BTreeMap<u64, Question>,
+pub(super) struct LocateQueries {
+    by_token: BTreeMap<u64, LocateQuery>,
 }
 
-impl Questions {
+impl LocateQueries {
     pub(super) fn tokens(&self) -> Vec<u64> {
         self.by_token.keys().copied().collect()
     }
@@ -36,8 +36,8 @@ impl Questions {
 
 /// The locate rule, with everything that it may touch.
 pub(super) struct Locator<'a> {
-    pub(super) cx: &'a Context,
-    pub(super) questions: &'a mut Questions,
+    pub(super) cx: &'a StepContext,
+    pub(super) queries: &'a mut LocateQueries,
     pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
     pub(super) key_recoveries: &'a mut KeyRecoveries,
@@ -46,25 +46,25 @@ pub(super) struct Locator<'a> {
 impl Locator<'_> {
     /// Starts a client's query for the location of an actor.
     pub(super) fn locate(&mut self, leased: bool, token: u64, key: &Key, out: &mut dyn Effects) {
-        if self.questions.by_token.len() < self.pending_requests.pending_max()
-            && let Some(question) = self.pending_requests.open_question(key)
+        if self.queries.by_token.len() < self.pending_requests.pending_max()
+            && let Some(query) = self.pending_requests.open_query(key)
         {
-            self.questions.by_token.insert(token, question);
+            self.queries.by_token.insert(token, query);
             self.ask_home(leased, token, out);
         } else {
-            out.answer(token, Answer::Overloaded);
+            out.answer(token, CallAnswer::Overloaded);
         }
     }
 
     /// Retransmits all open queries.
     pub(super) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
-        for token in self.questions.tokens() {
+        for token in self.queries.tokens() {
             self.ask_home(leased, token, out);
         }
     }
 
     /// Answers the query of a member, which may be this node, if this node is allowed to answer.
-    pub(super) fn tell(
+    pub(super) fn answer(
         &mut self,
         leased: bool,
         to: &NodeId,
@@ -78,11 +78,11 @@ impl Locator<'_> {
         if !is_owner && !has_authority(cx, self.key_recoveries, &key, slot) {
             if self.is_degraded() && cx.layout.is_home(&key) {
                 self.key_recoveries
-                    .ask_for_question(&cx.layout, &key, (to, token), out);
+                    .ask_for_query(&cx.layout, &key, (to, token), out);
             }
         } else if self.slots.is_unavailable(cx, &key) {
             match is_here {
-                true => self.turn_away(&key, out),
+                true => self.reject_unavailable(&key, out),
                 false => out.send(to, Msg::Unavailable { key: key.to_key() }),
             }
         } else if let Some(found) = self.look_up(leased, key) {
@@ -94,9 +94,9 @@ impl Locator<'_> {
     }
 
     /// Answers the queries that have waited for the recovery of `key`.
-    pub(super) fn tell_askers(&mut self, leased: bool, key: Swept<'_>, out: &mut dyn Effects) {
+    pub(super) fn answer_askers(&mut self, leased: bool, key: Swept<'_>, out: &mut dyn Effects) {
         for (to, token) in self.key_recoveries.take_askers(&key) {
-            self.tell(leased, &to, token, key, out);
+            self.answer(leased, &to, token, key, out);
         }
     }
 
@@ -109,43 +109,43 @@ impl Locator<'_> {
 
     /// Rejects all queries, since this node does not serve.
     pub(super) fn refuse(&mut self, out: &mut dyn Effects) {
-        for token in self.questions.tokens() {
+        for token in self.queries.tokens() {
             self.close(token);
-            out.answer(token, Answer::NotServing);
+            out.answer(token, CallAnswer::NotServing);
         }
     }
 
     /// Rejects the queries for `key`, which is unavailable.
-    pub(super) fn turn_away(&mut self, key: &Key, out: &mut dyn Effects) {
-        let all = self.questions.by_token.iter();
-        let about = all.filter(|(_, question)| question.key() == key);
+    pub(super) fn reject_unavailable(&mut self, key: &Key, out: &mut dyn Effects) {
+        let all = self.queries.by_token.iter();
+        let about = all.filter(|(_, query)| query.key() == key);
         for token in about.map(|(token, _)| *token).collect::<Vec<_>>() {
             self.close(token);
-            out.answer(token, Answer::Unavailable);
+            out.answer(token, CallAnswer::Unavailable);
         }
     }
 
     /// Removes a query. Returns false if there is no such query.
     pub(super) fn close(&mut self, token: u64) -> bool {
-        let question = self.questions.by_token.remove(&token);
-        question
-            .map(|it| self.pending_requests.close_question(it))
+        let query = self.queries.by_token.remove(&token);
+        query
+            .map(|it| self.pending_requests.close_query(it))
             .is_some()
     }
 
     /// Sends this query to the home of its key, or answers it if this node is the home.
     fn ask_home(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
-        let Some(question) = self.questions.by_token.get(&token) else {
+        let Some(query) = self.queries.by_token.get(&token) else {
             return;
         };
-        let (key, layout) = (question.key().clone(), &self.cx.layout);
+        let (key, layout) = (query.key().clone(), &self.cx.layout);
         let (home, is_degraded) = (layout.placement().home(&key), self.is_degraded());
         for to in layout.peers().filter(|it| is_degraded || home == Some(it)) {
             let key = key.clone();
             out.send(to, Msg::Locate { key, token });
         }
         let key = self.slots.touch(self.cx, &key, out);
-        self.tell(leased, layout.me(), token, key, out);
+        self.answer(leased, layout.me(), token, key, out);
     }
 
     /// Whether the barrier may be blocked by a lack of memory.
@@ -160,7 +160,7 @@ impl Locator<'_> {
         if !leased || !layout.serves() {
             return None;
         }
-        let found = slot.filter(|slot| slot.role() != Role::Tombstone);
+        let found = slot.filter(|slot| slot.role() != SlotRole::Tombstone);
         if found.is_some_and(Slot::has_lost_its_state) {
             // The actor has lost its state, and its keepers may not know that yet. It will soon be
             // passivated, or get a state again.

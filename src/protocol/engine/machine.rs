@@ -15,16 +15,16 @@ mod steps;
 use super::barrier::Barrier;
 use super::books::{Origin, PendingRequests};
 use super::census::{KeyScans, Lister};
-use super::context::Context;
+use super::context::StepContext;
 use super::directory::Directory;
-use super::effect::{Effect, Effects, Progress};
+use super::effect::{BarrierProgress, Effect, Effects};
 use super::forwards::Forwards;
 use super::inquiry::KeyRecoveries;
-use super::intake::Intake;
+use super::intake::RequestIntake;
 use super::keeper::Keeper;
 use super::layout::Layout;
-use super::leave::Leave;
-use super::locate::{Locator, Questions};
+use super::leave::LeaveState;
+use super::locate::{LocateQueries, Locator};
 use super::messages::Request;
 use super::moves::Moves;
 use super::owner::Owner;
@@ -35,8 +35,8 @@ use super::rest::Passivations;
 use super::room::{Lost, Room};
 use super::routing::Router;
 use super::slots::{Slots, Swept};
-use super::suspects::{Probation, Trials};
-use super::wanted::Wanted;
+use super::suspects::{Probation, TrialRunner};
+use super::wanted::Unrouted;
 use crate::protocol::defect::Planted;
 use crate::protocol::ring::Issuer;
 use crate::protocol::types::{Epoch, Key, NodeId};
@@ -45,20 +45,20 @@ use crate::protocol::view::View;
 /// The state machine of one shard on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Engine {
-    cx: Context,
+    cx: StepContext,
     slots: Slots,
     pending_requests: PendingRequests,
-    wanted: Wanted,
+    unrouted: Unrouted,
     forwards: Forwards,
     probation: Probation,
     key_recoveries: KeyRecoveries,
-    questions: Questions,
+    queries: LocateQueries,
     scans: KeyScans,
     parked: Parked,
     patches: Patches,
     passivations: Passivations,
     moves: Moves,
-    leave: Leave,
+    leave: LeaveState,
     /// The latest epoch such that no disk can restore a copy from before it.
     purged: Epoch,
 }
@@ -68,7 +68,7 @@ impl Engine {
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
         Self {
             pending_requests: PendingRequests::new(Issuer::new(&me, shard), pending_max),
-            cx: Context {
+            cx: StepContext {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
                 proof: Proof::default(),
@@ -78,17 +78,17 @@ impl Engine {
                 planted: Planted::NONE,
             },
             slots: Slots::new(),
-            wanted: Wanted::default(),
+            unrouted: Unrouted::default(),
             forwards: Forwards::default(),
             probation: Probation::default(),
             key_recoveries: KeyRecoveries::default(),
-            questions: Questions::default(),
+            queries: LocateQueries::default(),
             scans: KeyScans::default(),
             parked: Parked::new(),
             patches: Patches::new(LARGE_BYTES),
             passivations: Passivations::default(),
             moves: Moves::default(),
-            leave: Leave::default(),
+            leave: LeaveState::default(),
             purged: Epoch(0),
         }
     }
@@ -140,7 +140,7 @@ impl Engine {
     fn follow_up(&mut self, out: &mut dyn Effects) {
         if !self.cx.barrier.is_done_sent() && self.slots.try_end_repair(&self.cx) {
             self.cx.lost.restart(self.cx.layout.view());
-            self.cx.barrier.say_done(&self.cx.layout, out);
+            self.cx.barrier.send_done(&self.cx.layout, out);
             self.try_complete(out);
         }
     }
@@ -153,7 +153,10 @@ impl Engine {
         let has_changed_often = self.cx.layout.has_changed_often();
         self.cx.layout.restart_lineage();
         self.slots.drop_surplus(&self.cx, has_changed_often, out);
-        out.push(Effect::Progress(self.cx.layout.epoch(), Progress::Complete));
+        out.push(Effect::Progress(
+            self.cx.layout.epoch(),
+            BarrierProgress::Complete,
+        ));
         self.directory().end_key_recoveries(out);
         self.router().claim_again(0, out);
     }
@@ -187,11 +190,11 @@ impl Engine {
         }
     }
 
-    fn intake(&mut self) -> Intake<'_> {
-        Intake {
+    fn intake(&mut self) -> RequestIntake<'_> {
+        RequestIntake {
             pending_requests: &mut self.pending_requests,
             slots: &mut self.slots,
-            wanted: &self.wanted,
+            unrouted: &self.unrouted,
             moves: &self.moves,
             leave: &self.leave,
             planted: self.cx.planted,
@@ -202,12 +205,12 @@ impl Engine {
         self.trials().router
     }
 
-    fn trials(&mut self) -> Trials<'_> {
-        Trials {
+    fn trials(&mut self) -> TrialRunner<'_> {
+        TrialRunner {
             probation: &mut self.probation,
             router: Router {
                 cx: &self.cx,
-                wanted: &mut self.wanted,
+                unrouted: &mut self.unrouted,
                 forwards: &mut self.forwards,
                 pending_requests: &mut self.pending_requests,
                 slots: &mut self.slots,
@@ -222,7 +225,7 @@ impl Engine {
     fn locator(&mut self) -> Locator<'_> {
         Locator {
             cx: &self.cx,
-            questions: &mut self.questions,
+            queries: &mut self.queries,
             pending_requests: &mut self.pending_requests,
             slots: &mut self.slots,
             key_recoveries: &mut self.key_recoveries,

@@ -9,12 +9,12 @@ use super::super::blob::Blob;
 use super::super::delta::Delta;
 use super::super::growing::{NotKnown, is_default};
 use super::super::ring::Ids;
-use super::super::types::{Epoch, Key, Kind, NodeId, NodeName, RequestId};
+use super::super::types::{ActorKind, Epoch, Key, NodeId, NodeName, RequestId};
 use super::super::view::View;
 use super::room::Room;
 use super::selection::{Page, Selection};
 
-/// The first byte of a quarantined call: see [`Request::condemn`]. The layer above never starts a
+/// The first byte of a quarantined call: see [`Request::quarantine`]. The layer above never starts a
 /// call with this byte.
 const QUARANTINED: u8 = u8::MAX;
 
@@ -70,7 +70,7 @@ impl Request {
     /// Quarantines the request as a poison message, since all of these nodes died while they had
     /// it. Its handler must not get it again. The actor sends the reply from its dedup window, or
     /// reports a crash.
-    pub(super) fn condemn(&mut self, dead: &[NodeName]) {
+    pub(super) fn quarantine(&mut self, dead: &[NodeName]) {
         let names: Vec<&str> = dead.iter().map(NodeName::as_str).collect();
         let mut names = names.join(", ");
         while names.len() > NAMES_MAX {
@@ -81,7 +81,7 @@ impl Request {
     }
 
     /// Quarantines the request without the names and the call, for which there is no room.
-    pub(super) fn condemn_briefly(&mut self) {
+    pub(super) fn quarantine_briefly(&mut self) {
         self.set_call(&[QUARANTINED]);
     }
 
@@ -122,7 +122,7 @@ impl Request {
 
 /// How a request ended.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Answer {
+pub enum CallAnswer {
     /// The actor's reply. The state that it was computed from is replicated. A failure is a reply
     /// like any other: the layer above distinguishes them.
     Reply(Blob),
@@ -257,7 +257,7 @@ pub enum Msg {
         token: u64,
         /// The answer.
         #[serde(deserialize_with = "answer")]
-        answer: Answer,
+        answer: CallAnswer,
     },
     /// To the home: where is this actor?
     Locate {
@@ -275,11 +275,11 @@ pub enum Msg {
     },
     /// From a home without authority to every member, for a key recovery: what do you have of this
     /// key?
-    Inquire {
+    RecoverKey {
         /// The key.
         key: Key,
     },
-    /// The answer to `Inquire`, in the same epoch.
+    /// The answer to `RecoverKey`, in the same epoch.
     Report {
         /// The key.
         key: Key,
@@ -301,7 +301,7 @@ pub enum Msg {
         /// The sender's token for the scan.
         token: u64,
         /// The actor type.
-        kind: Kind,
+        kind: ActorKind,
         /// The lowest hash.
         from: u64,
         /// The range ends before this hash at the latest.
@@ -348,8 +348,8 @@ pub enum Msg {
 
 /// Deserializes an answer. One that only later releases know becomes `Unknown`: the request may
 /// have been executed.
-fn answer<'de, D: Deserializer<'de>>(from: D) -> Result<Answer, D::Error> {
-    Ok(Answer::deserialize(from).unwrap_or(Answer::Unknown))
+fn answer<'de, D: Deserializer<'de>>(from: D) -> Result<CallAnswer, D::Error> {
+    Ok(CallAnswer::deserialize(from).unwrap_or(CallAnswer::Unknown))
 }
 
 /// The delta between two versions of a state: see `patch`.
@@ -400,7 +400,7 @@ impl Msg {
             | Self::HoldAck { key, .. }
             | Self::Forward { key, .. }
             | Self::Locate { key, .. }
-            | Self::Inquire { key }
+            | Self::RecoverKey { key }
             | Self::Report { key, .. }
             | Self::Full { key }
             | Self::Unavailable { key }
@@ -429,7 +429,7 @@ pub enum Ran {
         data: Option<Blob>,
     },
     /// Handled for the first time, and nothing but the dedup window has changed.
-    Read {
+    Unchanged {
         /// The reply to the client.
         reply: Blob,
         /// The state with the id of the request. None if there is no memory to replicate it.
@@ -467,7 +467,7 @@ pub enum Input {
         /// The driver's token for the scan; used once.
         token: u64,
         /// The actor type.
-        kind: Kind,
+        kind: ActorKind,
         /// The lowest hash.
         from: u64,
         /// The keys that the client wants.
@@ -662,7 +662,7 @@ impl Msg {
             | Self::ListKeys { .. }
             | Self::Patch(_)
             | Self::Reserve { .. }
-            | Self::Inquire { .. } => false,
+            | Self::RecoverKey { .. } => false,
         }
     }
 
@@ -688,7 +688,7 @@ impl Msg {
                 .map_or(0, |it| it.prefix.len() + it.after.len()),
             Self::Keys { page, .. } => page.content_bytes(),
             Self::Reply {
-                answer: Answer::Reply(bytes),
+                answer: CallAnswer::Reply(bytes),
                 ..
             } => bytes.len(),
             Self::Reply { .. }
@@ -699,7 +699,7 @@ impl Msg {
             | Self::Done { .. }
             | Self::Locate { .. }
             | Self::Located { .. }
-            | Self::Inquire { .. }
+            | Self::RecoverKey { .. }
             | Self::Report { .. }
             | Self::Full { .. }
             | Self::Unavailable { .. }
@@ -715,7 +715,7 @@ impl Ran {
     /// The new version of the state, if there is one.
     pub fn data(&self) -> Option<&Blob> {
         match self {
-            Self::Done { data, .. } | Self::Read { data, .. } => data.as_ref(),
+            Self::Done { data, .. } | Self::Unchanged { data, .. } => data.as_ref(),
             Self::Unknown => None,
         }
     }
@@ -723,7 +723,7 @@ impl Ran {
     /// The bytes that this outcome counts while it is queued.
     pub fn weight(&self) -> usize {
         let bytes = match self {
-            Self::Done { reply, data } | Self::Read { reply, data } => {
+            Self::Done { reply, data } | Self::Unchanged { reply, data } => {
                 reply.len() + data.as_ref().map_or(0, |d| d.len())
             }
             Self::Unknown => 0,

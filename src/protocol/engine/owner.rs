@@ -11,23 +11,23 @@
 //! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
 //! requests in [`PendingRequests`].
 
-use super::books::{Handled, Origin, Pending, PendingRequests};
-use super::context::Context;
+use super::books::{HeldReply, Origin, PendingRequest, PendingRequests};
+use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::messages::{Answer, Ran, Request};
+use super::messages::{CallAnswer, Ran, Request};
 use super::server;
-use super::slots::{Own, Owned, PREFETCHED, Slot, Slots, Swept};
+use super::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::growing;
-use crate::protocol::ring::Known;
+use crate::protocol::ring::DedupResult;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// The replication rule for one owned key, with everything that it may touch.
 pub(super) struct Owner<'a> {
-    pub(super) cx: &'a Context,
-    pub(super) own: Owned<'a>,
+    pub(super) cx: &'a StepContext,
+    pub(super) own: OwnedSlot<'a>,
     pub(super) pending_requests: &'a mut PendingRequests,
 }
 
@@ -66,11 +66,13 @@ impl Owner<'_> {
         };
         if request.again {
             // The outcome of an earlier attempt is unknown.
-            return self.pending_requests.finish(pending, Answer::Unknown, out);
+            return self
+                .pending_requests
+                .finish(pending, CallAnswer::Unknown, out);
         }
         self.pending_requests.refuse(pending.origin(), &reply);
         self.pending_requests
-            .finish(pending, Answer::Reply(reply), out);
+            .finish(pending, CallAnswer::Reply(reply), out);
     }
 
     /// Records that a keeper has this version, and sends the replies that waited for it.
@@ -89,17 +91,21 @@ impl Owner<'_> {
     }
 
     /// Replicates the new state, and queues the reply until all keepers have it.
-    fn record(&mut self, leased: bool, pending: Pending, ran: Ran, out: &mut dyn Effects) {
+    fn record(&mut self, leased: bool, pending: PendingRequest, ran: Ran, out: &mut dyn Effects) {
         let (reply, data, is_first_read) = match ran {
             Ran::Done { reply, data } => (reply, data, false),
-            Ran::Read { reply, data } => (reply, data, true),
-            Ran::Unknown => return self.pending_requests.finish(pending, Answer::Unknown, out),
+            Ran::Unchanged { reply, data } => (reply, data, true),
+            Ran::Unknown => {
+                return self
+                    .pending_requests
+                    .finish(pending, CallAnswer::Unknown, out);
+            }
         };
         let (changed, planted) = (data.is_some(), self.cx.planted);
         if planted.has(Defect::DedupReplyAtOnce) && pending.request().again && !changed {
             return self
                 .pending_requests
-                .finish(pending, Answer::Reply(reply), out);
+                .finish(pending, CallAnswer::Reply(reply), out);
         }
         if let Some(data) = data {
             self.own.write(data);
@@ -126,7 +132,8 @@ impl Owner<'_> {
     /// Whether the dedup window may contain this request, which then may have been a write.
     #[cold]
     fn may_remember(&self, request: &Request) -> bool {
-        let is_new = |it: Snapshot| it.dedup.judge(request.ids(), self.cx.planted) == Known::New;
+        let is_new =
+            |it: Snapshot| it.dedup.lookup(request.ids(), self.cx.planted) == DedupResult::New;
         !self.own.data.is_empty() && !growing::read(&self.own.data).is_ok_and(is_new)
     }
 
@@ -140,7 +147,7 @@ impl Owner<'_> {
             return;
         }
         let acked = self.own.acked();
-        let is_acked = |handled: &Handled| {
+        let is_acked = |handled: &HeldReply| {
             acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
         };
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
@@ -149,14 +156,14 @@ impl Owner<'_> {
         if !self.cx.room.refusing.is_empty() {
             self.send_degraded(out);
         }
-        self.own.unlist_if_settled();
+        self.own.unlist_if_caught_up();
     }
 
     /// Sends the replies to reads that wait only for keepers without memory: see `room.rs`.
     #[cold]
     fn send_degraded(&mut self, out: &mut dyn Effects) {
         let (cx, planted) = (self.cx, self.cx.planted);
-        let may_leave = |own: &Own, handled: &Handled| {
+        let may_leave = |own: &Own, handled: &HeldReply| {
             let is_read = handled.is_read() || planted.has(Defect::WriteWithoutKeeper);
             is_read && is_readable(cx, own, handled.ver())
         };
@@ -176,7 +183,8 @@ impl Owner<'_> {
             && let Some(handled) = self.own.waiting_mut().pop_back()
         {
             let pending = self.pending_requests.drop_reply(handled);
-            self.pending_requests.finish(pending, Answer::Unknown, out);
+            self.pending_requests
+                .finish(pending, CallAnswer::Unknown, out);
         }
     }
 
@@ -189,7 +197,7 @@ impl Owner<'_> {
         let is_refused = |(id, acked): &(NodeId, Option<u64>)| {
             acked.is_none() && self.cx.room.refusing.contains(id)
         };
-        if self.own.is_unsettled()
+        if self.own.is_under_replicated()
             && self.own.waiting.is_empty()
             && self.own.keepers.iter().any(is_refused)
         {
@@ -207,7 +215,7 @@ impl Owner<'_> {
 /// Makes this node the owner of `key`, and starts the actor. The caller ensures that this node is
 /// the home with authority, or has a grant from the home.
 pub(super) fn take_key(
-    cx: &Context,
+    cx: &StepContext,
     slots: &mut Slots,
     key: Swept<'_>,
     gen_: Epoch,
@@ -219,7 +227,7 @@ pub(super) fn take_key(
     let keepers = cx.layout.keepers(&key, cx.layout.me());
     let keepers = keepers.map(|id| (id.clone(), acked)).collect();
     let mut own = Own::new(gen_, ver, data, keepers, !cx.barrier.is_done_sent());
-    own.may_lack_copies = slots.get(key).is_some_and(Slot::is_unsettled);
+    own.may_lack_copies = slots.get(key).is_some_and(Slot::is_under_replicated);
     slots.insert(key, Slot::Own(Box::new(own)));
     if let Some(mut own) = slots.owned(key) {
         server::start(&mut own, out);
@@ -231,7 +239,7 @@ pub(super) fn take_key(
 /// `put_by`, visits only the keys that have lagged since that tick or earlier, and retransmits each
 /// state whose last Put is that old.
 pub(super) fn revisit_lagging(
-    cx: &Context,
+    cx: &StepContext,
     slots: &mut Slots,
     pending_requests: &mut PendingRequests,
     leased: bool,
@@ -261,7 +269,7 @@ pub(super) fn revisit_lagging(
 
 /// Whether a read of this version may be answered although some keepers, which refuse copies, lack
 /// the version.
-fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
+fn is_readable(cx: &StepContext, own: &Own, ver: u64) -> bool {
     let having = own.keepers.iter().filter(|(_, acked)| *acked >= Some(ver));
     let is_reported = || {
         let holders = having.map(|(id, _)| id).chain([cx.layout.me()]);
@@ -269,14 +277,14 @@ fn is_readable(cx: &Context, own: &Own, ver: u64) -> bool {
     };
     let mut lacking = own.keepers.iter().filter(|(_, acked)| *acked < Some(ver));
     lacking.all(|(id, _)| cx.room.refusing.contains(id))
-        && (own.is_unsettled() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
+        && (own.is_under_replicated() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
 }
 
 /// The version from which an actor may answer reads by itself: the latest one, if all keepers have
 /// it and no reply waits for them.
-pub(super) fn settled_at(cx: &Context, own: &Own) -> Option<u64> {
-    let settled = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
-    (settled && cx.layout.serves()).then_some(own.ver)
+pub(super) fn readable_version(cx: &StepContext, own: &Own) -> Option<u64> {
+    let is_replicated = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
+    (is_replicated && cx.layout.serves()).then_some(own.ver)
 }
 
 #[cfg(test)]

@@ -89,8 +89,8 @@ impl Patch {
 mod tests {
     use super::super::super::growing;
     use super::super::super::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, REMEMBERED_IDS};
-    use super::super::super::snapshot::{Content, Snapshot};
-    use super::super::super::types::{Epoch, Kind, RequestId};
+    use super::super::super::snapshot::{Snapshot, SnapshotContent};
+    use super::super::super::types::{ActorKind, Epoch, RequestId};
     use super::*;
 
     /// A busy actor has 140 KB of old client ids.
@@ -105,7 +105,7 @@ mod tests {
                 ..Ids::default()
             };
             dedup.remember(ids, &n.to_le_bytes(), DEDUP_WINDOW_LEN);
-            let content = Content::State(n.to_le_bytes()[..].into());
+            let content = SnapshotContent::State(n.to_le_bytes()[..].into());
             let snapshot = Snapshot {
                 content,
                 dedup: dedup.clone(),
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn a_patch_makes_the_new_state_of_the_old_one_and_of_no_other() {
         let mut patch = Patch {
-            key: Key::new(Kind(1), "a"),
+            key: Key::new(ActorKind(1), "a"),
             gen_: Epoch(1),
             ver: 2,
             base: 1,

@@ -24,7 +24,7 @@
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::outage::{Outage, Ranking};
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 use crate::protocol::view::View;
 
 /// The open outages of a view, prepared for lookups by key.
@@ -33,7 +33,7 @@ pub struct Proof {
     /// Each outage, with the placement and the backups of each of its rankings.
     outages: Vec<(Outage, Vec<(Placement, usize)>)>,
     /// The actor types that no disk can restore. Their keys never wait.
-    off_disk: Vec<Kind>,
+    off_disk: Vec<ActorKind>,
     /// Only a planted defect sets this.
     trusts_any_copy: bool,
 }
@@ -60,7 +60,7 @@ impl Proof {
     }
 
     /// Whether some keys of that actor type may be unavailable.
-    pub fn concerns(&self, kind: Kind) -> bool {
+    pub fn concerns(&self, kind: ActorKind) -> bool {
         !self.is_needless() && !self.off_disk.contains(&kind)
     }
 

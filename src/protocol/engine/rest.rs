@@ -59,17 +59,17 @@
 //! [`Passivations`] owns the shard's count of passivations. It turns the slot of an idle actor into a
 //! record, and reads the context, the leave state and the unrouted requests.
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::leave::Leave;
-use super::slots::{Own, Rec, Server, Slot, Slots, Swept};
-use super::wanted::Wanted;
+use super::leave::LeaveState;
+use super::slots::{Own, Rec, ServerStatus, Slot, Slots, Swept};
+use super::wanted::Unrouted;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// The most concurrent passivations of a shard, whose Holds are not yet acknowledged. Further
 /// actors stay active for now.
-const RESTING_MAX: usize = 1_024;
+const PASSIVATING_MAX: usize = 1_024;
 
 /// Counts the passivations of this shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -85,7 +85,7 @@ impl Passivations {
     /// Passivates an actor for which [`may_passivate`] holds.
     pub(super) fn passivate(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         slots: &mut Slots,
         key: Swept<'_>,
         out: &mut dyn Effects,
@@ -106,7 +106,7 @@ impl Passivations {
         slots.insert(key, Slot::Rec(rec));
         slots.send_holds(cx, key, out);
         if cx.planted.has(Defect::PassivateWithoutAcks) {
-            slots.settle_record(cx, key);
+            slots.mark_replicated(cx, key);
         }
     }
 
@@ -114,30 +114,33 @@ impl Passivations {
     /// actor. `passivations` is the count in the claim.
     pub(super) fn allow_grant(
         &self,
-        cx: &Context,
-        wanted: &Wanted,
+        cx: &StepContext,
+        unrouted: &Unrouted,
         key: &Key,
         passivations: u64,
     ) -> bool {
-        passivations >= wanted.passivations(key).unwrap_or(self.count)
+        passivations >= unrouted.passivations(key).unwrap_or(self.count)
             || cx.planted.has(Defect::GrantBeforePassivation)
     }
 }
 
 /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its state.
 pub(super) fn may_passivate(
-    cx: &Context,
+    cx: &StepContext,
     slots: &Slots,
-    leave: &Leave,
+    leave: &LeaveState,
     key: &Key,
     gen_: Epoch,
 ) -> bool {
     let (layout, barrier) = (&cx.layout, &cx.barrier);
-    let is_pressed = !barrier.is_complete() && cx.room.short.contains(layout.me());
-    let is_in_time = barrier.is_complete() || is_pressed && layout.is_home(key);
+    let is_under_pressure = !barrier.is_complete() && cx.room.short.contains(layout.me());
+    let is_in_time = barrier.is_complete() || is_under_pressure && layout.is_home(key);
     // In that case the barrier waits for the record, as it would wait for the owned key.
-    let may_lag = is_pressed && !barrier.is_done_sent();
-    if !is_in_time || leave.is_quiescing() || slots.unsettled() >= RESTING_MAX && !may_lag {
+    let may_lag = is_under_pressure && !barrier.is_done_sent();
+    if !is_in_time
+        || leave.is_quiescing()
+        || slots.under_replicated() >= PASSIVATING_MAX && !may_lag
+    {
         return false;
     }
     // Of the fields that are read here, a sweep changes only the keepers. The keepers matter only
@@ -156,7 +159,7 @@ pub(super) fn may_passivate(
         own.gen_ == gen_
             && own.running.is_empty()
             && own.waiting.is_empty()
-            && own.server != Server::Restarting
+            && own.server != ServerStatus::Restarting
             && (!own.lags() || may_lag)
             && !is_refused(own)
             && own.keepers.is_empty() == (cx.layout.backups() == 0)

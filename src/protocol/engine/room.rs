@@ -107,7 +107,7 @@ impl Lost {
         let all: Option<Vec<Site>> = members.map(|(_, site)| site).chain(lost()).collect();
         let sites = gone.zip(all);
         self.members.len() + holders.len() > layout.backups()
-            && !sites.is_some_and(|(gone, all)| site::stands(layout.backups(), &gone, &all))
+            && !sites.is_some_and(|(gone, all)| site::survives(layout.backups(), &gone, &all))
     }
 }
 

@@ -10,23 +10,23 @@
 //!
 //! Rule: **Claim** (directory).
 //!
-//! The state of the rule is the [`Wanted`] requests. [`Router`] passes them to an actor or to
+//! The state of the rule is the [`Unrouted`] requests. [`Router`] passes them to an actor or to
 //! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls the
 //! directory instead of sending a message.
 
-use super::books::{Pending, PendingRequests};
-use super::context::Context;
-use super::directory::{Directory, Verdict, owner_for};
+use super::books::{PendingRequest, PendingRequests};
+use super::context::StepContext;
+use super::directory::{ClaimDecision, Directory, owner_for};
 use super::effect::Effects;
 use super::forwards::Forwards;
-use super::inquiry::{Finding, KeyRecoveries};
+use super::inquiry::{KeyRecoveries, KeyRecoveryResult};
 use super::keeper::Keeper;
-use super::leave::Leave;
-use super::messages::{Answer, Msg, Report};
+use super::leave::LeaveState;
+use super::messages::{CallAnswer, Msg, Report};
 use super::moves::Moves;
 use super::rest::Passivations;
 use super::slots::{Slots, Swept};
-use super::wanted::Wanted;
+use super::wanted::Unrouted;
 use super::{owner, server};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
@@ -34,15 +34,15 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// The routing rule, with everything that it may touch.
 pub(super) struct Router<'a> {
-    pub(super) cx: &'a Context,
-    pub(super) wanted: &'a mut Wanted,
+    pub(super) cx: &'a StepContext,
+    pub(super) unrouted: &'a mut Unrouted,
     pub(super) forwards: &'a mut Forwards,
     pub(super) pending_requests: &'a mut PendingRequests,
     pub(super) slots: &'a mut Slots,
     pub(super) key_recoveries: &'a mut KeyRecoveries,
     pub(super) moves: &'a mut Moves,
     pub(super) passivations: &'a Passivations,
-    pub(super) leave: &'a Leave,
+    pub(super) leave: &'a LeaveState,
 }
 
 impl Router<'_> {
@@ -50,7 +50,7 @@ impl Router<'_> {
     pub(super) fn known_owner(
         &mut self,
         key: Swept<'_>,
-        pending: &Pending,
+        pending: &PendingRequest,
         hint: Option<NodeId>,
     ) -> Option<NodeId> {
         let layout = &self.cx.layout;
@@ -67,7 +67,7 @@ impl Router<'_> {
         &mut self,
         key: Key,
         to: NodeId,
-        pending: Pending,
+        pending: PendingRequest,
         out: &mut dyn Effects,
     ) {
         self.forwards
@@ -75,9 +75,9 @@ impl Router<'_> {
     }
 
     /// Queues a request until we know the owner, or are the owner.
-    pub(super) fn wait(&mut self, key: Swept<'_>, pending: Pending, out: &mut dyn Effects) {
+    pub(super) fn wait(&mut self, key: Swept<'_>, pending: PendingRequest, out: &mut dyn Effects) {
         let may_go = self.may_go(&key, &pending);
-        self.wanted.push(&key, pending, self.passivations.count());
+        self.unrouted.push(&key, pending, self.passivations.count());
         if may_go {
             self.claim(key, out);
         }
@@ -87,7 +87,7 @@ impl Router<'_> {
     pub(super) fn retry(
         &mut self,
         key: &Key,
-        pending: Pending,
+        pending: PendingRequest,
         hint: Option<NodeId>,
         out: &mut dyn Effects,
     ) {
@@ -107,7 +107,7 @@ impl Router<'_> {
 
     /// Retransmits the claims that are at least `age` ticks old.
     pub(super) fn claim_again(&mut self, age: u64, out: &mut dyn Effects) {
-        for key in self.wanted.due(self.cx.tick, age) {
+        for key in self.unrouted.due(self.cx.tick, age) {
             let key = self.slots.touch(self.cx, &key, out);
             self.claim(key, out);
         }
@@ -115,9 +115,10 @@ impl Router<'_> {
 
     /// Drops the waiting requests of peers, which forward them again under a new view.
     pub(super) fn drop_requests_of_peers(&mut self) {
-        for key in self.wanted.keys() {
+        for key in self.unrouted.keys() {
             let discard = |pending| self.pending_requests.discard(pending);
-            self.wanted.take_if(&key, Pending::is_of_peer, discard);
+            self.unrouted
+                .take_if(&key, PendingRequest::is_from_peer, discard);
         }
     }
 
@@ -143,7 +144,7 @@ impl Router<'_> {
         let timely = (gen_ == cx.layout.epoch() || cx.planted.has(Defect::LateGrant))
             && self
                 .passivations
-                .allow_grant(cx, self.wanted, &key, passivations);
+                .allow_grant(cx, self.unrouted, &key, passivations);
         let hosts = owner_for(cx, &key, me) == Some(me);
         if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
             self.own(key, gen_, ver, data, out);
@@ -155,7 +156,7 @@ impl Router<'_> {
     pub(super) fn follow_move(&mut self, key: Swept<'_>, to: NodeId, out: &mut dyn Effects) {
         let (cx, key_again) = (self.cx, key.to_key());
         if !cx.planted.has(Defect::MoveKeepsClaims) {
-            self.wanted.renew(&key, self.passivations.count());
+            self.unrouted.renew(&key, self.passivations.count());
         }
         match cx.layout.placement().home(&key) {
             Some(home) if home != cx.layout.me() => {
@@ -188,7 +189,7 @@ impl Router<'_> {
     ) {
         let layout = &self.cx.layout;
         self.slots.hold_ack(self.cx, from, key, gen_, ver);
-        if self.wanted.count(&key) > 0
+        if self.unrouted.count(&key) > 0
             && layout.view().shares_load()
             && layout.placement().home(&key) == Some(from)
         {
@@ -197,8 +198,8 @@ impl Router<'_> {
     }
 
     /// Rejects the requests that wait for `key`, since nobody can own it.
-    pub(super) fn turn_away(&mut self, key: &Key, why: &Answer, out: &mut dyn Effects) {
-        for pending in self.wanted.take(key) {
+    pub(super) fn reject(&mut self, key: &Key, why: &CallAnswer, out: &mut dyn Effects) {
+        for pending in self.unrouted.take(key) {
             self.pending_requests.finish(pending, why.clone(), out);
         }
     }
@@ -222,8 +223,8 @@ impl Router<'_> {
             .key_recoveries
             .report(&mut keeper, from, key, report, out)
         {
-            Some(Finding::Owner) => self.owner_is(key, from, out),
-            Some(Finding::Authority(claims)) => {
+            Some(KeyRecoveryResult::Owner) => self.owner_is(key, from, out),
+            Some(KeyRecoveryResult::Authority(claims)) => {
                 self.directory().answer(key, claims, out);
                 self.claim(key, out);
                 return true;
@@ -242,11 +243,11 @@ impl Router<'_> {
         if !layout.serves() || self.slots.is_owned(key) {
             return;
         }
-        let Some(passivations) = self.wanted.record_claim(&key, cx.tick) else {
+        let Some(passivations) = self.unrouted.record_claim(&key, cx.tick) else {
             return;
         };
         let Some(host) = owner_for(cx, &key, layout.me()) else {
-            return self.turn_away(&key, &Answer::NotHosted, out);
+            return self.reject(&key, &CallAnswer::NotHosted, out);
         };
         let Some(home) = layout.placement().home(&key) else {
             return;
@@ -256,11 +257,11 @@ impl Router<'_> {
             return out.send(home, Msg::Claim { key, passivations });
         }
         match self.directory().claim_here(key, host, out) {
-            Verdict::Wait => {}
-            Verdict::OwnerIs(owner) => self.forward(&key, &owner, out),
-            Verdict::Full => self.turn_away(&key, &Answer::Full, out),
-            Verdict::Unavailable => self.turn_away(&key, &Answer::Unavailable, out),
-            Verdict::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
+            ClaimDecision::Wait => {}
+            ClaimDecision::OwnerIs(owner) => self.forward(&key, &owner, out),
+            ClaimDecision::Full => self.reject(&key, &CallAnswer::Full, out),
+            ClaimDecision::Unavailable => self.reject(&key, &CallAnswer::Unavailable, out),
+            ClaimDecision::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
         }
     }
 
@@ -273,22 +274,22 @@ impl Router<'_> {
     /// Passes the requests that wait for an owned key to its actor.
     fn run_waiting(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         if let Some(mut own) = self.slots.owned(key) {
-            let may_run = |pending: &Pending| !self.leave.defers(pending);
+            let may_run = |pending: &PendingRequest| !self.leave.defers(pending);
             let run = |pending| server::run(&mut own, pending, self.cx.planted, out);
-            self.wanted.take_if(&key, may_run, run);
+            self.unrouted.take_if(&key, may_run, run);
         }
     }
 
     /// Sends the waiting requests of a key to the node that owns it.
     fn forward(&mut self, key: &Key, owner: &NodeId, out: &mut dyn Effects) {
-        for pending in self.wanted.take(key) {
+        for pending in self.unrouted.take(key) {
             self.pass_on(key.clone(), owner.clone(), pending, out);
         }
     }
 
     /// Whether a request may be routed now. It must not overtake the waiting requests for its key.
-    fn may_go(&self, key: &Key, pending: &Pending) -> bool {
-        self.wanted.count(key) == 0 && !self.leave.defers(pending) && !self.moves.is_draining(key)
+    fn may_go(&self, key: &Key, pending: &PendingRequest) -> bool {
+        self.unrouted.count(key) == 0 && !self.leave.defers(pending) && !self.moves.is_draining(key)
     }
 
     fn directory(&mut self) -> Directory<'_> {

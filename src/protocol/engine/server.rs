@@ -6,15 +6,15 @@
 //!
 //! The rule touches only the slot that it is given: the status of the actor, and its request queue.
 
-use super::books::Pending;
+use super::books::PendingRequest;
 use super::effect::{Effect, Effects};
-use super::slots::{Owned, Server};
+use super::slots::{OwnedSlot, ServerStatus};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::{Defect, Planted};
 
 /// Starts the actor from the state that its keepers have or are being sent.
-pub(super) fn start(own: &mut Owned<'_>, out: &mut dyn Effects) {
-    own.set_server(Server::Up);
+pub(super) fn start(own: &mut OwnedSlot<'_>, out: &mut dyn Effects) {
+    own.set_server(ServerStatus::Up);
     out.push(Effect::Start {
         key: own.key().clone(),
         gen_: own.gen_,
@@ -23,30 +23,40 @@ pub(super) fn start(own: &mut Owned<'_>, out: &mut dyn Effects) {
 }
 
 /// Queues a request for the actor, and starts the actor if it is down.
-pub(super) fn run(own: &mut Owned<'_>, pending: Pending, planted: Planted, out: &mut dyn Effects) {
-    if own.server == Server::Down {
+pub(super) fn run(
+    own: &mut OwnedSlot<'_>,
+    pending: PendingRequest,
+    planted: Planted,
+    out: &mut dyn Effects,
+) {
+    if own.server == ServerStatus::Down {
         start(own, out);
     }
-    if own.server == Server::Up {
+    if own.server == ServerStatus::Up {
         pass(own, &pending, planted, out);
     }
     own.running_mut().push_back(pending);
 }
 
 /// Records that the actor has exited. With `again`, its supervisor restarts it later.
-pub(super) fn exited(own: &mut Owned<'_>, again: bool, planted: Planted, out: &mut dyn Effects) {
+pub(super) fn exited(
+    own: &mut OwnedSlot<'_>,
+    again: bool,
+    planted: Planted,
+    out: &mut dyn Effects,
+) {
     if again {
-        return own.set_server(Server::Restarting);
+        return own.set_server(ServerStatus::Restarting);
     }
-    own.set_server(Server::Down);
+    own.set_server(ServerStatus::Down);
     if !own.running.is_empty() {
         restart(own, planted, out);
     }
 }
 
 /// Starts the successor of an actor that has exited, and passes it the unhandled requests.
-pub(super) fn restart(own: &mut Owned<'_>, planted: Planted, out: &mut dyn Effects) {
-    if own.server == Server::Up {
+pub(super) fn restart(own: &mut OwnedSlot<'_>, planted: Planted, out: &mut dyn Effects) {
+    if own.server == ServerStatus::Up {
         return;
     }
     start(own, out);
@@ -57,8 +67,8 @@ pub(super) fn restart(own: &mut Owned<'_>, planted: Planted, out: &mut dyn Effec
 
 /// Removes a request that its client has cancelled, unless the actor is up and may be working on
 /// it.
-pub(super) fn withdraw(own: &mut Owned<'_>, token: u64) -> Option<Pending> {
-    if own.server == Server::Up {
+pub(super) fn withdraw(own: &mut OwnedSlot<'_>, token: u64) -> Option<PendingRequest> {
+    if own.server == ServerStatus::Up {
         return None;
     }
     let at = own.running.iter().position(|p| p.token() == Some(token))?;
@@ -66,7 +76,7 @@ pub(super) fn withdraw(own: &mut Owned<'_>, token: u64) -> Option<Pending> {
 }
 
 /// Passes a request to the actor, with the id by which the actor deduplicates retries.
-fn pass(own: &Owned<'_>, pending: &Pending, planted: Planted, out: &mut dyn Effects) {
+fn pass(own: &OwnedSlot<'_>, pending: &PendingRequest, planted: Planted, out: &mut dyn Effects) {
     let mut request = pending.request().clone();
     if planted.has(Defect::NoDedup) {
         request.payload = Blob::from(request.call());

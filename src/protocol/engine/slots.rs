@@ -26,26 +26,26 @@ mod sweep;
 
 use std::ops::Deref;
 
-use super::context::Context;
+use super::context::StepContext;
 use super::effect::Effects;
-use super::layout::Change;
+use super::layout::ViewDiff;
 use super::messages::Copied;
-use super::store::table::{Role, Table, Tagged};
-use super::store::timers::Timers;
+use super::store::table::{SlotRole, SlotTable, Tagged};
+use super::store::timers::TimerIndex;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::is_tombstone;
-use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use blanks::Tombstones;
-use healing::{Healer, Repair};
+use healing::{Repair, Repairer};
 use inventory::Inventory;
 use sweep::{GiveUp, Sweep, Sweeper};
 
-pub use changes::{CheckpointEnd, Records, Walk};
+pub use changes::{CheckpointEnd, CompactionShare, RecordSink};
 pub use inventory::SLOT_BYTES;
-pub(super) use inventory::{Owned, Stored};
+pub(super) use inventory::{OwnedSlot, Stored};
 pub use prefetch::PREFETCHED;
-pub(super) use slot::{Own, Rec, Server, Slot};
+pub(super) use slot::{Own, Rec, ServerStatus, Slot};
 pub use stock::RecoveredRecords;
 
 /// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
@@ -62,7 +62,7 @@ pub struct Holdings {
     /// The other records, mostly those of passivated actors.
     pub loose: usize,
     /// How many of all these slots are known to lack copies.
-    pub unsettled: usize,
+    pub under_replicated: usize,
 }
 
 impl Holdings {
@@ -126,7 +126,7 @@ impl Slots {
     /// Reconciles the slot of `key` with the installed view, if the sweep has not done so.
     pub(super) fn touch<'k>(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         key: &'k Key,
         out: &mut dyn Effects,
     ) -> Swept<'k> {
@@ -139,7 +139,7 @@ impl Slots {
     /// As [`touch`](Self::touch), for a borrowed key.
     pub(super) fn touch_ref<'k>(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         key: KeyRef<'k>,
         out: &mut dyn Effects,
     ) -> SweptRef<'k> {
@@ -158,12 +158,12 @@ impl Slots {
     }
 
     /// Opens the slot of `key`, if this node owns the key.
-    pub(super) fn owned<'a>(&'a mut self, key: Swept<'a>) -> Option<Owned<'a>> {
+    pub(super) fn owned<'a>(&'a mut self, key: Swept<'a>) -> Option<OwnedSlot<'a>> {
         self.inventory.owned(key.0)
     }
 
     /// Opens the slot of `key`, if this node owns the key in this generation.
-    pub(super) fn owned_in<'a>(&'a mut self, key: Swept<'a>, gen_: Epoch) -> Option<Owned<'a>> {
+    pub(super) fn owned_in<'a>(&'a mut self, key: Swept<'a>, gen_: Epoch) -> Option<OwnedSlot<'a>> {
         self.owned(key).filter(|own| own.gen_ == gen_)
     }
 
@@ -187,34 +187,34 @@ impl Slots {
 
     /// Sends the record of `key` to the nodes that lack it, and retransmits it until they
     /// acknowledge.
-    pub(super) fn send_holds(&mut self, cx: &Context, key: Swept<'_>, out: &mut dyn Effects) {
-        self.healer(cx).send_holds(&key, out);
+    pub(super) fn send_holds(&mut self, cx: &StepContext, key: Swept<'_>, out: &mut dyn Effects) {
+        self.repairer(cx).send_holds(&key, out);
     }
 
     /// Records that `from` has this version of the record of `key`.
     pub(super) fn hold_ack(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         from: &NodeId,
         key: Swept<'_>,
         gen_: Epoch,
         ver: u64,
     ) {
-        self.healer(cx).hold_ack(from, &key, gen_, ver);
+        self.repairer(cx).hold_ack(from, &key, gen_, ver);
     }
 
     /// Records that all copies of the record of `key` are in place.
-    pub(super) fn settle_record(&mut self, cx: &Context, key: Swept<'_>) {
-        self.healer(cx).settle_record(&key);
+    pub(super) fn mark_replicated(&mut self, cx: &StepContext, key: Swept<'_>) {
+        self.repairer(cx).mark_replicated(&key);
     }
 
     /// Whether `key` is a new actor for which there is no room. Only the home with authority asks,
     /// since it knows whether the actor exists.
-    pub(super) fn is_full_for(&self, cx: &Context, key: Swept<'_>) -> bool {
+    pub(super) fn is_full_for(&self, cx: &StepContext, key: Swept<'_>) -> bool {
         // Tombstones have a separate limit of the same size. Only those beyond it take room from
         // actors.
         let tombstones = self.inventory.table().tombstones().saturating_sub(self.max);
-        let is_left_over = |slot: &Slot| slot.role() == Role::Tombstone;
+        let is_left_over = |slot: &Slot| slot.role() == SlotRole::Tombstone;
         let is_full =
             self.servers() + tombstones >= self.max || cx.room.is_full_for(&cx.layout, &key);
         is_full && self.get(key).is_none_or(is_left_over)
@@ -225,7 +225,7 @@ impl Slots {
     #[inline]
     pub(super) fn has_room_for(
         &self,
-        cx: &Context,
+        cx: &StepContext,
         key: SweptRef<'_>,
         copied: Copied<'_>,
         is_awaited: bool,
@@ -241,20 +241,20 @@ impl Slots {
     }
 
     /// Whether `key` is unavailable: see `proof.rs`. Only the home with authority asks, since it has the latest copy of all members.
-    pub(super) fn is_unavailable(&self, cx: &Context, key: &Key) -> bool {
+    pub(super) fn is_unavailable(&self, cx: &StepContext, key: &Key) -> bool {
         let gen_ = || self.inventory.table().get(key).map(|slot| slot.version().0);
         !cx.proof.is_needless() && cx.proof.is_lacking(key, gen_())
     }
 
     /// The copy of `key` that `to` lacks now.
-    pub(super) fn copy_of(&self, cx: &Context, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
+    pub(super) fn copy_of(&self, cx: &StepContext, key: &Key, to: &NodeId) -> Option<Copied<'_>> {
         let table = self.inventory.table();
-        let place = table.place_of(key.borrowed())?;
-        if self.sweep.is_stale(cx, &self.inventory, place) {
+        let bucket = table.bucket_of(key.borrowed())?;
+        if self.sweep.is_stale(cx, &self.inventory, bucket) {
             // The copy was queued under an earlier view.
             return None;
         }
-        healing::copy_for(cx, key, table.at(place)?, to)
+        healing::copy_for(cx, key, table.at(bucket)?, to)
     }
 
     /// The serialized snapshot of an actor. A view change does not alter a snapshot, so the key
@@ -275,12 +275,12 @@ impl Slots {
 /// Checkpoints and restore.
 impl Slots {
     /// Starts to track dirty records.
-    pub(super) fn follow_changes(&mut self) {
-        self.inventory.follow_changes();
+    pub(super) fn track_dirty(&mut self) {
+        self.inventory.track_dirty();
     }
 
     pub(super) fn has_disk(&self) -> bool {
-        self.inventory.changes().is_some()
+        self.inventory.dirty().is_some()
     }
 
     /// Begins a checkpoint. `numbers` holds its own number, and the number of the last checkpoint
@@ -288,11 +288,11 @@ impl Slots {
     pub(super) fn begin_checkpoint(
         &mut self,
         numbers: (u64, u64),
-        walk: Option<Walk>,
-        off_disk: &[Kind],
+        walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
     ) {
-        if let Some((changes, table)) = self.inventory.for_checkpoint() {
-            changes.begin(table, numbers, walk, off_disk);
+        if let Some((dirty, table)) = self.inventory.for_checkpoint() {
+            dirty.begin(table, numbers, walk, off_disk);
         }
     }
 
@@ -306,15 +306,15 @@ impl Slots {
 
     /// Whether the checkpoint with this number has begun on the current slots.
     pub(super) fn is_checkpointing(&self, number: u64) -> bool {
-        let changes = self.inventory.changes();
-        changes.is_some_and(|changes| changes.is_checkpointing(number))
+        let dirty = self.inventory.dirty();
+        dirty.is_some_and(|dirty| dirty.is_checkpointing(number))
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
-    pub(super) fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
-        let (changes, table) = self.inventory.for_checkpoint()?;
-        changes.copy_next(table, to)
+    pub(super) fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
+        let (dirty, table) = self.inventory.for_checkpoint()?;
+        dirty.copy_next(table, to)
     }
 
     /// Loads the recovered records, just before an install. `give_up` gets all keys that this node
@@ -346,16 +346,16 @@ impl Slots {
     }
 
     pub(super) fn set_tombstone_ticks(&mut self, ticks: u64) {
-        self.tombstones.set_stay(ticks);
+        self.tombstones.set_grace_ticks(ticks);
     }
 
-    pub(super) fn set_swept_at_once(&mut self, places: usize) {
-        self.sweep.set_at_once(places);
+    pub(super) fn set_swept_at_once(&mut self, buckets: usize) {
+        self.sweep.set_at_once(buckets);
     }
 
     /// All slots as they are, read-only. During a sweep, their owners and keepers may be those of
     /// an earlier view.
-    pub(super) fn unswept(&self) -> &Table<Slot> {
+    pub(super) fn unswept(&self) -> &SlotTable<Slot> {
         self.inventory.table()
     }
 
@@ -372,10 +372,10 @@ impl Slots {
     pub(super) fn holdings(&self) -> Holdings {
         let table = self.inventory.table();
         Holdings {
-            owned: table.count(Role::Owned),
-            kept: table.count(Role::Kept),
-            loose: table.count(Role::Loose),
-            unsettled: self.unsettled(),
+            owned: table.count(SlotRole::Owned),
+            kept: table.count(SlotRole::Kept),
+            loose: table.count(SlotRole::Loose),
+            under_replicated: self.under_replicated(),
         }
     }
 
@@ -385,8 +385,8 @@ impl Slots {
     }
 
     /// How many keys are known to lack copies in this view.
-    pub(super) fn unsettled(&self) -> usize {
-        self.inventory.unsettled()
+    pub(super) fn under_replicated(&self) -> usize {
+        self.inventory.under_replicated()
     }
 
     /// The initial version of a new actor.
@@ -395,7 +395,7 @@ impl Slots {
     }
 
     /// The index of the actors' timers.
-    pub(super) fn timers(&mut self) -> &mut Timers {
+    pub(super) fn timers(&mut self) -> &mut TimerIndex {
         self.inventory.timers()
     }
 
@@ -410,8 +410,8 @@ impl Slots {
     /// owned.
     pub(super) fn install(
         &mut self,
-        cx: &Context,
-        change: Change,
+        cx: &StepContext,
+        change: ViewDiff,
         was_complete: bool,
         give_up: GiveUp<'_>,
         out: &mut dyn Effects,
@@ -419,8 +419,8 @@ impl Slots {
         self.tombstones.age(cx.tick, was_complete && change.is_next);
         // After a complete barrier, only lagging keys and ownerless records can lack copies. The
         // sweep visits those anyway.
-        let all_fitted = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
-        let growth = change.growth.filter(|_| all_fitted);
+        let was_reconciled = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
+        let growth = change.growth.filter(|_| was_reconciled);
         self.prove_owned(cx, give_up, out);
         self.take_back(cx);
         self.sweeper(cx).begin(growth, give_up, out);
@@ -433,11 +433,11 @@ impl Slots {
     }
 
     /// Continues the sweep, and sends the next copies.
-    pub(super) fn repair_next(&mut self, cx: &Context, out: &mut dyn Effects) {
+    pub(super) fn repair_next(&mut self, cx: &StepContext, out: &mut dyn Effects) {
         if self.repair.wants_keys() {
             self.sweeper(cx).advance(out);
         }
-        self.healer(cx).send_next(out);
+        self.repairer(cx).send_next(out);
     }
 
     /// Makes [`repair_next`](Self::repair_next) retransmit all unacknowledged copies: a peer has reconnected, and
@@ -448,18 +448,18 @@ impl Slots {
 
     /// Retransmits some unacknowledged copies; those of an owned key only if its last Put is `age`
     /// ticks old.
-    pub(super) fn resend_copies(&mut self, cx: &Context, age: u64, out: &mut dyn Effects) {
+    pub(super) fn resend_copies(&mut self, cx: &StepContext, age: u64, out: &mut dyn Effects) {
         let has_sent_all = !self.is_repairing();
-        self.healer(cx).resend(age, has_sent_all, out);
+        self.repairer(cx).resend(age, has_sent_all, out);
     }
 
     /// Ends the repair if all copies that this node is responsible for are in place. Returns
     /// whether they are.
-    pub(super) fn try_end_repair(&mut self, cx: &Context) -> bool {
+    pub(super) fn try_end_repair(&mut self, cx: &StepContext) -> bool {
         if self.sweep.is_running() {
             return false;
         }
-        if self.unsettled() > 0 {
+        if self.under_replicated() > 0 {
             return cx.planted.has(Defect::DoneWithoutAcks);
         }
         self.repair.clear();
@@ -469,23 +469,23 @@ impl Slots {
 
     /// Drops surplus records and old tombstones, since the barrier is complete. `retains`: whether
     /// all holders of a key may be new to it, so that none of their disks has the record yet.
-    pub(super) fn drop_surplus(&mut self, cx: &Context, retains: bool, out: &mut dyn Effects) {
+    pub(super) fn drop_surplus(&mut self, cx: &StepContext, retains: bool, out: &mut dyn Effects) {
         self.sweep.drop_surplus(cx, &mut self.inventory, retains);
         self.tombstones.drop_old(cx, &mut self.inventory, out);
     }
 
     /// Drops surplus records that their new holders have, although the barrier is not complete.
-    pub(super) fn drop_surplus_early(&mut self, cx: &Context) {
+    pub(super) fn drop_surplus_early(&mut self, cx: &StepContext) {
         self.sweep.drop_surplus_early(cx, &mut self.inventory);
     }
 
     /// Drops old tombstones if this node serves alone.
-    pub(super) fn drop_tombstones_alone(&mut self, cx: &Context) {
+    pub(super) fn drop_tombstones_alone(&mut self, cx: &StepContext) {
         self.tombstones.drop_alone(cx, &mut self.inventory);
     }
 
     /// Whether tombstones wait for a new view.
-    pub(super) fn wants_view(&self, cx: &Context) -> bool {
+    pub(super) fn wants_view(&self, cx: &StepContext) -> bool {
         self.tombstones.wants_view(cx, &self.inventory)
     }
 
@@ -495,11 +495,12 @@ impl Slots {
     }
 
     /// Checks all slots. Returns the name and the result of each check.
-    pub(super) fn audit(&self, cx: &Context) -> [(&'static str, bool); 3] {
+    pub(super) fn audit(&self, cx: &StepContext) -> [(&'static str, bool); 3] {
         let table = self.inventory.table();
-        let is_stale = |place| self.sweep.is_stale(cx, &self.inventory, place);
+        let is_stale = |bucket| self.sweep.is_stale(cx, &self.inventory, bucket);
         let all_reconciled = table.unsorted().all(|(key, slot)| {
-            table.place_of(key.borrowed()).is_some_and(is_stale) || self.fits(cx, &key, slot)
+            table.bucket_of(key.borrowed()).is_some_and(is_stale)
+                || self.is_reconciled(cx, &key, slot)
         });
         [
             ("the roles in the slot table", table.is_tagged()),
@@ -513,13 +514,14 @@ impl Slots {
 
     /// Clears the state that no later step depends on, provided that `key` is the only key. For the
     /// model checker.
-    pub(super) fn forget_history(&mut self, cx: &Context, key: &Key) {
+    pub(super) fn forget_history(&mut self, cx: &StepContext, key: &Key) {
         let slot = self.inventory.table().get(key);
         let is_surplus = matches!(slot, Some(Slot::Rec(_))) && !cx.layout.belongs_here(key);
-        let is_unsettled = slot.is_some_and(Slot::is_unsettled);
+        let is_under_replicated = slot.is_some_and(Slot::is_under_replicated);
         let has_swept = !self.sweep.is_running();
         self.sweep.forget_history(is_surplus.then_some(key));
-        self.repair.forget_history(is_unsettled.then_some(key));
+        self.repair
+            .forget_history(is_under_replicated.then_some(key));
         self.tombstones.forget_history();
         if !cx.layout.view().shares_load()
             && let Some(mut own) = self.inventory.owned(key)
@@ -533,7 +535,7 @@ impl Slots {
 
     /// Gives up the keys whose only proof is their owner, and keeps each as a record of this
     /// generation: see `proof.rs`.
-    fn prove_owned(&mut self, cx: &Context, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+    fn prove_owned(&mut self, cx: &StepContext, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         if cx.proof.is_needless() {
             return;
         }
@@ -553,7 +555,7 @@ impl Slots {
 
     /// Reinserts the retained records of unavailable keys, which the missing disks may lack: see
     /// `retained.rs`.
-    fn take_back(&mut self, cx: &Context) {
+    fn take_back(&mut self, cx: &StepContext) {
         let Some(retained) = self
             .inventory
             .retained()
@@ -571,13 +573,13 @@ impl Slots {
     }
 
     /// Whether a slot is reconciled with the view.
-    fn fits(&self, cx: &Context, key: &Key, slot: &Slot) -> bool {
+    fn is_reconciled(&self, cx: &StepContext, key: &Key, slot: &Slot) -> bool {
         match slot {
             Slot::Own(own) => {
                 let is_listed = own.listed.lags && self.inventory.lagging().has(key, own.listed);
                 // Copies in `repair` are retransmitted without being in `lagging`. Without keepers
                 // there are no copies.
-                let is_elsewhere = own.unsettled || own.keepers.is_empty();
+                let is_elsewhere = own.under_replicated || own.keepers.is_empty();
                 cx.layout.keepers(key, cx.layout.me()).eq(own.keeper_ids())
                     && (is_listed || is_elsewhere || own.waiting.is_empty() && !own.lags())
             }
@@ -585,7 +587,7 @@ impl Slots {
         }
     }
 
-    fn sweeper<'a>(&'a mut self, cx: &'a Context) -> Sweeper<'a> {
+    fn sweeper<'a>(&'a mut self, cx: &'a StepContext) -> Sweeper<'a> {
         Sweeper {
             cx,
             sweep: &mut self.sweep,
@@ -595,8 +597,8 @@ impl Slots {
         }
     }
 
-    fn healer<'a>(&'a mut self, cx: &'a Context) -> Healer<'a> {
-        Healer {
+    fn repairer<'a>(&'a mut self, cx: &'a StepContext) -> Repairer<'a> {
+        Repairer {
             cx,
             repair: &mut self.repair,
             inventory: &mut self.inventory,

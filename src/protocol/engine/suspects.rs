@@ -14,13 +14,13 @@
 //! Why one request crashes at most two nodes, and no state is lost:
 //!
 //! - *We know which node had it.* Only the client's node forwards a request. A node that does not
-//!   own the actor names the owner ([`Answer::Elsewhere`]), and forwards nothing.
+//!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
 //! - *One node may be lost.* A request on probation is sent only when all shards of this node have
 //!   completed the barrier of this view. Then every state has all its copies. (Two requests that
 //!   are sent together may crash two nodes at once. This is as bad as any loss of two nodes.)
 //! - *A death does not decide the answer.* A dead node may have executed the request, and its
 //!   keepers may have the result. So after the second death the actor still gets the request, but
-//!   [quarantined](Request::condemn), and the handler does not run. If the dedup window has a
+//!   [quarantined](Request::quarantine), and the handler does not run. If the dedup window has a
 //!   reply, the actor sends it. Otherwise the actor reports a crash, and remembers this report like
 //!   any failure.
 //!
@@ -31,21 +31,21 @@
 //! Rule: **Poison messages** (retries).
 //!
 //! [`Probation`] owns the requests that wait on probation, the current trial, and the latest member
-//! losses. [`Trials`] sends those requests through the [`Router`].
+//! losses. [`TrialRunner`] sends those requests through the [`Router`].
 
 use std::collections::VecDeque;
 
-use super::books::{Origin, Pending};
-use super::context::Context;
+use super::books::{Origin, PendingRequest};
+use super::context::StepContext;
 use super::effect::Effects;
 use super::forwards::{Forwarded, Forwards, Outbound, Returned};
 use super::layout::Layout;
-use super::messages::{Answer, Request};
+use super::messages::{CallAnswer, Request};
 use super::routing::Router;
 use super::slots::Slots;
 use crate::protocol::defect::Defect;
 use crate::protocol::growing;
-use crate::protocol::ring::Known;
+use crate::protocol::ring::DedupResult;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId, NodeName};
 
@@ -76,13 +76,13 @@ pub(super) struct Probation {
     /// The nodes that are missing from this view because they left gracefully.
     left: Vec<NodeId>,
     /// The latest losses of members, the oldest first.
-    losses: VecDeque<Loss>,
+    losses: VecDeque<MemberLoss>,
 }
 
 /// The loss of a member. Further losses before the barrier count as the same loss: no request on
 /// probation was sent in between.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Loss {
+struct MemberLoss {
     name: NodeName,
     /// When `timers` noticed the loss, in milliseconds since 1970.
     noticed: Option<u64>,
@@ -106,7 +106,7 @@ impl Probation {
     }
 
     /// Whether requests wait on probation, or the last one sent may still crash its node.
-    pub(super) fn is_busy(&self, forwards: &Forwards, tick: u64) -> bool {
+    pub(super) fn is_in_progress(&self, forwards: &Forwards, tick: u64) -> bool {
         !self.waiting.is_empty() || self.is_trying(forwards, tick)
     }
 
@@ -123,12 +123,12 @@ impl Probation {
         keys.any(|of| of == key)
     }
 
-    pub(super) fn requests(&self) -> impl Iterator<Item = &Pending> {
+    pub(super) fn requests(&self) -> impl Iterator<Item = &PendingRequest> {
         self.waiting.iter().map(|outbound| &outbound.pending)
     }
 
     /// Removes a request that its client has cancelled.
-    pub(super) fn withdraw(&mut self, token: u64) -> Option<Pending> {
+    pub(super) fn withdraw(&mut self, token: u64) -> Option<PendingRequest> {
         let at = self.requests().position(|p| p.token() == Some(token))?;
         self.waiting.remove(at).map(|outbound| outbound.pending)
     }
@@ -159,7 +159,7 @@ impl Probation {
         let was_complete = layout.has_changed_once();
         match self.losses.back_mut().filter(|_| !was_complete) {
             Some(last) => last.noticed = None,
-            None => self.losses.push_back(Loss {
+            None => self.losses.push_back(MemberLoss {
                 name: lost.name.clone(),
                 noticed: None,
             }),
@@ -189,12 +189,12 @@ impl Probation {
 }
 
 /// The poison message rule, with everything that it may touch.
-pub(super) struct Trials<'a> {
+pub(super) struct TrialRunner<'a> {
     pub(super) probation: &'a mut Probation,
     pub(super) router: Router<'a>,
 }
 
-impl Trials<'_> {
+impl TrialRunner<'_> {
     /// Takes back all requests that we forwarded in the previous view, and holds those on probation
     /// until all copies are in place.
     pub(super) fn install(&mut self, out: &mut dyn Effects) {
@@ -217,15 +217,15 @@ impl Trials<'_> {
         if self.router.leave.is_quiescing() || !self.router.pending_requests.has_room_for(&request)
         {
             // The home fires the timer again a moment later.
-            return out.answer(token, Answer::Overloaded);
+            return out.answer(token, CallAnswer::Overloaded);
         }
         let pending = self
             .router
             .pending_requests
             .enter(Origin::Local(token), request);
         let outbound = Outbound { key, pending, dead };
-        if self.is_deadly(&outbound) {
-            return self.condemn(outbound, out);
+        if self.is_poison(&outbound) {
+            return self.quarantine(outbound, out);
         }
         self.probation.waiting.push_back(outbound);
         self.try_next(out);
@@ -290,7 +290,7 @@ impl Trials<'_> {
             for Outbound { pending, .. } in std::mem::take(&mut self.probation.waiting) {
                 self.router
                     .pending_requests
-                    .finish(pending, Answer::Unknown, out);
+                    .finish(pending, CallAnswer::Unknown, out);
             }
         }
     }
@@ -310,8 +310,8 @@ impl Trials<'_> {
                 .router
                 .retry(&request.key, request.pending, Some(to), out);
         }
-        if self.is_deadly(&request) {
-            return self.condemn(request, out);
+        if self.is_poison(&request) {
+            return self.quarantine(request, out);
         }
         if cx.planted.has(Defect::PoisonRetriedAtOnce) {
             return self.send(request, out);
@@ -320,17 +320,17 @@ impl Trials<'_> {
     }
 
     /// Whether a request has crashed so many nodes that no handler may get it any more.
-    fn is_deadly(&self, outbound: &Outbound) -> bool {
+    fn is_poison(&self, outbound: &Outbound) -> bool {
         outbound.dead.len() >= DEATHS_MAX
             && !self.router.cx.planted.has(Defect::PoisonRetriedForever)
     }
 
     /// Quarantines a poison message, and routes it to its actor.
-    fn condemn(&mut self, outbound: Outbound, out: &mut dyn Effects) {
+    fn quarantine(&mut self, outbound: Outbound, out: &mut dyn Effects) {
         let mut pending = outbound.pending;
         self.router
             .pending_requests
-            .condemn(&mut pending, &outbound.dead);
+            .quarantine(&mut pending, &outbound.dead);
         self.router.retry(&outbound.key, pending, None, out);
     }
 
@@ -354,12 +354,12 @@ impl Trials<'_> {
 /// The answer to a quarantined request if this node is the last one. It serves nobody, so the actor
 /// cannot report the crash. The local state is the only one left. If that state does not include
 /// the request, the request was never executed.
-pub(super) fn last_word(
-    cx: &Context,
+pub(super) fn final_answer(
+    cx: &StepContext,
     slots: &Slots,
     key: &Key,
     request: &Request,
-) -> Option<Answer> {
+) -> Option<CallAnswer> {
     let is_last = cx.barrier.is_complete() && cx.layout.view().members.len() == 1;
     if !is_last || !request.is_quarantined() {
         return None;
@@ -368,8 +368,8 @@ pub(super) fn last_word(
         None | Some([]) => Snapshot::default(),
         Some(data) => growing::read(data).ok()?,
     };
-    let is_new = dedup.judge(request.ids(), cx.planted) == Known::New;
-    is_new.then(|| Answer::Quarantined(Box::new((key.clone(), request.clone()))))
+    let is_new = dedup.lookup(request.ids(), cx.planted) == DedupResult::New;
+    is_new.then(|| CallAnswer::Quarantined(Box::new((key.clone(), request.clone()))))
 }
 
 /// The first other node in the ranking of `key` that hosts its actor type.

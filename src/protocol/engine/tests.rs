@@ -2,10 +2,10 @@
 //! engine by inputs.
 
 use super::intake::KEY_SHARE;
-use super::{Answer, Effect, Engine, Input, Msg, Progress, Ran, Report, Request};
+use super::{BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Ran, Report, Request};
 use crate::protocol::blob::Blob;
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{ClusterId, Epoch, Hosts, Key, Kind, Member, NodeId, RequestId};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId};
 use crate::protocol::view::View;
 
 pub(super) const PENDING_MAX: usize = 4 * KEY_SHARE;
@@ -52,7 +52,7 @@ pub(super) fn hosted_by(hosts: &[&str]) -> View {
 pub(super) fn ranked(names: &[&str]) -> Key {
     let placement = Placement::of(&view(1, names));
     let wanted: Vec<NodeId> = names.iter().map(|name| id(name)).collect();
-    let keys = (0..10_000).map(|n| Key::new(Kind(1), format!("key{n}")));
+    let keys = (0..10_000).map(|n| Key::new(ActorKind(1), format!("key{n}")));
     let has_order = |key: &Key| placement.ranked(key).eq(&wanted);
     keys.into_iter()
         .find(has_order)
@@ -101,7 +101,7 @@ impl Fixture {
     pub(super) fn keeper_of(keys: usize) -> Self {
         let mut shard = Self::of("b@h");
         let placement = Placement::of(&view(1, &["a@h", "b@h", "c@h"]));
-        let names = (0..).map(|n| Key::new(Kind(1), format!("kept{n}")));
+        let names = (0..).map(|n| Key::new(ActorKind(1), format!("kept{n}")));
         let kept = names.filter(|key| placement.keepers(key, &id("a@h"), 1).eq([&id("b@h")]));
         for key in kept.take(keys) {
             shard.key = key;
@@ -299,7 +299,7 @@ impl Fixture {
     }
 }
 
-pub(super) fn answers(effects: &[Effect]) -> Vec<(u64, Answer)> {
+pub(super) fn answers(effects: &[Effect]) -> Vec<(u64, CallAnswer)> {
     effects
         .iter()
         .filter_map(|effect| match effect {
@@ -309,8 +309,8 @@ pub(super) fn answers(effects: &[Effect]) -> Vec<(u64, Answer)> {
         .collect()
 }
 
-pub(super) fn reply(token: u64, text: &'static str) -> (u64, Answer) {
-    (token, Answer::Reply(data(text)))
+pub(super) fn reply(token: u64, text: &'static str) -> (u64, CallAnswer) {
+    (token, CallAnswer::Reply(data(text)))
 }
 
 /// The messages that were sent to the node `name`.
@@ -334,7 +334,7 @@ pub(super) fn puts(effects: &[Effect]) -> Vec<&str> {
         .collect()
 }
 
-pub(super) fn has_progress(effects: &[Effect], wanted: Progress) -> bool {
+pub(super) fn has_progress(effects: &[Effect], wanted: BarrierProgress) -> bool {
     effects
         .iter()
         .any(|effect| matches!(effect, Effect::Progress(_, progress) if *progress == wanted))

@@ -23,7 +23,7 @@
 //! again, and timestamps the losses in [`Probation`]. It reads the context, the forwards and the
 //! snapshots.
 
-use super::context::Context;
+use super::context::StepContext;
 use super::forwards::Forwards;
 use super::slots::Slots;
 use super::suspects::Probation;
@@ -60,7 +60,7 @@ pub struct Due {
 
 /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
 pub(super) fn due(
-    cx: &Context,
+    cx: &StepContext,
     slots: &mut Slots,
     probation: &mut Probation,
     forwards: &Forwards,

@@ -15,12 +15,12 @@ pub enum Error {
     /// The type contains something that the codec does not support: a map, a float, a signed
     /// number, or a list of unknown length.
     #[error("the codec does not support its type")]
-    NoForm,
+    Unsupported,
 }
 
 impl serde::ser::Error for Error {
     fn custom<T: Display>(_: T) -> Self {
-        Self::NoForm
+        Self::Unsupported
     }
 }
 

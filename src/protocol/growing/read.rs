@@ -9,16 +9,16 @@ use serde::de::{
 use serde::forward_to_deserialize_any;
 
 use super::error::Error;
-use super::later::LATER;
+use super::later::UNKNOWN_FIELDS;
 
 /// Deserializes one value.
-pub(super) struct Reader<'de> {
+pub(super) struct CodecReader<'de> {
     remaining: &'de [u8],
     /// Whether the value ends with the input. A struct has no length prefix then.
     is_last: bool,
 }
 
-impl<'de> Reader<'de> {
+impl<'de> CodecReader<'de> {
     pub(super) fn new(bytes: &'de [u8]) -> Self {
         Self {
             remaining: bytes,
@@ -107,7 +107,7 @@ impl<'de> Reader<'de> {
 
 /// The elements of a list, a tuple or a struct.
 struct ElementReader<'r, 'de> {
-    reader: &'r mut Reader<'de>,
+    reader: &'r mut CodecReader<'de>,
     /// How many elements are left. None: they continue to the end of the input.
     left: Option<usize>,
 }
@@ -144,7 +144,7 @@ macro_rules! numbers {
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Reader<'de> {
+impl<'de> Deserializer<'de> for &mut CodecReader<'de> {
     type Error = Error;
 
     numbers! {
@@ -158,7 +158,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Error> {
-        Err(Error::NoForm)
+        Err(Error::Unsupported)
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -204,7 +204,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        if name == LATER {
+        if name == UNKNOWN_FIELDS {
             return visitor.visit_borrowed_bytes(take(&mut self.remaining));
         }
         visitor.visit_newtype_struct(self)
@@ -249,7 +249,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         let index = self.number()?;
         match u32::try_from(index) {
             Ok(index) if (index as usize) < variants.len() => {
-                visitor.visit_enum(Variant(self, index))
+                visitor.visit_enum(VariantReader(self, index))
             }
             _ => {
                 // The length of an unknown variant is unknown, so nothing after it can be read.
@@ -265,23 +265,23 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
 }
 
 /// A variant and its index.
-struct Variant<'r, 'de>(&'r mut Reader<'de>, u32);
+struct VariantReader<'r, 'de>(&'r mut CodecReader<'de>, u32);
 
-impl<'r, 'de> EnumAccess<'de> for Variant<'r, 'de> {
+impl<'r, 'de> EnumAccess<'de> for VariantReader<'r, 'de> {
     type Error = Error;
-    type Variant = &'r mut Reader<'de>;
+    type Variant = &'r mut CodecReader<'de>;
 
     fn variant_seed<T: DeserializeSeed<'de>>(
         self,
         seed: T,
-    ) -> Result<(T::Value, &'r mut Reader<'de>), Error> {
+    ) -> Result<(T::Value, &'r mut CodecReader<'de>), Error> {
         let Self(reader, index) = self;
         let index: U32Deserializer<Error> = index.into_deserializer();
         Ok((seed.deserialize(index)?, reader))
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Reader<'de> {
+impl<'de> VariantAccess<'de> for &mut CodecReader<'de> {
     type Error = Error;
 
     fn unit_variant(self) -> Result<(), Error> {

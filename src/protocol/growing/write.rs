@@ -5,23 +5,23 @@ use std::mem::take;
 use serde::ser::{self, Impossible, Serialize, Serializer};
 
 use super::error::Error;
-use super::later::LATER;
+use super::later::UNKNOWN_FIELDS;
 
 /// Serializes one value.
-pub(super) struct Writer<'a> {
+pub(super) struct CodecWriter<'a> {
     to: &'a mut Vec<u8>,
     /// Whether the value ends the output. A struct needs no length prefix then.
     is_last: bool,
     /// Whether the next bytes belong to a [`Later`](super::Later), and so get no length prefix.
-    is_later: bool,
+    is_unknown_fields: bool,
 }
 
-impl<'a> Writer<'a> {
+impl<'a> CodecWriter<'a> {
     pub(super) fn new(to: &'a mut Vec<u8>) -> Self {
         Self {
             to,
             is_last: true,
-            is_later: false,
+            is_unknown_fields: false,
         }
     }
 
@@ -85,17 +85,17 @@ fn set_length(to: &mut Vec<u8>, at: usize, room: usize) {
 }
 
 /// Appends the output of `write` with a length prefix, so that [`next`](super::next) finds its end.
-/// `about` is the estimated length: a bad estimate only costs time.
+/// `estimated_len` is the estimated length: a bad estimate only costs time.
 ///
 /// # Errors
 /// `write` fails.
 pub fn with_length(
     to: &mut Vec<u8>,
-    about: usize,
+    estimated_len: usize,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let at = to.len();
-    number(about as u64, to);
+    number(estimated_len as u64, to);
     let room = to.len() - at;
     write(to)?;
     set_length(to, at, room);
@@ -104,7 +104,7 @@ pub fn with_length(
 
 /// Serializes the elements of a list, a tuple or a struct.
 pub(super) struct ElementWriter<'w, 'a> {
-    writer: &'w mut Writer<'a>,
+    writer: &'w mut CodecWriter<'a>,
     /// The offset of the length prefix, if this is a struct that has one.
     length_at: Option<usize>,
     /// How many preceding fields were skipped as defaults, and are not written yet.
@@ -204,12 +204,12 @@ macro_rules! numbers {
 macro_rules! unsupported {
     ($($write:ident $type:ty,)*) => {$(
         fn $write(self, _: $type) -> Result<(), Error> {
-            Err(Error::NoForm)
+            Err(Error::Unsupported)
         }
     )*};
 }
 
-impl<'w, 'a> Serializer for &'w mut Writer<'a> {
+impl<'w, 'a> Serializer for &'w mut CodecWriter<'a> {
     type Ok = ();
     type Error = Error;
     type SerializeSeq = ElementWriter<'w, 'a>;
@@ -250,7 +250,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result<(), Error> {
-        if !take(&mut self.is_later) {
+        if !take(&mut self.is_unknown_fields) {
             number(bytes.len() as u64, self.to);
         }
         self.to.extend_from_slice(bytes);
@@ -267,7 +267,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     }
 
     fn serialize_unit(self) -> Result<(), Error> {
-        Err(Error::NoForm)
+        Err(Error::Unsupported)
     }
 
     fn serialize_unit_struct(self, _: &'static str) -> Result<(), Error> {
@@ -283,7 +283,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
         name: &'static str,
         value: &T,
     ) -> Result<(), Error> {
-        self.is_later = name == LATER;
+        self.is_unknown_fields = name == UNKNOWN_FIELDS;
         value.serialize(self)
     }
 
@@ -299,7 +299,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Result<ElementWriter<'w, 'a>, Error> {
-        let len = len.ok_or(Error::NoForm)?;
+        let len = len.ok_or(Error::Unsupported)?;
         number(len as u64, self.to);
         Ok(self.elements())
     }
@@ -328,7 +328,7 @@ impl<'w, 'a> Serializer for &'w mut Writer<'a> {
     }
 
     fn serialize_map(self, _: Option<usize>) -> Result<Impossible<(), Error>, Error> {
-        Err(Error::NoForm)
+        Err(Error::Unsupported)
     }
 
     fn serialize_struct(self, _: &'static str, _: usize) -> Result<ElementWriter<'w, 'a>, Error> {

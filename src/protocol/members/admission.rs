@@ -16,9 +16,9 @@ use std::collections::BTreeSet;
 
 use super::contacts::Contacts;
 use super::facts::Facts;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::interface::{Effect, send};
-use super::messages::{Msg, Refusal, Role};
+use super::messages::{JoinRefusal, Msg, Role};
 use super::sound::{LINKS_MAX, VIEW_MAX};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
@@ -34,11 +34,11 @@ const QUEUE_HEARTBEATS: u64 = 5;
 /// The nodes that have asked this node to admit them, one incarnation per name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Admission {
-    queue: Vec<Candidate>,
+    queue: Vec<JoinCandidate>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Candidate {
+struct JoinCandidate {
     member: Member,
     /// The nodes that it is linked to.
     met: Vec<NodeId>,
@@ -50,7 +50,7 @@ impl Admission {
     pub(super) fn on_join(
         &mut self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         contacts: &Contacts,
         member: Member,
         mut met: Vec<NodeId>,
@@ -63,13 +63,13 @@ impl Admission {
         if let Some(refusal) = refusal(facts, health, contacts, &member) {
             return out.push(send(id, Msg::Refused(refusal)));
         }
-        let is_other = |c: &Candidate| c.member.id.name != id.name;
+        let is_other = |c: &JoinCandidate| c.member.id.name != id.name;
         self.queue.retain(|c| is_other(c) || c.member.id > *id);
         if self.queue.len() < QUEUE_MAX && self.queue.iter().all(is_other) {
             // No correct node has more links, so this drops none of a valid request.
             met.truncate(LINKS_MAX);
             let asked = facts.now;
-            self.queue.push(Candidate { member, met, asked });
+            self.queue.push(JoinCandidate { member, met, asked });
         }
     }
 
@@ -79,14 +79,14 @@ impl Admission {
 
     /// Drops the candidates that have stopped retrying.
     pub(super) fn drop_silent(&mut self, facts: &Facts) {
-        let patience = facts.heartbeats(QUEUE_HEARTBEATS);
-        self.queue.retain(|c| facts.now - c.asked < patience);
+        let timeout = facts.heartbeats(QUEUE_HEARTBEATS);
+        self.queue.retain(|c| facts.now - c.asked < timeout);
     }
 
     /// Sends the newly installed view to the candidates that it admits. A joiner can learn of it
     /// only from a node that it is linked to.
     pub(super) fn install(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
-        let is_admitted = |c: &mut Candidate| facts.view.contains(&c.member.id);
+        let is_admitted = |c: &mut JoinCandidate| facts.view.contains(&c.member.id);
         let admitted = self.queue.extract_if(.., is_admitted);
         out.extend(admitted.map(|c| facts.view_is(&c.member.id, Epoch(0))));
     }
@@ -97,7 +97,7 @@ impl Admission {
     pub(super) fn next_joiner(
         &self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         refuses_loss: bool,
     ) -> Option<&Member> {
         let settled = facts.synced || facts.view.active().count() <= 1 || facts.view.waits();
@@ -113,7 +113,7 @@ impl Admission {
         // Guards against older releases. A node without a store might answer clients in a waiting
         // view. One that predates outages would serve the unavailable keys, and one that reports no
         // load would assume that the missing copies exist.
-        let is_welcome = |c: &&Candidate| {
+        let is_welcome = |c: &&JoinCandidate| {
             (c.member.store.is_some() || !facts.view.waits())
                 && (c.member.knows_outages || facts.view.outages().is_empty())
                 && (c.member.reports_load || settled)
@@ -124,7 +124,7 @@ impl Admission {
     }
 
     /// Whether there is a candidate that all members can reach, and whose name is free.
-    pub(super) fn has_admissible(&self, facts: &Facts, health: &Health) -> bool {
+    pub(super) fn has_admissible(&self, facts: &Facts, health: &FailureDetector) -> bool {
         self.queue.iter().any(|c| c.is_admissible(facts, health))
     }
 
@@ -132,7 +132,7 @@ impl Admission {
     pub(super) fn unmet_by(
         &self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         joiner: &NodeId,
     ) -> Vec<NodeName> {
         let candidate = self.queue.iter().find(|c| c.member.id == *joiner);
@@ -141,14 +141,18 @@ impl Admission {
     }
 
     /// The members that must learn of a candidate, so that they dial it.
-    pub(super) fn unmet<'a>(&self, facts: &'a Facts, health: &Health) -> BTreeSet<&'a NodeId> {
+    pub(super) fn unmet<'a>(
+        &self,
+        facts: &'a Facts,
+        health: &FailureDetector,
+    ) -> BTreeSet<&'a NodeId> {
         let waiting = self.queue.iter();
         waiting.flat_map(|c| c.unmet(facts, health)).collect()
     }
 }
 
-impl Candidate {
-    fn is_admissible(&self, facts: &Facts, health: &Health) -> bool {
+impl JoinCandidate {
+    fn is_admissible(&self, facts: &Facts, health: &FailureDetector) -> bool {
         let joiner = &self.member;
         let free = facts
             .view
@@ -162,7 +166,11 @@ impl Candidate {
     }
 
     /// The members that this node hears, and that are not linked to the candidate.
-    fn unmet<'a>(&self, facts: &'a Facts, health: &Health) -> impl Iterator<Item = &'a NodeId> {
+    fn unmet<'a>(
+        &self,
+        facts: &'a Facts,
+        health: &FailureDetector,
+    ) -> impl Iterator<Item = &'a NodeId> {
         let others = facts.view.ids().filter(|id| **id != facts.me.id);
         others.filter(|id| health.seems_alive(facts, id) && !self.met.contains(id))
     }
@@ -176,10 +184,10 @@ pub(super) fn twin_of<'a>(joiner: &Member, view: &'a View) -> Option<&'a Member>
 
 fn refusal(
     facts: &Facts,
-    health: &Health,
+    health: &FailureDetector,
     contacts: &Contacts,
     joiner: &Member,
-) -> Option<Refusal> {
+) -> Option<JoinRefusal> {
     let name = &joiner.id.name;
     let living = |m: &&Member| health.seems_alive(facts, &m.id);
     let old = facts.view.named(name);
@@ -187,12 +195,12 @@ fn refusal(
         .filter(living)
         .is_some_and(|old| old.addr != joiner.addr)
     {
-        return Some(Refusal::NameInUse);
+        return Some(JoinRefusal::NameInUse);
     }
     let in_view = old.map(|m| m.id.incarnation);
     let known = in_view.max(contacts.last_over(name))?;
     let over = joiner.id.incarnation <= known && !facts.planted.has(Defect::Readmit);
-    over.then_some(Refusal::Evicted { known })
+    over.then_some(JoinRefusal::Evicted { known })
 }
 
 #[cfg(test)]

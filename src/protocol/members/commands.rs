@@ -1,7 +1,7 @@
 //! Pending operator commands and their timeouts. A command is removed only when it is answered, so
 //! it gets exactly one answer.
 
-use super::facts::{Facts, PATIENCE_HEARTBEATS};
+use super::facts::{Facts, TIMEOUT_HEARTBEATS};
 use super::interface::{Effect, Failure, answer};
 use crate::protocol::types::Millis;
 
@@ -10,28 +10,28 @@ const COMMANDS_MAX: usize = 64;
 
 /// The pending commands of one kind, oldest first. Each has an argument of type `T`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Commands<T>(Vec<Command<T>>);
+pub(super) struct PendingCommands<T>(Vec<PendingCommand<T>>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Command<T> {
+pub(super) struct PendingCommand<T> {
     pub(super) about: T,
     token: u64,
     until: Millis,
 }
 
-impl<T> Command<T> {
+impl<T> PendingCommand<T> {
     pub(super) fn is_late(&self, now: Millis) -> bool {
         self.until <= now
     }
 }
 
-impl<T> Default for Commands<T> {
+impl<T> Default for PendingCommands<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T> Commands<T> {
+impl<T> PendingCommands<T> {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -40,13 +40,13 @@ impl<T> Commands<T> {
         self.0.len() >= COMMANDS_MAX
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Command<T>> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PendingCommand<T>> {
         self.0.iter()
     }
 
     pub(super) fn push(&mut self, facts: &Facts, about: T, token: u64) {
-        let until = facts.now + facts.heartbeats(PATIENCE_HEARTBEATS);
-        self.0.push(Command {
+        let until = facts.now + facts.heartbeats(TIMEOUT_HEARTBEATS);
+        self.0.push(PendingCommand {
             about,
             token,
             until,
@@ -56,7 +56,7 @@ impl<T> Commands<T> {
     /// Answers and removes the commands that match.
     pub(super) fn answer(
         &mut self,
-        matches: impl Fn(&Command<T>) -> bool,
+        matches: impl Fn(&PendingCommand<T>) -> bool,
         result: &Result<(), Failure>,
         out: &mut Vec<Effect>,
     ) {

@@ -7,7 +7,7 @@
 //! contacts, and removes a peer again if it belongs to another cluster. It reads the other rules'
 //! state about the peer.
 
-use super::commands::{Command, Commands};
+use super::commands::{PendingCommand, PendingCommands};
 use super::contacts::Contacts;
 use super::everybody::Bootstrap;
 use super::facts::Facts;
@@ -19,7 +19,7 @@ use crate::protocol::types::{Millis, NodeId, NodeName};
 
 /// The pending `connect` commands.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Connects(Commands<NodeId>);
+pub(super) struct Connects(PendingCommands<NodeId>);
 
 impl Connects {
     /// Registers a command. Returns false if it failed immediately.
@@ -43,7 +43,7 @@ impl Connects {
         true
     }
 
-    pub(super) fn waiting(&self) -> &Commands<NodeId> {
+    pub(super) fn waiting(&self) -> &PendingCommands<NodeId> {
         &self.0
     }
 
@@ -59,7 +59,7 @@ impl Connects {
         if self.0.is_empty() {
             return;
         }
-        let is_member = |c: &Command<NodeId>| facts.view.named(&c.about.name).is_some();
+        let is_member = |c: &PendingCommand<NodeId>| facts.view.named(&c.about.name).is_some();
         self.0.answer(is_member, &Ok(()), out);
         let clusters = Clusters {
             facts,
@@ -71,11 +71,11 @@ impl Connects {
             let theirs = hello.view.as_ref();
             theirs.is_some_and(|theirs| match facts.role {
                 Role::Member => theirs.cluster != facts.view.cluster,
-                Role::Looks | Role::Follows(_) => !clusters.may_join(id, hello, theirs),
+                Role::Looking | Role::Following(_) => !clusters.may_join(id, hello, theirs),
             })
         });
         let elsewhere: Vec<&NodeId> = elsewhere.map(|(id, _)| id).collect();
-        let is_elsewhere = |c: &Command<NodeId>| elsewhere.contains(&&c.about);
+        let is_elsewhere = |c: &PendingCommand<NodeId>| elsewhere.contains(&&c.about);
         self.fail(is_elsewhere, Failure::Established, contacts, out);
     }
 
@@ -94,7 +94,7 @@ impl Connects {
         contacts: &mut Contacts,
         out: &mut Vec<Effect>,
     ) {
-        let is_it = |c: &Command<NodeId>| c.is_late(now) && c.about == *peer;
+        let is_it = |c: &PendingCommand<NodeId>| c.is_late(now) && c.about == *peer;
         self.fail(is_it, failure, contacts, out);
     }
 
@@ -113,7 +113,7 @@ impl Connects {
     /// naming it was a mistake.
     fn fail(
         &mut self,
-        matches: impl Fn(&Command<NodeId>) -> bool,
+        matches: impl Fn(&PendingCommand<NodeId>) -> bool,
         failure: Failure,
         contacts: &mut Contacts,
         out: &mut Vec<Effect>,

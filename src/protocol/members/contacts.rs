@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::Facts;
 use super::greetings::Hellos;
-use super::interface::{Effect, Memory};
+use super::interface::{Effect, MembershipRecord};
 use super::messages::{Hello, Role};
 use super::sound::VIEW_MAX;
 use crate::protocol::disks::Manifest;
@@ -29,7 +29,7 @@ pub(super) const NAMES_MAX: usize = VIEW_MAX;
 const FORGOTTEN_MAX: usize = 256;
 
 /// The maximum reconnect backoff, in heartbeats, for a node that does not answer.
-pub(super) const PAUSE_HEARTBEATS: u64 = 4;
+pub(super) const BACKOFF_MAX_HEARTBEATS: u64 = 4;
 
 /// How long a member remembers an unreachable node that it has met. A node that returns later finds
 /// the cluster like a new node, since it dials the others itself.
@@ -46,7 +46,7 @@ pub(super) struct Contacts {
     /// The latest view that this node was in or, while it is not a member, has learnt of.
     latest: Option<Mark>,
     /// The names in the last view of this node's own cluster.
-    fellows: BTreeSet<NodeName>,
+    last_members: BTreeSet<NodeName>,
     /// The last incarnation of each forgotten name.
     forgotten: BTreeMap<NodeName, u64>,
     /// The names of the nodes on this machine, and whether their processes run.
@@ -80,13 +80,13 @@ struct Contact {
 impl Contacts {
     /// Loads what this node knows at startup: its list, and the membership record of its previous
     /// process.
-    pub(super) fn recall(&mut self, now: Millis, memory: &Memory) {
+    pub(super) fn recall(&mut self, now: Millis, memory: &MembershipRecord) {
         for member in &memory.known {
             if member.id.incarnation == NEVER_MET {
                 self.list(now, member);
             } else {
                 self.learn(now, member);
-                self.fellows.insert(member.id.name.clone());
+                self.last_members.insert(member.id.name.clone());
             }
         }
         self.latest = memory.latest;
@@ -109,7 +109,7 @@ impl Contacts {
                 now,
                 &Member::new(entry.incarnation.clone(), entry.addr.clone()),
             );
-            self.fellows.insert(entry.incarnation.name.clone());
+            self.last_members.insert(entry.incarnation.name.clone());
         }
     }
 
@@ -154,7 +154,7 @@ impl Contacts {
         for member in &view.members {
             self.learn(now, member);
         }
-        self.fellows = view.ids().map(|id| id.name.clone()).collect();
+        self.last_members = view.ids().map(|id| id.name.clone()).collect();
         self.latest = Some(view.mark());
     }
 
@@ -176,7 +176,7 @@ impl Contacts {
                 self.aliases.clear();
             }
             self.contacts.remove(called);
-            let next = facts.now + facts.heartbeats(PAUSE_HEARTBEATS);
+            let next = facts.now + facts.heartbeats(BACKOFF_MAX_HEARTBEATS);
             self.aliases.insert(called.clone(), next);
         }
         // The listed name of a service stands for several nodes, which answer in turn.
@@ -288,9 +288,9 @@ impl Contacts {
 
     /// Drops the name of a node of another cluster, unless an operator listed it or it was in this
     /// node's last view.
-    pub(super) fn drop_hearsay(&mut self, name: &NodeName) {
-        let is_hearsay = |contact: &Contact| !contact.listed && !self.fellows.contains(name);
-        if self.contacts.get(name).is_some_and(is_hearsay) {
+    pub(super) fn drop_if_gossiped(&mut self, name: &NodeName) {
+        let is_gossiped = |contact: &Contact| !contact.listed && !self.last_members.contains(name);
+        if self.contacts.get(name).is_some_and(is_gossiped) {
             self.contacts.remove(name);
         }
     }
@@ -323,7 +323,7 @@ impl Contacts {
     /// Dials the unreachable nodes, with exponential backoff.
     pub(super) fn dial(&mut self, facts: &Facts, out: &mut Vec<Effect>) {
         let (now, heartbeat) = (facts.now, facts.timings().heartbeat);
-        let longest = facts.heartbeats(PAUSE_HEARTBEATS);
+        let longest = facts.heartbeats(BACKOFF_MAX_HEARTBEATS);
         // Forgotten nodes are dialled too: they may return, although nobody waits for them.
         for (name, contact) in &mut self.contacts {
             let is_stopped = self.neighbours.get(name) == Some(&false);
@@ -343,7 +343,10 @@ impl Contacts {
         if facts.role == Role::Member {
             return;
         }
-        let (now, next) = (facts.now, facts.now + facts.heartbeats(PAUSE_HEARTBEATS));
+        let (now, next) = (
+            facts.now,
+            facts.now + facts.heartbeats(BACKOFF_MAX_HEARTBEATS),
+        );
         let aliases = self.aliases.iter_mut();
         for (name, due) in aliases.filter(|(_, due)| **due <= now) {
             *due = next;
@@ -371,8 +374,8 @@ impl Contacts {
         self.latest
     }
 
-    pub(super) fn fellows(&self) -> &BTreeSet<NodeName> {
-        &self.fellows
+    pub(super) fn last_members(&self) -> &BTreeSet<NodeName> {
+        &self.last_members
     }
 
     /// All known nodes, each in its last known incarnation.

@@ -3,7 +3,7 @@
 //!
 //! Rule: **Copies left** (views).
 //!
-//! [`Copies`] owns the members that held copies at the last complete barrier, and the vanished
+//! [`CopyTracker`] owns the members that held copies at the last complete barrier, and the vanished
 //! members and rankings since then. It reads only views.
 
 use std::collections::BTreeMap;
@@ -18,34 +18,34 @@ type Sites = BTreeMap<NodeId, Option<Site>>;
 
 /// The members that held copies, and which of them have vanished.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Copies {
+pub(super) struct CopyTracker {
     /// The members that held all copies at the last complete barrier that this node knows of.
     holders: Sites,
     /// The members that have vanished since then without handing over.
     vanished: Sites,
     /// None unless this node has installed every view since that barrier, and these views track losses.
-    history: Option<History>,
+    history: Option<RankingHistory>,
 }
 
 /// The rankings of the views since a complete barrier.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct History {
+struct RankingHistory {
     first: Epoch,
     last: Epoch,
     rankings: Vec<Ranking>,
 }
 
-impl Copies {
+impl CopyTracker {
     /// Records that all copies of `view` are in place.
     pub(super) fn complete(&mut self, view: &View) {
         self.vanished.clear();
-        self.history = view.tracks_losses().then(|| History {
+        self.history = view.tracks_losses().then(|| RankingHistory {
             first: view.epoch,
             last: view.epoch,
             rankings: vec![view.ranking()],
         });
         self.holders = sites(view.members.iter().filter(|m| view.is_active(&m.id)));
-        self.doubt(view);
+        self.discard_unreliable_sites(view);
     }
 
     /// Records that this node has joined the other members of `view`. Nodes join one at a time,
@@ -75,7 +75,7 @@ impl Copies {
 
     /// Discards the holders' sites unless all members report a site: only then does placement
     /// spread copies across sites. See `placement.rs`.
-    fn doubt(&mut self, view: &View) {
+    fn discard_unreliable_sites(&mut self, view: &View) {
         if view.members.iter().any(|member| member.site.is_none()) {
             self.holders.values_mut().for_each(|site| *site = None);
         }
@@ -88,7 +88,7 @@ impl Copies {
         let gone = &self.vanished;
         self.holders
             .retain(|id, _| view.contains(id) || gone.contains_key(id));
-        self.doubt(view);
+        self.discard_unreliable_sites(view);
         self.history = self.history.take().and_then(|mut history| {
             let follows = history.last.next() == view.epoch;
             history.last = view.epoch;
@@ -106,7 +106,7 @@ impl Copies {
 
     /// Whether every actor still has a copy, given that it had `backups` backups. Members that are
     /// leaving in `view` have no new copies.
-    pub(super) fn stand(&self, backups: usize, view: &View) -> bool {
+    pub(super) fn all_survive(&self, backups: usize, view: &View) -> bool {
         let few = self.vanished.len() <= backups;
         let has_vanished = |id: &NodeId| self.vanished.contains_key(id);
         let all = !self.holders.is_empty() && self.holders.keys().all(has_vanished);
@@ -121,7 +121,7 @@ impl Copies {
                 .copied()
                 .collect::<Option<Vec<Site>>>()?;
             let all = stay.map(|(_, site)| *site).collect::<Option<Vec<Site>>>()?;
-            Some(site::stands(backups, &gone, &all))
+            Some(site::survives(backups, &gone, &all))
         };
         few && !all || machines().unwrap_or(false)
     }
@@ -172,8 +172,8 @@ mod tests {
 
     /// Whether all actors survive the loss of the first two members after this sequence of views.
     /// Only the first view has all its copies in place.
-    fn stands(views: &[&[u64]]) -> bool {
-        let mut copies = Copies::default();
+    fn survives(views: &[&[u64]]) -> bool {
+        let mut copies = CopyTracker::default();
         copies.complete(&view(views[0]));
         for later in &views[1..] {
             copies.vanish(&[], &view(later));
@@ -184,15 +184,21 @@ mod tests {
             ..last.clone()
         };
         copies.vanish(&last.members[..2], &remaining);
-        copies.stand(1, &remaining)
+        copies.all_survive(1, &remaining)
     }
 
     #[test]
     fn a_machine_that_is_lost_takes_nothing_with_it_if_all_members_say_where_they_run() {
-        assert!(stands(&[&[1, 1, 2, 3]]));
-        assert!(!stands(&[&[1, 2, 3, 4]]), "two machines, one backup");
-        assert!(!stands(&[&[1, 1, 2, 0]]), "one is of an old release");
-        assert!(!stands(&[&[1, 1, 2, 3], &[1, 1, 2, 3, 0]]), "one has come");
-        assert!(!stands(&[&[1, 1, 2, 3, 0], &[1, 1, 2, 3]]), "one has left");
+        assert!(survives(&[&[1, 1, 2, 3]]));
+        assert!(!survives(&[&[1, 2, 3, 4]]), "two machines, one backup");
+        assert!(!survives(&[&[1, 1, 2, 0]]), "one is of an old release");
+        assert!(
+            !survives(&[&[1, 1, 2, 3], &[1, 1, 2, 3, 0]]),
+            "one has come"
+        );
+        assert!(
+            !survives(&[&[1, 1, 2, 3, 0], &[1, 1, 2, 3]]),
+            "one has left"
+        );
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! [`Dead`] owns the list. It reads the view and the links.
 
-use super::links::Links;
+use super::links::LinkedPeers;
 use crate::protocol::types::{Member, NodeId};
 use crate::protocol::view::View;
 
@@ -49,7 +49,7 @@ impl Dead {
     /// The members that are not yet proven dead although a later incarnation is linked. The later
     /// incarnation may claim any address, so this node has to check who answers at the member's
     /// address.
-    pub(super) fn unproven(&self, view: &View, links: &Links) -> Vec<Member> {
+    pub(super) fn unproven(&self, view: &View, links: &LinkedPeers) -> Vec<Member> {
         let is_replaced = |member: &&Member| {
             let mut incarnations = links.incarnations_of(&member.id.name);
             !self.contains(&member.id) && incarnations.any(|linked| *linked > member.id)

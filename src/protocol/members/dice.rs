@@ -2,12 +2,12 @@
 
 /// A deterministic pseudo-random number generator.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Dice {
+pub(super) struct Rng {
     seed: u64,
     state: u64,
 }
 
-impl Dice {
+impl Rng {
     pub(super) fn new(seed: u64) -> Self {
         Self { seed, state: seed }
     }

@@ -19,19 +19,19 @@
 //!
 //! Rule: **Join** (bootstrap).
 //!
-//! [`Entry`] owns the timeouts of a joining node. It reads what [`Clusters`] reads, and returns
+//! [`JoinState`] owns the timeouts of a joining node. It reads what [`Clusters`] reads, and returns
 //! decisions: the machine changes the role, and begins the next incarnation.
 
 use std::cmp::Reverse;
 
 use super::contacts::Contacts;
-use super::dice::Dice;
-use super::facts::{Facts, PATIENCE_HEARTBEATS};
+use super::dice::Rng;
+use super::facts::{Facts, TIMEOUT_HEARTBEATS};
 use super::foreign::Clusters;
 use super::greetings::Hellos;
 use super::interface::{Effect, send};
 use super::messages::{Msg, Role};
-use super::sound::INCARNATION_MAX;
+use super::sound::ACCEPTED_INCARNATION_MAX;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Mark, Member, Millis, NodeId};
 use crate::protocol::view::View;
@@ -40,7 +40,7 @@ use crate::protocol::view::View;
 pub(super) const JOIN_HEARTBEATS: u64 = 2;
 /// The timeout, in heartbeats, for a lost leader to reconnect, and for links to a cluster's members
 /// before a node asks to join.
-const SHORT_PATIENCE_HEARTBEATS: u64 = 5;
+const LINK_TIMEOUT_HEARTBEATS: u64 = 5;
 
 /// The rejoin backoff resets once a node has been a member for this many heartbeats.
 const STREAK_HEARTBEATS: u64 = 300;
@@ -49,8 +49,8 @@ const STREAK_MAX: u32 = 6;
 
 /// The timeouts of a node that is not a member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Entry {
-    rejoin: Rejoining,
+pub(super) struct JoinState {
+    rejoin: RejoinBackoff,
     /// When this incarnation first learnt of a member.
     found_member: Option<Millis>,
     /// Since when the link to this node's leader has been down.
@@ -61,7 +61,7 @@ pub(super) struct Entry {
 /// all data back and forth every few seconds (flapping), so each eviction soon after the last one
 /// doubles the wait.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Rejoining {
+struct RejoinBackoff {
     /// The number of consecutive evictions.
     streak: u32,
     /// When the node may ask to join even if not all members are linked.
@@ -70,13 +70,13 @@ struct Rejoining {
     refused_until: Millis,
 }
 
-impl Entry {
+impl JoinState {
     /// Chooses the node to follow: a member of a cluster or, if there is none, the leader that
     /// invites this node. No cluster is bootstrapped while any linked node is a member.
     #[must_use]
     pub(super) fn choose_leader(&mut self, clusters: Clusters) -> Option<NodeId> {
         let facts = clusters.facts;
-        if facts.role != Role::Looks || facts.now < self.rejoin.refused_until {
+        if facts.role != Role::Looking || facts.now < self.rejoin.refused_until {
             return None;
         }
         let leader = match best_member(clusters) {
@@ -91,7 +91,7 @@ impl Entry {
     pub(super) fn is_hopeless(&self, facts: &Facts, hellos: &Hellos, leader: &NodeId) -> bool {
         let lost = self
             .leader_lost
-            .is_some_and(|since| facts.now - since >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS));
+            .is_some_and(|since| facts.now - since >= facts.heartbeats(LINK_TIMEOUT_HEARTBEATS));
         let gave_up = hellos
             .of(leader)
             .is_some_and(|hello| hello.role != Role::Member && !hello.leads);
@@ -128,7 +128,7 @@ impl Entry {
     /// Backs off before the next join request. The name stays in use until an operator restarts one
     /// of the two nodes.
     pub(super) fn on_name_in_use(&mut self, facts: &Facts) {
-        self.rejoin.refused_until = facts.now + facts.heartbeats(PATIENCE_HEARTBEATS);
+        self.rejoin.refused_until = facts.now + facts.heartbeats(TIMEOUT_HEARTBEATS);
     }
 
     /// Sets the rejoin backoff for the next incarnation, after this one was evicted.
@@ -138,10 +138,10 @@ impl Entry {
             false => 0,
         };
         let at = facts.now + Millis(facts.config.started().suspicion.0 << streak);
-        self.rejoin = Rejoining {
+        self.rejoin = RejoinBackoff {
             streak,
             at,
-            ..Rejoining::default()
+            ..RejoinBackoff::default()
         };
     }
 
@@ -163,10 +163,10 @@ impl Entry {
         // If all members are linked, no broken link can get this node evicted again.
         let may_return =
             facts.now >= self.rejoin.at || others().all(|name| facts.links.has_name(name));
-        let is_best = waited >= facts.heartbeats(PATIENCE_HEARTBEATS)
+        let is_best = waited >= facts.heartbeats(TIMEOUT_HEARTBEATS)
             || clusters.is_best_score(clusters.score_of(view));
         // Members can reach a newcomer only through links.
-        let has_met = waited >= facts.heartbeats(SHORT_PATIENCE_HEARTBEATS)
+        let has_met = waited >= facts.heartbeats(LINK_TIMEOUT_HEARTBEATS)
             || others().all(|name| clusters.contacts.was_called(name, clusters.hellos));
         may_return && is_best && has_met
     }
@@ -184,7 +184,8 @@ pub(super) fn join(facts: &Facts, leader: &NodeId) -> Effect {
 /// Whether this incarnation must end because a peer knows the incarnation `known` of its name. Only
 /// a non-member gives way, since it has no data to lose.
 pub(super) fn is_stale(facts: &Facts, known: u64) -> bool {
-    facts.role != Role::Member && (facts.me.id.incarnation..INCARNATION_MAX).contains(&known)
+    facts.role != Role::Member
+        && (facts.me.id.incarnation..ACCEPTED_INCARNATION_MAX).contains(&known)
 }
 
 /// This node's next incarnation, which is also greater than `known`.
@@ -199,7 +200,7 @@ pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
 /// The last view of the cluster that a bootstrapping leader continues: its own, or else the latest
 /// that a follower remembers.
 pub(super) fn former_cluster(facts: &Facts, contacts: &Contacts, hellos: &Hellos) -> Option<Mark> {
-    let follows_me = Role::Follows(facts.me.id.clone());
+    let follows_me = Role::Following(facts.me.id.clone());
     let followers = hellos.iter().filter(|(_, it)| it.role == follows_me);
     let theirs = followers.filter_map(|(_, hello)| hello.latest);
     contacts.latest().or_else(|| theirs.max())
@@ -207,11 +208,11 @@ pub(super) fn former_cluster(facts: &Facts, contacts: &Contacts, hellos: &Hellos
 
 /// The initial view, with only the leader in it. It continues the epochs of the `former` cluster,
 /// so that nodes with an older view give way.
-pub(super) fn founding_view(facts: &Facts, former: Option<Mark>, dice: &mut Dice) -> View {
+pub(super) fn bootstrap_view(facts: &Facts, former: Option<Mark>, rng: &mut Rng) -> View {
     let mut view = facts.view.clone();
     if let Some(former) = former.filter(|_| !facts.planted.has(Defect::AnotherCluster)) {
         view.cluster = former.cluster;
-        view.epoch = former.epoch.after_loss(dice.next_u64());
+        view.epoch = former.epoch.after_loss(rng.next_u64());
     }
     view
 }
@@ -229,9 +230,9 @@ fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
 fn inviter(clusters: Clusters<'_>) -> Option<&NodeId> {
     let inviting = clusters.hellos.iter().find(|(id, hello)| {
         hello.invites > 0
-            && hello.role == Role::Looks
+            && hello.role == Role::Looking
             && id.name < clusters.facts.me.id.name
-            && clusters.may_found_with(id, hello)
+            && clusters.may_bootstrap_with(id, hello)
     });
     inviting.map(|(id, _)| id)
 }

@@ -35,7 +35,7 @@
 
 use std::collections::BTreeSet;
 
-use super::contacts::{Contacts, PAUSE_HEARTBEATS};
+use super::contacts::{BACKOFF_MAX_HEARTBEATS, Contacts};
 use super::facts::Facts;
 use super::foreign::Clusters;
 use super::greetings::Hellos;
@@ -46,7 +46,7 @@ use crate::protocol::view::View;
 
 /// How many heartbeats a starting node listens for others before it bootstraps a cluster. This
 /// exceeds the maximum reconnect backoff, so a member that knows its name dials it in time.
-const LISTEN_HEARTBEATS: u64 = PAUSE_HEARTBEATS + 1;
+const LISTEN_HEARTBEATS: u64 = BACKOFF_MAX_HEARTBEATS + 1;
 
 /// How many nodes a leader needs, and which ones it has invited.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -129,8 +129,8 @@ impl Bootstrap<'_> {
     /// majority, every survivor leads.
     pub(super) fn is_led_by_me(&self) -> bool {
         match self.facts.role {
-            Role::Looks => self.to_ask().all(|name| self.facts.me.id.name < *name),
-            Role::Follows(_) => false,
+            Role::Looking => self.to_ask().all(|name| self.facts.me.id.name < *name),
+            Role::Following(_) => false,
             Role::Member => !self.facts.is_quorum(self.facts.living()),
         }
     }
@@ -142,7 +142,7 @@ impl Bootstrap<'_> {
     }
 
     /// Whether all invited nodes follow this node, each in the incarnation that was invited.
-    pub(super) fn follows(&self) -> bool {
+    pub(super) fn all_follow(&self) -> bool {
         let Some(invitation) = &self.state.invitation else {
             return false;
         };
@@ -167,7 +167,7 @@ impl Bootstrap<'_> {
 
     /// How many more nodes are needed to reach the bootstrap count. Zero if the list decides.
     pub(super) fn too_few(&self) -> usize {
-        if self.facts.role != Role::Looks || self.facts.planted.has(Defect::FewBegin) {
+        if self.facts.role != Role::Looking || self.facts.planted.has(Defect::FewBegin) {
             return 0;
         }
         let others = self.hellos.iter();
@@ -193,9 +193,9 @@ impl Bootstrap<'_> {
             return missing;
         }
         match &self.facts.role {
-            Role::Follows(leader) => self.unmet_members_of(leader),
-            Role::Looks if self.too_few() > 0 => self.contacts.sources(self.facts),
-            Role::Looks | Role::Member => missing,
+            Role::Following(leader) => self.unmet_members_of(leader),
+            Role::Looking if self.too_few() > 0 => self.contacts.sources(self.facts),
+            Role::Looking | Role::Member => missing,
         }
     }
 
@@ -238,7 +238,7 @@ impl Bootstrap<'_> {
         let seen =
             |(inviter, seen): &(NodeId, u64)| *inviter == self.facts.me.id && Some(*seen) == number;
         let has_seen = hello.seen.iter().any(seen);
-        let follows = has_seen && hello.role != Role::Looks;
+        let follows = has_seen && hello.role != Role::Looking;
         let stays_away = has_seen && self.clusters.is_foreign(id, hello);
         self.facts.links.contains(id)
             && (stays_away
@@ -250,14 +250,14 @@ impl Bootstrap<'_> {
     /// this view.
     fn can_follow(&self, hello: &Hello) -> bool {
         match &hello.role {
-            Role::Looks => true,
-            Role::Follows(leader) => *leader == self.facts.me.id || self.is_fellow(leader),
+            Role::Looking => true,
+            Role::Following(leader) => *leader == self.facts.me.id || self.is_live_member(leader),
             Role::Member => false,
         }
     }
 
     /// Whether `id` is another member of this node's view, and not known dead.
-    fn is_fellow(&self, id: &NodeId) -> bool {
+    fn is_live_member(&self, id: &NodeId) -> bool {
         self.facts.role == Role::Member
             && self.facts.view.contains(id)
             && !self.facts.dead.contains(id)

@@ -6,16 +6,16 @@
 
 use super::dead::Dead;
 use super::interface::{Effect, send};
-use super::links::Links;
+use super::links::LinkedPeers;
 use super::messages::{Msg, Role};
-use super::terms::{InForce, Timings};
+use super::terms::{EffectiveConfig, Timings};
 use crate::protocol::agreement;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId};
 use crate::protocol::view::View;
 
 /// The timeout of an operator's command, and the backoff of a refused joiner, in heartbeats.
-pub(super) const PATIENCE_HEARTBEATS: u64 = 25;
+pub(super) const TIMEOUT_HEARTBEATS: u64 = 25;
 
 /// The minimum duration, in heartbeats, of a view that lacks memory for its copies. Meanwhile the
 /// last newcomer takes as many copies as it can.
@@ -37,8 +37,8 @@ pub(super) struct Facts {
     pub(super) is_degraded: bool,
     /// When this node started, or became a member of this cluster.
     pub(super) joined: Millis,
-    pub(super) config: InForce,
-    pub(super) links: Links,
+    pub(super) config: EffectiveConfig,
+    pub(super) links: LinkedPeers,
     pub(super) dead: Dead,
     /// The cluster whose records are in this node's store. The node must not discard them for
     /// another cluster.
@@ -51,14 +51,14 @@ impl Facts {
     pub(super) fn new(me: Member, cluster: ClusterId, timings: Timings) -> Self {
         Self {
             now: Millis(0),
-            role: Role::Looks,
+            role: Role::Looking,
             view: View::alone(cluster, me.clone()),
             installed: Millis(0),
             synced: false,
             is_degraded: false,
             joined: Millis(0),
-            config: InForce::new(timings, me.cluster_config),
-            links: Links::default(),
+            config: EffectiveConfig::new(timings, me.cluster_config),
+            links: LinkedPeers::default(),
             dead: Dead::default(),
             has_records_of: None,
             planted: Planted::NONE,
@@ -77,16 +77,16 @@ impl Facts {
         (step > self.heartbeats(2)).then_some(step)
     }
 
-    /// Makes this node a member of `view`. `same_line`: whether `view` belongs to the same cluster
+    /// Makes this node a member of `view`. `same_cluster`: whether `view` belongs to the same cluster
     /// as the installed one.
-    pub(super) fn install(&mut self, view: View, same_line: bool) {
+    pub(super) fn install(&mut self, view: View, same_cluster: bool) {
         self.config
-            .install(&view, same_line, self.me.cluster_config, self.planted);
+            .install(&view, same_cluster, self.me.cluster_config, self.planted);
         self.role = Role::Member;
         self.view = view;
         self.installed = self.now;
         (self.synced, self.is_degraded) = (false, false);
-        if !same_line {
+        if !same_cluster {
             self.joined = self.now;
         }
     }
@@ -115,7 +115,7 @@ impl Facts {
 
     /// Whether this node has asked `id` to admit it.
     pub(super) fn follows(&self, id: &NodeId) -> bool {
-        matches!(&self.role, Role::Follows(leader) if leader == id)
+        matches!(&self.role, Role::Following(leader) if leader == id)
     }
 
     /// The members that are not known dead, this node included.

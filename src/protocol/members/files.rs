@@ -10,7 +10,7 @@
 
 use super::contacts::{Contacts, NEVER_MET};
 use super::facts::Facts;
-use super::interface::{Effect, Memory, Neighbour};
+use super::interface::{Effect, MembershipRecord, Neighbour};
 use super::messages::Role;
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{ClusterId, NodeId};
@@ -23,17 +23,17 @@ pub(super) fn remember(facts: &Facts, contacts: &Contacts, out: &mut Vec<Effect>
     let latest = contacts.latest();
     let mut known = match facts.role {
         Role::Member => facts.view.members.clone(),
-        Role::Looks | Role::Follows(_) => contacts.known().cloned().collect(),
+        Role::Looking | Role::Following(_) => contacts.known().cloned().collect(),
     };
     // The next process has its own list, which may have been corrected.
     known.retain(|member| member.id.incarnation != NEVER_MET);
     // The next process treats every node with a real incarnation as a member of its cluster.
     for member in &mut known {
-        if latest.is_some() && !contacts.fellows().contains(&member.id.name) {
+        if latest.is_some() && !contacts.last_members().contains(&member.id.name) {
             member.id.incarnation = NEVER_MET;
         }
     }
-    out.push(Effect::Remember(Memory { latest, known }));
+    out.push(Effect::Remember(MembershipRecord { latest, known }));
 }
 
 /// Processes the membership record of another node on this machine. `own` is this node's own

@@ -35,12 +35,12 @@
 //!
 //! Rule: **Two clusters** (bootstrap).
 //!
-//! [`Clusters`] lists what the rule reads. [`Doubts`] owns the set of foreign peers, and updates
+//! [`Clusters`] lists what the rule reads. [`ForeignPeers`] owns the set of foreign peers, and updates
 //! the contacts from the hellos of all other peers.
 
 use std::collections::BTreeSet;
 
-use super::commands::Commands;
+use super::commands::PendingCommands;
 use super::contacts::Contacts;
 use super::facts::Facts;
 use super::greetings::Hellos;
@@ -56,7 +56,7 @@ pub(super) struct Clusters<'a> {
     pub(super) contacts: &'a Contacts,
     pub(super) hellos: &'a Hellos,
     /// The peers of the pending `connect` commands.
-    pub(super) connects: &'a Commands<NodeId>,
+    pub(super) connects: &'a PendingCommands<NodeId>,
 }
 
 impl Clusters<'_> {
@@ -67,8 +67,8 @@ impl Clusters<'_> {
         };
         // A node that asks to join this cluster gives up its own.
         let joins_us = match &hello.role {
-            Role::Follows(leader) => self.facts.view.contains(leader),
-            Role::Looks | Role::Member => false,
+            Role::Following(leader) => self.facts.view.contains(leader),
+            Role::Looking | Role::Member => false,
         };
         if joins_us || self.facts.planted.has(Defect::ForeignFollowed) {
             return false;
@@ -121,7 +121,7 @@ impl Clusters<'_> {
     }
 
     /// Whether this node may follow a leader that bootstraps a cluster.
-    pub(super) fn may_found_with(&self, leader: &NodeId, hello: &Hello) -> bool {
+    pub(super) fn may_bootstrap_with(&self, leader: &NodeId, hello: &Hello) -> bool {
         let (own, theirs) = (self.own_cluster(), cluster_of(hello));
         let is_own = own.is_none() || theirs.is_none() || own == theirs;
         !self.is_foreign(leader, hello) && (is_own || self.is_last_of_cluster(None))
@@ -154,10 +154,10 @@ impl Clusters<'_> {
     /// The leader bootstrapped because all known nodes of every former cluster follow it, so nobody
     /// holds data of those clusters. If the leader died early and this node still looked for its
     /// former cluster, it would bootstrap that cluster again beside the new one.
-    pub(super) fn moves_with(&self, leader: &NodeId, founded: &View) -> bool {
+    pub(super) fn moves_with(&self, leader: &NodeId, bootstrapped: &View) -> bool {
         let (before, own) = (self.hellos.of(leader), self.contacts.latest());
         let looked = before.is_some_and(|hello| hello.view.is_none());
-        let is_other = own.is_some_and(|own| own.cluster != founded.cluster);
+        let is_other = own.is_some_and(|own| own.cluster != bootstrapped.cluster);
         looked && is_other && self.facts.follows(leader)
     }
 
@@ -169,14 +169,16 @@ impl Clusters<'_> {
     pub(super) fn wanted(&self) -> impl Iterator<Item = &NodeName> {
         let called = self.connects.iter().map(|connect| &connect.about.name);
         let former = self.contacts.expected_back();
-        called.chain(former.filter(|_| !self.facts.planted.has(Defect::NamesUntold)))
+        called.chain(former.filter(|_| !self.facts.planted.has(Defect::NamesNotGossiped)))
     }
 
     /// The cluster that this node belongs to. None for a new node, and after a permanent leave.
     fn own_cluster(&self) -> Option<ClusterId> {
         match self.facts.role {
             Role::Member => Some(self.facts.view.cluster),
-            Role::Looks | Role::Follows(_) => self.contacts.latest().map(|latest| latest.cluster),
+            Role::Looking | Role::Following(_) => {
+                self.contacts.latest().map(|latest| latest.cluster)
+            }
         }
     }
 
@@ -195,7 +197,12 @@ impl Clusters<'_> {
                 || other.is_some_and(|view| view.named(name).is_some())
                 || hellos.any(|(_, hello)| without_data(hello))
         };
-        !self.has_records() && self.contacts.fellows().iter().all(|name| is_gone(&name))
+        !self.has_records()
+            && self
+                .contacts
+                .last_members()
+                .iter()
+                .all(|name| is_gone(&name))
     }
 
     /// Whether this node's store has records of its own cluster.
@@ -231,18 +238,18 @@ impl Clusters<'_> {
 
 /// The linked nodes whose hellos are ignored because they belong to another cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Doubts(BTreeSet<NodeId>);
+pub(super) struct ForeignPeers(BTreeSet<NodeId>);
 
-impl Doubts {
+impl ForeignPeers {
     /// Learns from the hello of a linked node, unless the node is foreign. A foreign node that was
     /// known only through gossip is forgotten.
-    pub(super) fn weigh(
+    pub(super) fn classify(
         &mut self,
         from: &NodeId,
         facts: &Facts,
         contacts: &mut Contacts,
         hellos: &Hellos,
-        connects: &Commands<NodeId>,
+        connects: &PendingCommands<NodeId>,
     ) {
         let Some(hello) = hellos.of(from) else {
             return;
@@ -255,13 +262,13 @@ impl Doubts {
         };
         if clusters.is_foreign(from, hello) {
             self.0.insert(from.clone());
-            return contacts.drop_hearsay(&from.name);
+            return contacts.drop_if_gossiped(&from.name);
         }
         self.0.remove(from);
         // A new node that is unknown here may have the list of another cluster.
         let is_new = cluster_of(hello).is_none() && contacts.last_incarnation(&from.name).is_none();
-        let tells_ours = clusters.own_cluster().is_none() || !is_new;
-        if tells_ours && !facts.planted.has(Defect::NamesUntold) {
+        let names_are_ours = clusters.own_cluster().is_none() || !is_new;
+        if names_are_ours && !facts.planted.has(Defect::NamesNotGossiped) {
             for member in &hello.known {
                 contacts.learn(facts.now, member);
             }
@@ -277,7 +284,7 @@ impl Doubts {
         }
     }
 
-    pub(super) fn doubted(&self) -> &BTreeSet<NodeId> {
+    pub(super) fn ids(&self) -> &BTreeSet<NodeId> {
         &self.0
     }
 

@@ -6,10 +6,10 @@
 //! [`Forgets`] owns the pending commands. It reads the facts and the failure detector, and marks
 //! names in the contacts.
 
-use super::commands::Commands;
+use super::commands::PendingCommands;
 use super::contacts::Contacts;
 use super::facts::Facts;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::interface::{Effect, Failure};
 use super::messages::Hello;
 use crate::protocol::types::{Millis, NodeId, NodeName};
@@ -17,7 +17,7 @@ use crate::protocol::view::View;
 
 /// The `forget` commands that are pending until their members are evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Forgets(Commands<Vec<NodeId>>);
+pub(super) struct Forgets(PendingCommands<Vec<NodeId>>);
 
 impl Forgets {
     /// Stops waiting for `names`, and returns the members among them, which now count as dead. On
@@ -25,7 +25,7 @@ impl Forgets {
     pub(super) fn forget(
         &self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         contacts: &mut Contacts,
         names: &[NodeName],
     ) -> Result<Vec<NodeId>, Failure> {
@@ -77,7 +77,7 @@ impl Forgets {
 
 /// The members that an operator has declared dead on the sender. An operator can forget a member on
 /// any node, even on one that is about to join.
-pub(super) fn vouched_for(facts: &Facts, health: &Health, hello: &Hello) -> Vec<NodeId> {
+pub(super) fn vouched_for(facts: &Facts, health: &FailureDetector, hello: &Hello) -> Vec<NodeId> {
     let is_gone = |id: &&NodeId| facts.view.contains(id) && !health.heard_lately(facts, id);
     hello.forgotten.iter().filter(is_gone).cloned().collect()
 }
@@ -85,7 +85,7 @@ pub(super) fn vouched_for(facts: &Facts, health: &Health, hello: &Hello) -> Vec<
 /// Why `name` cannot be forgotten, if it cannot.
 fn objection(
     facts: &Facts,
-    health: &Health,
+    health: &FailureDetector,
     contacts: &Contacts,
     name: &NodeName,
 ) -> Option<Failure> {

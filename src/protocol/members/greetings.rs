@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::facts::Facts;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::interface::{Effect, send};
 use super::messages::{Hello, Msg};
 use super::sound::EPOCH_MAX;
@@ -128,10 +128,15 @@ impl Hellos {
     }
 
     /// Closes the links to silent nodes outside the view, which forces a reconnect.
-    pub(super) fn hang_up_silent(&mut self, facts: &Facts, health: &Health, out: &mut Vec<Effect>) {
-        let (now, patience) = (facts.now, facts.heartbeats(SILENCE_HEARTBEATS));
+    pub(super) fn hang_up_silent(
+        &mut self,
+        facts: &Facts,
+        health: &FailureDetector,
+        out: &mut Vec<Effect>,
+    ) {
+        let (now, timeout) = (facts.now, facts.heartbeats(SILENCE_HEARTBEATS));
         self.heard.retain(|id, heard| {
-            let is_silent = !health.watches(id) && now - *heard >= patience;
+            let is_silent = !health.watches(id) && now - *heard >= timeout;
             if is_silent {
                 out.push(Effect::Hangup(id.clone()));
             }
@@ -150,9 +155,13 @@ impl Hellos {
 /// The recipients of this node's hello: all linked nodes outside the view, and the `unmet` members,
 /// which must learn the name of a candidate that has not met them. In a view that waits for stores,
 /// all members get it too.
-pub(super) fn audience(facts: &Facts, health: &Health, unmet: &BTreeSet<&NodeId>) -> Vec<NodeId> {
-    let is_greeted = |id: &&NodeId| !health.watches(id) || unmet.contains(id) || facts.view.waits();
-    facts.links.ids().filter(is_greeted).cloned().collect()
+pub(super) fn audience(
+    facts: &Facts,
+    health: &FailureDetector,
+    unmet: &BTreeSet<&NodeId>,
+) -> Vec<NodeId> {
+    let gets_hello = |id: &&NodeId| !health.watches(id) || unmet.contains(id) || facts.view.waits();
+    facts.links.ids().filter(gets_hello).cloned().collect()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //!
 //! Rule: **Failure detection** (views).
 //!
-//! [`Health`] owns the liveness state of every other member. It reads the facts, reconnects to
+//! [`FailureDetector`] owns the liveness state of every other member. It reads the facts, reconnects to
 //! members, and closes silent links.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +15,14 @@ use crate::protocol::types::{Epoch, Millis, NodeId, NodeName};
 
 /// The failure detector's state for the other members of the view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Health {
-    peers: BTreeMap<NodeId, Peer>,
-    /// The epoch that admitted this node; see [`Peer::admitted`].
+pub(super) struct FailureDetector {
+    peers: BTreeMap<NodeId, PeerHealth>,
+    /// The epoch that admitted this node; see [`PeerHealth::admitted`].
     admitted: Epoch,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Peer {
+struct PeerHealth {
     addr: Arc<str>,
     /// When its last message arrived, its link came up, or it became a member.
     heard: Millis,
@@ -37,7 +37,7 @@ struct Peer {
     hung_up: Millis,
 }
 
-impl Health {
+impl FailureDetector {
     pub(super) fn new(facts: &Facts) -> Self {
         Self {
             peers: BTreeMap::new(),
@@ -54,7 +54,7 @@ impl Health {
             self.admitted = epoch;
         }
         for member in facts.view.members.iter().filter(|m| m.id != facts.me.id) {
-            let mut peer = before.remove(&member.id).unwrap_or_else(|| Peer {
+            let mut peer = before.remove(&member.id).unwrap_or_else(|| PeerHealth {
                 addr: member.addr.clone(),
                 heard: now,
                 refused: false,
@@ -132,12 +132,12 @@ impl Health {
     /// Reconnects to members that are not linked. The lower name dials at once, the higher one only
     /// after two heartbeats, so that normally only one side dials.
     pub(super) fn dial_missing(&self, facts: &Facts, out: &mut Vec<Effect>) {
-        let patience = facts.heartbeats(2);
+        let delay = facts.heartbeats(2);
         for (id, peer) in &self.peers {
             let Some(since) = peer.unlinked_since else {
                 continue;
             };
-            if facts.me.id.name < id.name || facts.now - since >= patience {
+            if facts.me.id.name < id.name || facts.now - since >= delay {
                 out.push(Effect::Dial {
                     name: id.name.clone(),
                     addr: peer.addr.clone(),

@@ -9,10 +9,10 @@
 use std::collections::BTreeSet;
 
 use super::facts::Facts;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::interface::{Effect, send};
 use super::messages::{Msg, Pong};
-use crate::protocol::disks::Disks;
+use crate::protocol::disks::Durability;
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{Millis, NodeId};
 
@@ -66,8 +66,8 @@ pub(super) struct Pinger<'a> {
     pub(super) heartbeat: &'a mut Heartbeat,
     pub(super) lease: &'a mut Lease,
     pub(super) facts: &'a Facts,
-    pub(super) health: &'a Health,
-    pub(super) disks: &'a mut Disks,
+    pub(super) health: &'a FailureDetector,
+    pub(super) disks: &'a mut Durability,
 }
 
 impl Pinger<'_> {
@@ -80,7 +80,7 @@ impl Pinger<'_> {
         out: &mut Vec<Effect>,
     ) {
         if can_wait {
-            return self.lease.owe(from, sent);
+            return self.lease.defer_pong(from, sent);
         }
         if !self.lease.ponged(self.facts.now, from) {
             return;
@@ -102,7 +102,7 @@ impl Pinger<'_> {
 
     /// Pings all members as soon as the list of unheard members changes. The others need to know of a broken link at once,
     /// not with the next heartbeat.
-    pub(super) fn tell_unheard(&mut self, out: &mut Vec<Effect>) {
+    pub(super) fn report_unheard(&mut self, out: &mut Vec<Effect>) {
         if self.health.unheard(self.facts) != self.heartbeat.unheard {
             self.ping_all(out);
         }
@@ -119,7 +119,7 @@ impl Pinger<'_> {
     pub(super) fn ping(&mut self, to: &NodeId, out: &mut Vec<Effect>) {
         let unheard = self.heartbeat.unheard.clone();
         let (epoch, sent) = (self.facts.view.epoch, self.facts.now);
-        let owed = self.lease.pay(sent, to);
+        let owed = self.lease.take_deferred_pong(sent, to);
         out.push(send(
             to,
             Msg::Ping {

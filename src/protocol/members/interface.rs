@@ -115,7 +115,7 @@ pub enum Effect {
     },
     /// Persist this membership record for the node's next process, before carrying out the effects
     /// that follow.
-    Remember(Memory),
+    Remember(MembershipRecord),
     /// An effect of the durability rules.
     Disk(disks::Effect),
     /// Install this view in the data plane.
@@ -157,7 +157,7 @@ pub enum Effect {
     /// The node has left the cluster, and may stop.
     Left,
     /// This node has bootstrapped an empty cluster.
-    Founded {
+    Bootstrapped {
         /// The latest known epoch of an earlier cluster, if there was one. None of its members is left.
         former: Option<Epoch>,
     },
@@ -246,7 +246,7 @@ impl Status {
 
 /// Why a node waits for another node because of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wait {
+pub enum StoreWait {
     /// The other node's store is missing.
     Absent(Absence),
     /// A node of that name is present, but belongs to another cluster.
@@ -259,14 +259,14 @@ pub enum Wait {
 
 /// The membership record: what a node persists so that its next process finds the cluster again.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Memory {
+pub struct MembershipRecord {
     /// The latest view that the node was in, or had learnt of.
     pub latest: Option<Mark>,
     /// The nodes to ask.
     pub known: Vec<Member>,
 }
 
-/// Another node on this machine, known from the file with its [`Memory`]. Its process holds a lock
+/// Another node on this machine, known from the file with its [`MembershipRecord`]. Its process holds a lock
 /// on that file while it runs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Neighbour {

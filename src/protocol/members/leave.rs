@@ -3,7 +3,7 @@
 //!
 //! Rule: **Leave** (views).
 //!
-//! [`Leave`] owns the operator's command. It reads the facts and the [`Prospects`]; the machine stops the node.
+//! [`PendingLeave`] owns the operator's command. It reads the facts and the [`LeaveConditions`]; the machine stops the node.
 
 use super::facts::Facts;
 use super::interface::{Effect, Failure, answer, send};
@@ -20,7 +20,7 @@ const SUCCESSOR_MAX: Millis = Millis(1_000);
 
 /// A pending `leave` command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Leave {
+pub(super) struct PendingLeave {
     for_good: bool,
     token: u64,
     since: Millis,
@@ -29,7 +29,7 @@ pub(super) struct Leave {
 }
 
 /// What decides whether a leaver can still hand over.
-pub(super) struct Prospects {
+pub(super) struct LeaveConditions {
     /// The end of this node's lease.
     pub(super) leased_until: Millis,
     /// Whether a node is about to be admitted.
@@ -38,7 +38,7 @@ pub(super) struct Prospects {
     pub(super) expects_others: bool,
 }
 
-impl Leave {
+impl PendingLeave {
     pub(super) fn new(now: Millis, for_good: bool, token: u64) -> Self {
         Self {
             for_good,
@@ -54,7 +54,7 @@ impl Leave {
     }
 
     /// Whether this node stops now: its leave needs no further view change, or cannot get one.
-    pub(super) fn poll(&mut self, facts: &Facts, prospects: &Prospects) -> bool {
+    pub(super) fn poll(&mut self, facts: &Facts, conditions: &LeaveConditions) -> bool {
         let (view, now) = (&facts.view, facts.now);
         // No copies move in a view that waits for stores. This node's data stays in its store.
         if view.waits() {
@@ -62,7 +62,7 @@ impl Leave {
         }
         if view.members.len() == 1 {
             // The last member hands its data over to a node that has just asked to be admitted, if there is one.
-            return !prospects.has_joiner && !self.expects_successor(facts, prospects);
+            return !conditions.has_joiner && !self.expects_successor(facts, conditions);
         }
         // Everything is handed over. After the farewell the others know that this node is dead, and
         // need not wait for their lease promises to expire.
@@ -74,7 +74,7 @@ impl Leave {
         // that. Another leaver goes first, since its departure may change `may_be_leaving`.
         let refused = !view.leaving.contains(&facts.me.id) && !may_be_leaving(facts);
         let first = view.leaving.is_empty() || view.active().count() <= 1;
-        let without_lease = now - prospects.leased_until.max(facts.installed);
+        let without_lease = now - conditions.leased_until.max(facts.installed);
         let suspended = without_lease >= facts.timings().suspicion;
         // If another member has died, wait for the next view: this node may be the last one with
         // the data.
@@ -82,7 +82,7 @@ impl Leave {
         let is_ready = refused && first && (handed_over || suspended);
         let ready = self.ready.unwrap_or(now);
         self.ready = is_ready.then_some(ready);
-        is_ready && (suspended || now - ready >= time_of_others(facts))
+        is_ready && (suspended || now - ready >= stagger_delay(facts))
     }
 
     /// Completes the command with `result`.
@@ -92,13 +92,13 @@ impl Leave {
 
     /// Whether the last member waits before it leaves. In a rolling restart, the restarted nodes
     /// may not have found it yet.
-    fn expects_successor(&self, facts: &Facts, prospects: &Prospects) -> bool {
+    fn expects_successor(&self, facts: &Facts, conditions: &LeaveConditions) -> bool {
         let has_data = facts.role == Role::Member;
-        let patience = facts.heartbeats(SUCCESSOR_HEARTBEATS).min(SUCCESSOR_MAX);
+        let timeout = facts.heartbeats(SUCCESSOR_HEARTBEATS).min(SUCCESSOR_MAX);
         has_data
             && !self.for_good
-            && facts.now - self.since.max(facts.installed) < patience
-            && prospects.expects_others
+            && facts.now - self.since.max(facts.installed) < timeout
+            && conditions.expects_others
             && !facts.planted.has(Defect::LastLeavesAtOnce)
     }
 }
@@ -146,7 +146,7 @@ fn may_go(facts: &Facts) -> bool {
 /// The delay that lets other members leave first: one heartbeat for each with a lower identity.
 /// They may be leaving too, and if all left at once, no member would remain for a restarted node to
 /// join.
-fn time_of_others(facts: &Facts) -> Millis {
+fn stagger_delay(facts: &Facts) -> Millis {
     let goes_first = |id: &&NodeId| **id < facts.me.id;
     match facts.planted.has(Defect::AllLeaveAtOnce) {
         true => Millis(0),

@@ -9,9 +9,9 @@ use crate::protocol::types::{Member, NodeId, NodeName};
 /// The linked incarnations, at most [`LINKS_MAX`]. Several incarnations of one name can be linked
 /// briefly.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Links(BTreeMap<NodeId, Member>);
+pub(super) struct LinkedPeers(BTreeMap<NodeId, Member>);
 
-impl Links {
+impl LinkedPeers {
     /// Adds a link from the node `me` to `peer`, and closes the links to earlier incarnations of
     /// the peer. Returns false if it closes the new link instead.
     pub(super) fn add(&mut self, me: &NodeId, peer: &Member, out: &mut Vec<Effect>) -> bool {

@@ -13,16 +13,16 @@
 
 use std::collections::BTreeSet;
 
-use super::copies::Copies;
+use super::copies::CopyTracker;
 use super::facts::Facts;
 use super::greetings::Hellos;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::interface::{Effect, Failure, send};
 use super::messages::Msg;
 use super::outages;
 use crate::protocol::defect::Defect;
 use crate::protocol::disks::Manifest;
-use crate::protocol::outage::Loss;
+use crate::protocol::outage::ReportedLoss;
 use crate::protocol::site::Site;
 use crate::protocol::types::{Epoch, Member, NodeId, OnPossibleLoss};
 use crate::protocol::view::{LOSSES_MAX, Restored, View};
@@ -34,9 +34,9 @@ pub(super) struct Losses {
     handed_over: BTreeSet<NodeId>,
     /// The subset that handed over in the installed view, and cast no vote for a view without this
     /// node.
-    parted: BTreeSet<NodeId>,
-    copies: Copies,
-    reports: Vec<Loss>,
+    left_in_view: BTreeSet<NodeId>,
+    copies: CopyTracker,
+    reports: Vec<ReportedLoss>,
     /// The epoch of the last loss that an operator has to accept.
     refusing: Option<Epoch>,
     /// The epoch of the last loss that an operator has accepted.
@@ -45,7 +45,7 @@ pub(super) struct Losses {
 
 /// How a new view relates to the previous one, and which members it loses, as judged in the
 /// previous view.
-pub(super) enum Toll {
+pub(super) enum ViewTransition {
     /// This node leaves its single-node view for another cluster, and loses nothing.
     Joined,
     /// The view waits for stores, which will show whether anything is lost.
@@ -62,7 +62,7 @@ pub(super) enum Toll {
 }
 
 impl Losses {
-    pub(super) fn reports(&self) -> &[Loss] {
+    pub(super) fn reports(&self) -> &[ReportedLoss] {
         &self.reports
     }
 
@@ -76,11 +76,12 @@ impl Losses {
     pub(super) fn vanished_in(
         &self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         next: &View,
     ) -> Vec<(NodeId, Option<Site>)> {
         let mut copies = self.copies.clone();
-        if let Toll::Continued { vanished, .. } = self.toll_of(facts, health, next) {
+        if let ViewTransition::Continued { vanished, .. } = self.transition_to(facts, health, next)
+        {
             copies.vanish(&vanished, next);
         }
         copies.vanished_sites()
@@ -94,8 +95,8 @@ impl Losses {
     /// could not hand over counts as lost, since the node with the only other copy may be lost too.
     pub(super) fn on_hand_over(&mut self, facts: &Facts, from: &NodeId, epoch: Epoch) {
         self.handed_over.insert(from.clone());
-        if epoch == facts.view.epoch || facts.planted.has(Defect::PartedBefore) {
-            self.parted.insert(from.clone());
+        if epoch == facts.view.epoch || facts.planted.has(Defect::LeftInOtherView) {
+            self.left_in_view.insert(from.clone());
         }
     }
 
@@ -135,23 +136,30 @@ impl Losses {
     /// their farewell in the very view that this node was in. The others have such a leaver's data,
     /// and it has served nothing since. A farewell from a later view proves the opposite: the
     /// leaver continued without this node, and may have served.
-    pub(super) fn toll_of(&self, facts: &Facts, health: &Health, next: &View) -> Toll {
+    pub(super) fn transition_to(
+        &self,
+        facts: &Facts,
+        health: &FailureDetector,
+        next: &View,
+    ) -> ViewTransition {
         if next.cluster != facts.view.cluster {
-            return Toll::Joined;
+            return ViewTransition::Joined;
         }
         match next.restored() {
-            _ if next.waits() => return Toll::Deferred,
-            Some(restored) if facts.view.waits() => return Toll::Restored(restored.clone()),
+            _ if next.waits() => return ViewTransition::Deferred,
+            Some(restored) if facts.view.waits() => {
+                return ViewTransition::Restored(restored.clone());
+            }
             Some(_) | None => {}
         }
         let after_loss = next.epoch.is_after_loss(facts.view.epoch);
-        let left_well = |id: &NodeId| match after_loss {
-            true => self.parted.contains(id),
-            false => self.left_well(facts, health, id),
+        let left_gracefully = |id: &NodeId| match after_loss {
+            true => self.left_in_view.contains(id),
+            false => self.left_gracefully(facts, health, id),
         };
         let gone = facts.view.members.iter().filter(|m| !next.contains(&m.id));
-        let vanished = gone.filter(|m| !left_well(&m.id)).cloned().collect();
-        Toll::Continued {
+        let vanished = gone.filter(|m| !left_gracefully(&m.id)).cloned().collect();
+        ViewTransition::Continued {
             vanished,
             after_loss,
         }
@@ -164,7 +172,7 @@ impl Losses {
     pub(super) fn judge(
         &self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         mut next: View,
         manifest: Option<&Manifest>,
     ) -> View {
@@ -175,18 +183,18 @@ impl Losses {
                 .for_each(|it| next.report_loss(it.clone()));
         }
         let has_any_store = next.members.iter().any(|member| member.store.is_some());
-        let toll = has_any_store.then(|| self.toll_of(facts, health, &next));
-        let Some(Toll::Continued {
+        let transition = has_any_store.then(|| self.transition_to(facts, health, &next));
+        let Some(ViewTransition::Continued {
             vanished,
             after_loss,
-        }) = toll
+        }) = transition
         else {
             return next;
         };
         let mut copies = self.copies.clone();
         copies.vanish(&vanished, &next);
         let after_loss = self.may_have_served(&next, &vanished, after_loss);
-        if vanished.is_empty() || copies.stand(facts.config.backups(), &next) && !after_loss {
+        if vanished.is_empty() || copies.all_survive(facts.config.backups(), &next) && !after_loss {
             return next;
         }
         let goes_on = facts.planted.has(Defect::SurvivorsGoOn);
@@ -213,20 +221,25 @@ impl Losses {
     }
 
     /// Applies the transition to the newly installed view, and reports a possible loss.
-    pub(super) fn install(&mut self, facts: &Facts, toll: Toll, out: &mut Vec<Effect>) {
+    pub(super) fn install(
+        &mut self,
+        facts: &Facts,
+        transition: ViewTransition,
+        out: &mut Vec<Effect>,
+    ) {
         let view = &facts.view;
         let is_judged = view.tracks_losses();
-        match toll {
-            Toll::Joined => self.copies.join(view, &facts.me.id),
-            Toll::Deferred => {}
-            Toll::Restored(restored) => {
+        match transition {
+            ViewTransition::Joined => self.copies.join(view, &facts.me.id),
+            ViewTransition::Deferred => {}
+            ViewTransition::Restored(restored) => {
                 // Some actors have fewer copies if members are missing.
                 self.copies.restore(view, &restored);
                 if restored.is_lossy && !is_judged {
-                    self.tell(restored.epoch, restored.missing, out);
+                    self.add_report(restored.epoch, restored.missing, out);
                 }
             }
-            Toll::Continued {
+            ViewTransition::Continued {
                 vanished,
                 after_loss,
             } => {
@@ -241,24 +254,24 @@ impl Losses {
             self.recall(view.losses(), out);
         }
         self.handed_over.retain(|id| view.contains(id));
-        self.parted.clear();
+        self.left_in_view.clear();
     }
 
     /// Reports the losses recorded in a view or a manifest, unless this node reports them already.
-    pub(super) fn recall(&mut self, noted: &[Loss], out: &mut Vec<Effect>) {
-        for loss in noted {
+    pub(super) fn recall(&mut self, recorded: &[ReportedLoss], out: &mut Vec<Effect>) {
+        for loss in recorded {
             if !self.reports.contains(loss) {
-                self.tell(loss.0, loss.1.clone(), out);
+                self.add_report(loss.0, loss.1.clone(), out);
             }
         }
     }
 
     /// Refuses to bootstrap a cluster if an operator has yet to accept the loss of the `former`
     /// one. Returns whether it refuses.
-    pub(super) fn refuse_founding(&mut self, facts: &Facts, former: Option<Epoch>) -> bool {
+    pub(super) fn refuse_bootstrap(&mut self, facts: &Facts, former: Option<Epoch>) -> bool {
         let refuses = facts.config.on_possible_loss() == OnPossibleLoss::Refuse
             && former > self.accepted
-            && !facts.planted.has(Defect::LossUntold);
+            && !facts.planted.has(Defect::LossUnreported);
         if refuses {
             self.refusing = former;
         }
@@ -322,7 +335,7 @@ impl Losses {
     ///
     /// That is a heuristic: a leaver is also evicted if only other members suspect it. In a view
     /// that tracks losses only the proposer judges, so it must be certain.
-    fn left_well(&self, facts: &Facts, health: &Health, id: &NodeId) -> bool {
+    fn left_gracefully(&self, facts: &Facts, health: &FailureDetector, id: &NodeId) -> bool {
         let had_time = facts.synced || !facts.view.tracks_losses() && health.seems_alive(facts, id);
         self.handed_over.contains(id) || (facts.view.leaving.contains(id) && had_time)
     }
@@ -345,15 +358,15 @@ impl Losses {
         let is_judged = refuses && view.has_stores();
         if vanished.is_empty()
             || is_judged
-            || self.copies.stand(facts.config.backups(), view) && !after_loss
+            || self.copies.all_survive(facts.config.backups(), view) && !after_loss
         {
             return;
         }
-        let untold = after_loss && facts.planted.has(Defect::LossUntold);
-        if refuses && !untold {
+        let unreported = after_loss && facts.planted.has(Defect::LossUnreported);
+        if refuses && !unreported {
             self.refusing = Some(view.epoch);
         }
-        self.tell(view.epoch, self.copies.vanished().cloned().collect(), out);
+        self.add_report(view.epoch, self.copies.vanished().cloned().collect(), out);
     }
 
     /// Whether the `vanished` may have served without the members of `next`, which continue without
@@ -363,12 +376,12 @@ impl Losses {
     /// a leaver's vote for a view without this node, and a leaver reports such a vote in its
     /// farewell: see `leave.rs`.
     fn may_have_served(&self, next: &View, vanished: &[Member], after_loss: bool) -> bool {
-        let parted = self.parted.iter().filter(|id| !next.contains(id));
-        let before = next.members.len() + vanished.len() + parted.count();
+        let left_in_view = self.left_in_view.iter().filter(|id| !next.contains(id));
+        let before = next.members.len() + vanished.len() + left_in_view.count();
         after_loss && 2 * vanished.len() >= before
     }
 
-    fn tell(&mut self, epoch: Epoch, nodes: Vec<NodeId>, out: &mut Vec<Effect>) {
+    fn add_report(&mut self, epoch: Epoch, nodes: Vec<NodeId>, out: &mut Vec<Effect>) {
         if self.reports.len() == LOSSES_MAX {
             self.reports.remove(0);
         }

@@ -9,28 +9,28 @@
 use super::admission::Admission;
 use super::connect::Connects;
 use super::contacts::Contacts;
-use super::dice::Dice;
-use super::entry::Entry;
+use super::dice::Rng;
+use super::entry::JoinState;
 use super::everybody::{Bootstrap, BootstrapState};
 use super::facts::Facts;
-use super::foreign::{Clusters, Doubts};
+use super::foreign::{Clusters, ForeignPeers};
 use super::forget::Forgets;
 use super::greetings::Hellos;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::heartbeat::{Heartbeat, Pinger};
-use super::interface::Memory;
-use super::leave::Leave;
+use super::interface::MembershipRecord;
+use super::leave::PendingLeave;
 use super::loss::Losses;
 use super::news::Outvoted;
 use super::outages::Outages;
-use super::restore::{Restore, VisibleStores};
+use super::restore::{ColdStart, VisibleStores};
 use super::serving::Serving;
-use super::terms::{InForce, Timings};
-use super::turn::Turn;
+use super::terms::{EffectiveConfig, Timings};
+use super::turn::ProposerTurn;
 use super::vote::Vote;
 use super::wish::ViewPlanner;
 use crate::protocol::defect::Planted;
-use crate::protocol::disks::{Disks, StoreInfo};
+use crate::protocol::disks::{Durability, StoreInfo};
 use crate::protocol::lease::Lease;
 use crate::protocol::types::{ClusterConfig, ClusterId, Member, Millis, OnPossibleLoss};
 use crate::protocol::view::View;
@@ -47,15 +47,15 @@ mod views;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
     facts: Facts,
-    dice: Dice,
+    rng: Rng,
 
-    health: Health,
+    health: FailureDetector,
     heartbeat: Heartbeat,
     lease: Lease,
     serving: Serving,
 
     planner: ViewPlanner,
-    turn: Turn,
+    turn: ProposerTurn,
     vote: Vote,
     outvoted: Option<Outvoted>,
     /// Set while this node writes its last checkpoint after its eviction.
@@ -65,16 +65,16 @@ pub struct Members {
 
     contacts: Contacts,
     hellos: Hellos,
-    doubts: Doubts,
+    foreign_peers: ForeignPeers,
     bootstrap_state: BootstrapState,
-    entry: Entry,
+    entry: JoinState,
     admission: Admission,
 
     connects: Connects,
     forgets: Forgets,
-    leave: Option<Leave>,
-    disks: Disks,
-    restore: Restore,
+    leave: Option<PendingLeave>,
+    disks: Durability,
+    restore: ColdStart,
     /// Whether this node has sent its farewell. It handles no input after that.
     stopped: bool,
 }
@@ -112,7 +112,7 @@ impl Members {
     /// Sets what this node knows at startup, from its configuration and the membership record of
     /// its previous process.
     #[must_use]
-    pub fn with_memory(mut self, memory: &Memory) -> Self {
+    pub fn with_memory(mut self, memory: &MembershipRecord) -> Self {
         self.contacts.recall(self.facts.now, memory);
         self
     }
@@ -125,15 +125,15 @@ impl Members {
         (facts.me.store, facts.me.knows_outages) = (Some(store.id), true);
         facts.view = View::alone(facts.view.cluster, facts.me.clone());
         self.contacts.recall_manifest(facts.now, store.manifest());
-        self.disks = Disks::new(Some(store), facts.planted);
+        self.disks = Durability::new(Some(store), facts.planted);
         self.update_has_records();
         self
     }
 
     /// Sets the timeout for a missing store when the other stores have all the data.
     #[must_use]
-    pub fn with_patience(mut self, patience: Millis) -> Self {
-        self.restore.limits_mut().patience = Some(patience);
+    pub fn with_store_timeout(mut self, timeout: Millis) -> Self {
+        self.restore.limits_mut().store_timeout = Some(timeout);
         self
     }
 
@@ -150,7 +150,7 @@ impl Members {
     pub fn with_on_possible_loss(mut self, on_possible_loss: OnPossibleLoss) -> Self {
         let facts = &mut self.facts;
         facts.me.cluster_config.on_possible_loss = on_possible_loss;
-        facts.config = InForce::new(facts.config.started(), facts.me.cluster_config);
+        facts.config = EffectiveConfig::new(facts.config.started(), facts.me.cluster_config);
         facts.view = View::alone(facts.view.cluster, facts.me.clone());
         self
     }
@@ -185,13 +185,13 @@ impl Members {
         lease.install(Millis(0), &facts.view);
         lease.plant(facts.planted);
         Self {
-            dice: Dice::new(seed),
-            health: Health::new(&facts),
+            rng: Rng::new(seed),
+            health: FailureDetector::new(&facts),
             heartbeat: Heartbeat::default(),
             lease,
             serving: Serving::default(),
             planner: ViewPlanner::default(),
-            turn: Turn::default(),
+            turn: ProposerTurn::default(),
             vote: Vote::new(&facts),
             outvoted: None,
             evicted: None,
@@ -199,15 +199,15 @@ impl Members {
             outages: Outages::default(),
             contacts: Contacts::default(),
             hellos: Hellos::default(),
-            doubts: Doubts::default(),
+            foreign_peers: ForeignPeers::default(),
             bootstrap_state: BootstrapState::new(0),
-            entry: Entry::default(),
+            entry: JoinState::default(),
             admission: Admission::default(),
             connects: Connects::default(),
             forgets: Forgets::default(),
             leave: None,
-            disks: Disks::new(None, facts.planted),
-            restore: Restore::default(),
+            disks: Durability::new(None, facts.planted),
+            restore: ColdStart::default(),
             stopped: false,
             facts,
         }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::agreement;
-use crate::protocol::disks::{Progress, StoreInfo};
+use crate::protocol::disks::{DiskProgress, StoreInfo};
 use crate::protocol::growing::{self, NotKnown};
 use crate::protocol::load::NodeLoad;
 use crate::protocol::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
@@ -26,7 +26,7 @@ pub enum Msg {
         can_wait: bool,
         /// The sender's checkpoint progress, if any member has a disk.
         #[serde(default, skip_serializing_if = "growing::is_default")]
-        disk: Option<Box<Progress>>,
+        disk: Option<Box<DiskProgress>>,
         /// The load of the sender. The drivers add it and read it.
         #[serde(default, skip_serializing_if = "growing::is_default")]
         load: Option<Box<NodeLoad>>,
@@ -69,7 +69,7 @@ pub enum Msg {
         met: Vec<NodeId>,
     },
     /// The sender does not admit the receiver.
-    Refused(Refusal),
+    Refused(JoinRefusal),
     /// An operator has accepted all losses up to that epoch.
     LossAccepted {
         /// The epoch in which the last of these losses was detected.
@@ -100,7 +100,7 @@ pub struct Pong {
 
 /// Why a node is not admitted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Refusal {
+pub enum JoinRefusal {
     /// A live member has that name.
     NameInUse,
     /// This incarnation was evicted, or a later one of its name is known. The node must return with
@@ -115,9 +115,9 @@ pub enum Refusal {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Role {
     /// It is in no cluster, and has asked nobody to admit it.
-    Looks,
+    Looking,
     /// It has asked this leader to admit it. An incarnation asks only one node.
-    Follows(NodeId),
+    Following(NodeId),
     /// It is in a cluster.
     Member,
 }

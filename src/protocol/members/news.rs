@@ -6,7 +6,7 @@
 //! that view. A member that learns of its eviction asks for confirmation before it drops its data.
 //!
 //! [`Outvoted`] owns the one view that this node has to retransmit. The rule reads the facts, and
-//! returns a [`Verdict`].
+//! returns a [`GossipAction`].
 
 use super::facts::Facts;
 use super::interface::{Effect, send};
@@ -18,7 +18,7 @@ use crate::protocol::view::View;
 
 /// How this node reacts to a view received from another node.
 #[must_use]
-pub(super) enum Verdict {
+pub(super) enum GossipAction {
     Ignore,
     /// Reply with this node's own view, which is later.
     Correct,
@@ -31,7 +31,7 @@ pub(super) enum Verdict {
 
 /// Judges a view received from another node. `asked` is the epoch in which this node requested it,
 /// or 0. The error explains why the view is invalid.
-pub(super) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<Verdict, String> {
+pub(super) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<GossipAction, String> {
     sound::check_view(view)?;
     let (me, own) = (&facts.me.id, &facts.view);
     let admitted = view.contains(me);
@@ -39,19 +39,21 @@ pub(super) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<Verdict,
     // remaining data. So it drops its data only when a running member confirms the view.
     let confirmed = asked == own.epoch || facts.planted.has(Defect::NotAskedBack);
     Ok(match facts.role {
-        Role::Looks if admitted => {
+        Role::Looking if admitted => {
             return Err(format!(
                 "a view of epoch {} admits {me}, which has not asked to join; expected a view without it",
                 view.epoch
             ));
         }
-        Role::Follows(_) if admitted => Verdict::Install,
-        Role::Looks | Role::Follows(_) => Verdict::Ignore,
-        Role::Member if view.cluster != own.cluster || view.epoch == own.epoch => Verdict::Ignore,
-        Role::Member if view.epoch < own.epoch => Verdict::Correct,
-        Role::Member if admitted => Verdict::Install,
-        Role::Member if confirmed => Verdict::Evicted,
-        Role::Member => Verdict::AskBack,
+        Role::Following(_) if admitted => GossipAction::Install,
+        Role::Looking | Role::Following(_) => GossipAction::Ignore,
+        Role::Member if view.cluster != own.cluster || view.epoch == own.epoch => {
+            GossipAction::Ignore
+        }
+        Role::Member if view.epoch < own.epoch => GossipAction::Correct,
+        Role::Member if admitted => GossipAction::Install,
+        Role::Member if confirmed => GossipAction::Evicted,
+        Role::Member => GossipAction::AskBack,
     })
 }
 

@@ -16,10 +16,10 @@
 //!
 //! [`Outages`] owns the pending commands, and the time at which this node learnt of each outage.
 
-use super::commands::Commands;
+use super::commands::PendingCommands;
 use super::facts::Facts;
 use super::interface::{Effect, Failure, answer};
-use super::restore::Limits;
+use super::restore::RecoveryTimeouts;
 use crate::protocol::defect::Defect;
 use crate::protocol::disks::{Absence, Manifest, MemberEntry, StoreInfo};
 use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
@@ -30,7 +30,7 @@ use crate::protocol::view::View;
 /// view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Outages {
-    orders: Commands<Order>,
+    commands: PendingCommands<LossCommand>,
     /// The first epoch of each outage, and when this node learnt of it.
     seen: Vec<(Epoch, Millis)>,
     /// The last view that merged the stores, and when this node learnt of it.
@@ -39,7 +39,7 @@ pub(super) struct Outages {
 
 /// An operator's command that the next view carries out.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) enum Order {
+pub(super) enum LossCommand {
     /// End all outages and loss reports up to this epoch.
     Accept(Epoch),
     /// Stop waiting for the stores of these incarnations.
@@ -48,17 +48,23 @@ pub(super) enum Order {
 
 impl Outages {
     /// Answers the command `token` as soon as a view has carried it out.
-    pub(super) fn order(&mut self, facts: &Facts, order: Order, token: u64, out: &mut Vec<Effect>) {
-        match self.orders.is_full() {
+    pub(super) fn command(
+        &mut self,
+        facts: &Facts,
+        command: LossCommand,
+        token: u64,
+        out: &mut Vec<Effect>,
+    ) {
+        match self.commands.is_full() {
             true => out.push(answer(token, Err(Failure::Overtaken))),
-            false => self.orders.push(facts, order, token),
+            false => self.commands.push(facts, command, token),
         }
     }
 
     /// Whether a command is pending. Only this node knows of it, so no other member will propose
     /// the view.
-    pub(super) fn has_orders(&self) -> bool {
-        !self.orders.is_empty()
+    pub(super) fn has_commands(&self) -> bool {
+        !self.commands.is_empty()
     }
 
     /// Records the newly installed view, and answers the commands that it has carried out.
@@ -69,39 +75,40 @@ impl Outages {
         if let Some(restored) = view.restored().filter(|it| it.epoch != self.merged.0) {
             self.merged = (restored.epoch, now);
         }
-        let is_done = |order: &Order| {
+        let is_done = |command: &LossCommand| {
             let mut next = view.clone();
-            order.carry_out(&mut next);
+            command.carry_out(&mut next);
             next == *view
         };
-        self.orders.answer(|it| is_done(&it.about), &Ok(()), out);
+        self.commands.answer(|it| is_done(&it.about), &Ok(()), out);
     }
 
     /// Fails the commands that have timed out because the `missing` nodes do not answer.
     pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
         let failure = Err(Failure::Waits(missing));
-        self.orders.answer(|it| it.is_late(now), &failure, out);
+        self.commands.answer(|it| it.is_late(now), &failure, out);
     }
 
     /// Fails all commands, because this incarnation is ending.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
-        self.orders.answer(|_| true, &Err(Failure::Overtaken), out);
+        self.commands
+            .answer(|_| true, &Err(Failure::Overtaken), out);
     }
 
     /// The next view, if a loss or an outage changes. `is_durable`: whether all copies of the installed view are on the disks.
     pub(super) fn next_view(
         &self,
         facts: &Facts,
-        limits: Limits,
+        limits: RecoveryTimeouts,
         is_durable: bool,
     ) -> Option<View> {
         let view = &facts.view;
-        if view.waits() || view.outages().is_empty() && self.orders.is_empty() {
+        if view.waits() || view.outages().is_empty() && self.commands.is_empty() {
             return None;
         }
         let mut next = view.next(&[], None, &[]);
-        for order in self.orders.iter() {
-            order.about.carry_out(&mut next);
+        for command in self.commands.iter() {
+            command.about.carry_out(&mut next);
         }
         let has_waited = facts.now - self.merged.1 >= limits.for_one_store();
         for outage in next.outages().to_vec() {
@@ -130,7 +137,7 @@ impl Outages {
     }
 }
 
-impl Order {
+impl LossCommand {
     fn carry_out(&self, view: &mut View) {
         let Some(recovery) = &mut view.recovery else {
             return;
@@ -184,8 +191,9 @@ pub(super) fn open<'a>(
         next.members.iter().any(|it| it.store == entry.store)
             || outage.absent.iter().any(|it| it.store == entry.store)
     };
-    let can_tell = manifest.entries.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
-    outage.narrowed().filter(|_| can_tell)
+    let is_determined =
+        manifest.entries.iter().all(is_covered) && next.outages().len() < OUTAGES_MAX;
+    outage.narrowed().filter(|_| is_determined)
 }
 
 /// Whether `joiner` has a store that an outage is missing. `shown` is that store, if the joiner's

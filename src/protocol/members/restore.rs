@@ -20,7 +20,7 @@
 //! have no record of that view if their disks were full.
 //!
 //! A missing store is awaited until an operator forgets its node. If the other stores have all the
-//! data, the wait times out after [`PATIENCE`]. This applies to one missing member, or to several
+//! data, the wait times out after [`STORE_TIMEOUT`]. This applies to one missing member, or to several
 //! that are known not to be running: two running ones may have continued with a vote that a third
 //! has forgotten. With bootstrap by node count, no majority is needed once that many nodes are
 //! present: the platform has replaced the others, along with their stores. If all members of the
@@ -30,7 +30,7 @@
 //! A node that presents the store of a former member replaces that member, whatever its name is
 //! now.
 //!
-//! [`Restore`] owns the set of stores that are no longer awaited, and which incarnation had which
+//! [`ColdStart`] owns the set of stores that are no longer awaited, and which incarnation had which
 //! store. [`VisibleStores`] lists what the rule reads.
 
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ use std::collections::BTreeSet;
 use super::contacts::Contacts;
 use super::facts::Facts;
 use super::greetings::Hellos;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::messages::{Hello, Role};
 use super::sound::LINKS_MAX;
 use crate::protocol::defect::Defect;
@@ -47,12 +47,12 @@ use crate::protocol::types::{ClusterId, Millis, NodeId, NodeName, OnPossibleLoss
 use crate::protocol::view::View;
 
 /// The default timeout for a missing member when the other stores have all the data.
-const PATIENCE: Millis = Millis(60_000);
+const STORE_TIMEOUT: Millis = Millis(60_000);
 
 /// The state of a node that waits for stores. It outlives an incarnation. Each set holds at most
 /// [`LINKS_MAX`] incarnations, and ignores further ones.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Restore {
+pub(super) struct ColdStart {
     /// The incarnations whose stores are no longer awaited.
     unawaited: BTreeSet<NodeId>,
     /// Whether an operator has accepted the loss of all missing stores.
@@ -63,22 +63,22 @@ pub(super) struct Restore {
     holders: BTreeSet<(StoreId, NodeId)>,
     /// Since when a majority has been waiting for stores that are needed.
     needed_since: Option<Millis>,
-    limits: Limits,
+    limits: RecoveryTimeouts,
 }
 
 /// The timeouts for missing stores.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Limits {
-    /// The configured override of [`PATIENCE`].
-    pub(super) patience: Option<Millis>,
+pub(super) struct RecoveryTimeouts {
+    /// The configured override of [`STORE_TIMEOUT`].
+    pub(super) store_timeout: Option<Millis>,
     /// After this time, stores are given up although they are needed. None unless an operator has set it.
     pub(super) give_up_after: Option<Millis>,
 }
 
-impl Limits {
+impl RecoveryTimeouts {
     /// The timeout for a missing member when the other stores have all the data.
     pub(super) fn for_one_store(self) -> Millis {
-        self.patience.unwrap_or(PATIENCE)
+        self.store_timeout.unwrap_or(STORE_TIMEOUT)
     }
 }
 
@@ -105,7 +105,7 @@ impl<'a> VisibleStores<'a> {
             .filter_map(|(.., store)| store.manifest().mark());
         let cluster = match self.facts.role {
             Role::Member => self.facts.view.cluster,
-            Role::Looks | Role::Follows(_) => self.contacts.latest().or(marks.max())?.cluster,
+            Role::Looking | Role::Following(_) => self.contacts.latest().or(marks.max())?.cluster,
         };
         Some(self.plan_for(cluster)).filter(|plan| !plan.is_empty())
     }
@@ -145,8 +145,8 @@ impl<'a> VisibleStores<'a> {
         let mut views = self.hellos.iter().filter_map(|(_, it)| it.view.as_ref());
         match facts.role {
             Role::Member => facts.view.waits() || !facts.is_quorum(facts.living()),
-            Role::Looks => !views.any(|view| own.is_none_or(|own| own == view.cluster)),
-            Role::Follows(_) => false,
+            Role::Looking => !views.any(|view| own.is_none_or(|own| own == view.cluster)),
+            Role::Following(_) => false,
         }
     }
 
@@ -170,12 +170,12 @@ impl<'a> VisibleStores<'a> {
     }
 }
 
-impl Restore {
-    pub(super) fn limits(&self) -> Limits {
+impl ColdStart {
+    pub(super) fn limits(&self) -> RecoveryTimeouts {
         self.limits
     }
 
-    pub(super) fn limits_mut(&mut self) -> &mut Limits {
+    pub(super) fn limits_mut(&mut self) -> &mut RecoveryTimeouts {
         &mut self.limits
     }
 
@@ -235,7 +235,7 @@ impl Restore {
     }
 
     /// The restored view, once the installed view awaits no further store.
-    pub(super) fn next_view(&self, stores: VisibleStores<'_>, dice: u64) -> Option<View> {
+    pub(super) fn next_view(&self, stores: VisibleStores<'_>, random: u64) -> Option<View> {
         let Facts {
             me, view, planted, ..
         } = stores.facts;
@@ -250,7 +250,7 @@ impl Restore {
         if (waits || refuses || is_outdated) && !self.is_accepted {
             return None;
         }
-        let epoch = plan.last_epoch().max(view.epoch).after_stop(dice, &me.id);
+        let epoch = plan.last_epoch().max(view.epoch).after_stop(random, &me.id);
         let mut next = plan.restore(view, epoch);
         if let Some(recovery) = next.recovery.as_mut().filter(|_| self.is_accepted) {
             recovery.outages.clear();
@@ -317,7 +317,11 @@ impl Restore {
 
     /// The incarnations whose stores a newcomer has under another name. They count as ended, unless
     /// this node still hears them.
-    pub(super) fn replaced(&mut self, stores: VisibleStores<'_>, health: &Health) -> Vec<NodeId> {
+    pub(super) fn replaced(
+        &mut self,
+        stores: VisibleStores<'_>,
+        health: &FailureDetector,
+    ) -> Vec<NodeId> {
         let facts = stores.facts;
         let shown = stores.shown().filter(|(_, it, _)| it.role != Role::Member);
         let own = stores.own.filter(|_| facts.role != Role::Member);

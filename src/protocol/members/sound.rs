@@ -8,7 +8,7 @@
 use super::messages::Hello;
 use crate::protocol::agreement;
 use crate::protocol::disks::StoreInfo;
-use crate::protocol::outage::{Loss, OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking};
+use crate::protocol::outage::{OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking, ReportedLoss};
 use crate::protocol::ring::INCARNATION_MAX;
 use crate::protocol::types::{Epoch, NodeId};
 use crate::protocol::view::{LOSSES_MAX, View};
@@ -22,7 +22,7 @@ pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
 /// The greatest incarnation that is accepted. Request ids have enough bits for it
 /// (`ring/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so headroom
 /// must remain above it.
-pub(super) const INCARNATION_MAX: u64 = INCARNATION_MAX / 2;
+pub(super) const ACCEPTED_INCARNATION_MAX: u64 = INCARNATION_MAX / 2;
 
 /// Views from this epoch on are refused: no correct cluster reaches it.
 pub(super) const EPOCH_MAX: u64 = 1 << 48;
@@ -103,7 +103,7 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
 
 /// Checks the losses and outages of a view or a manifest of `epoch`. They must be bounded, since a
 /// member keeps them and consults them for each key.
-fn check_losses(epoch: Epoch, losses: &[Loss], outages: &[Outage]) -> Result<(), String> {
+fn check_losses(epoch: Epoch, losses: &[ReportedLoss], outages: &[Outage]) -> Result<(), String> {
     let is_valid = |outage: &Outage| {
         let is_small = |it: &Ranking| it.members.len() <= VIEW_MAX && it.backups < VIEW_MAX as u64;
         outage.since <= epoch
@@ -162,7 +162,7 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
 pub(super) fn check_hello(hello: &Hello) -> Result<(), String> {
     let store = hello.store.as_deref();
     let entries = store.map_or(&[][..], |store| &store.manifest().entries);
-    let last = store.map(|store| store.manifest().epoch.max(store.found.generation));
+    let last = store.map(|store| store.manifest().epoch.max(store.summary.generation));
     if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
         let most = EPOCH_MAX / 2 - 1;
         return Err(format!(
@@ -205,9 +205,9 @@ pub(super) fn check_join(from: &NodeId, joiner: &NodeId) -> Result<(), String> {
 }
 
 fn check_incarnation(message: &str, id: &NodeId) -> Result<(), String> {
-    if id.incarnation > INCARNATION_MAX {
+    if id.incarnation > ACCEPTED_INCARNATION_MAX {
         return Err(format!(
-            "{message} names {id}; expected an incarnation of at most {INCARNATION_MAX}"
+            "{message} names {id}; expected an incarnation of at most {ACCEPTED_INCARNATION_MAX}"
         ));
     }
     Ok(())

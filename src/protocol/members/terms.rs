@@ -10,7 +10,7 @@
 //!
 //! Rule: **Cluster config** (views).
 //!
-//! [`InForce`] owns the settings that this node applies. It touches nothing else.
+//! [`EffectiveConfig`] owns the settings that this node applies. It touches nothing else.
 
 use serde::{Deserialize, Serialize};
 
@@ -51,14 +51,14 @@ impl Default for Timings {
 
 /// The settings that this node applies.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct InForce {
+pub(super) struct EffectiveConfig {
     started: Timings,
     timings: Timings,
     backups: usize,
     on_possible_loss: OnPossibleLoss,
 }
 
-impl InForce {
+impl EffectiveConfig {
     /// The settings of a node that is in no cluster, which uses its `own` config.
     pub(super) fn new(started: Timings, own: ClusterConfig) -> Self {
         Self {
@@ -87,12 +87,12 @@ impl InForce {
         self.on_possible_loss
     }
 
-    /// Applies the cluster config of the newly installed view. `same_line`: whether it belongs to
+    /// Applies the cluster config of the newly installed view. `same_cluster`: whether it belongs to
     /// the same cluster as the previous view.
     pub(super) fn install(
         &mut self,
         view: &View,
-        same_line: bool,
+        same_cluster: bool,
         own: ClusterConfig,
         planted: Planted,
     ) {
@@ -114,7 +114,7 @@ impl InForce {
         };
         self.on_possible_loss = cluster_config.on_possible_loss;
         let backups = cluster_config.backups as usize;
-        self.backups = match same_line {
+        self.backups = match same_cluster {
             true => self.backups.min(backups),
             false => backups,
         };

@@ -92,7 +92,7 @@ pub(crate) fn mark(cluster: u64, epoch: u64) -> Mark {
 /// The node a, which has just restarted, and remembers a cluster of itself and b.
 pub(crate) fn back(planted: impl Into<Planted>) -> Alone {
     let mut a = Alone::listed(0, planted);
-    let memory = Memory {
+    let memory = MembershipRecord {
         latest: Some(mark(OURS, 5)),
         known: vec![member(0, 1), member(1, 1)],
     };

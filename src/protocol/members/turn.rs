@@ -9,10 +9,10 @@
 //!   rival last seen ─▶ + retry ─┘               propose           try again
 //! ```
 //!
-//! [`Turn`] owns these times. It reads the facts and the agreement, draws the jitter from the RNG,
+//! [`ProposerTurn`] owns these times. It reads the facts and the agreement, draws the jitter from the RNG,
 //! and returns a [`Move`].
 
-use super::dice::Dice;
+use super::dice::Rng;
 use super::facts::Facts;
 use super::wish::DesiredView;
 use crate::protocol::agreement::{self, Agreement};
@@ -31,16 +31,16 @@ pub(super) enum Move {
 
 /// The times that decide when this node proposes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Turn {
+pub(super) struct ProposerTurn {
     /// Since when this node has wanted a view change.
-    wishing_since: Option<Millis>,
+    desired_since: Option<Millis>,
     /// When the last Prepare or Accept of another proposer arrived.
     rival_seen: Option<Millis>,
     /// When this node retries its own proposal.
     retry_at: Millis,
 }
 
-impl Turn {
+impl ProposerTurn {
     /// The move that is due, given this node's desired view.
     #[must_use]
     pub(super) fn next_move(
@@ -48,14 +48,14 @@ impl Turn {
         facts: &Facts,
         agreement: &Agreement,
         desired: Option<DesiredView>,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> Option<Move> {
         let Some(desired) = desired else {
-            self.wishing_since = None;
+            self.desired_since = None;
             return (!agreement.voted()).then_some(Move::Abandon);
         };
         let (now, retry) = (facts.now, facts.timings().retry);
-        let since = *self.wishing_since.get_or_insert(now);
+        let since = *self.desired_since.get_or_insert(now);
         let (due, next) = if !agreement.proposing() {
             // A rival gets time to finish. Then the others take turns by rank.
             let start = self.rival_seen.map_or(since, |at| since.max(at + retry));
@@ -72,7 +72,7 @@ impl Turn {
         if now < due {
             return None;
         }
-        self.retry_at = now + retry + Millis(dice.below(retry.0 * 2 / 3 + 1));
+        self.retry_at = now + retry + Millis(rng.below(retry.0 * 2 / 3 + 1));
         Some(next)
     }
 
@@ -88,11 +88,11 @@ impl Turn {
 
     /// Resets the times for a new view, in which nobody has proposed yet.
     pub(super) fn install(&mut self) {
-        (self.wishing_since, self.rival_seen) = (None, None);
+        (self.desired_since, self.rival_seen) = (None, None);
     }
 
-    pub(super) fn is_wishing(&self) -> bool {
-        self.wishing_since.is_some()
+    pub(super) fn wants_change(&self) -> bool {
+        self.desired_since.is_some()
     }
 }
 

@@ -9,10 +9,10 @@
 //! [`ViewPlanner`] owns the state that this choice needs within one view. It reads the facts, the
 //! failure detector, and the [`Needs`] of the other rules.
 
-use super::dice::Dice;
+use super::dice::Rng;
 use super::facts::Facts;
 use super::greetings::Hellos;
-use super::health::Health;
+use super::health::FailureDetector;
 use super::terms;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, OnPossibleLoss};
 use crate::protocol::view::View;
@@ -41,7 +41,7 @@ pub(super) struct Needs<'a> {
     pub(super) recovered: Option<View>,
     /// Whether an operator's command on this node asks for `recovered`, so that no other member
     /// will propose it.
-    pub(super) is_ordered: bool,
+    pub(super) is_commanded: bool,
 }
 
 /// The events in the installed view that affect the choice of the next one.
@@ -65,7 +65,7 @@ impl ViewPlanner {
     pub(super) fn choose(
         &mut self,
         facts: &Facts,
-        health: &Health,
+        health: &FailureDetector,
         needs: &Needs,
     ) -> Option<DesiredView> {
         let view = &facts.view;
@@ -97,7 +97,7 @@ impl ViewPlanner {
         } else if needs.restored.is_some() {
             in_turn(needs.restored.clone()?)
         } else if let Some(view) = needs.recovered.clone() {
-            let rank = if needs.is_ordered { 0 } else { rank };
+            let rank = if needs.is_commanded { 0 } else { rank };
             Some(DesiredView { view, rank })
         } else if needs.leaves {
             at_once(view.next(&[], None, std::slice::from_ref(&facts.me.id)))
@@ -134,11 +134,11 @@ impl ViewPlanner {
 
 /// The epoch in which the survivors continue without a majority. It is later than any that the dead
 /// can have decided.
-pub(super) fn epoch_after_loss(facts: &Facts, hellos: &Hellos, dice: &Dice) -> Epoch {
+pub(super) fn epoch_after_loss(facts: &Facts, hellos: &Hellos, rng: &Rng) -> Epoch {
     let heard = hellos.iter().filter_map(|(_, hello)| hello.latest);
     let ours = heard.filter(|latest| latest.cluster == facts.view.cluster);
     let latest = ours.fold(facts.view.epoch, |epoch, mark| epoch.max(mark.epoch));
-    latest.after_loss(dice.seed())
+    latest.after_loss(rng.seed())
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protocol::site::Site;
-use crate::protocol::types::{ClusterId, Kind, Member};
+use crate::protocol::types::{ActorKind, ClusterId, Member};
 
 const BUDGET: u64 = 1_000_000;
 
@@ -30,19 +30,19 @@ fn view(members: usize) -> View {
 }
 
 /// The ledger of the first of these members.
-fn ledger(usages: &[Usage]) -> Ledger {
-    let mut ledger = Ledger::default();
+fn ledger(usages: &[Usage]) -> MemoryLedger {
+    let mut ledger = MemoryLedger::default();
     ledger.install(&id(0), &view(usages.len()));
     for (number, usage) in usages.iter().enumerate().skip(1) {
-        ledger.hear(&id(number), *usage);
+        ledger.on_report(&id(number), *usage);
     }
     ledger.sample(usages[0]);
     ledger
 }
 
 /// A key that has a record on `member`, or has none, as `is_there` selects.
-fn key(ledger: &Ledger, member: usize, is_there: bool) -> Key {
-    let mut keys = (0..).map(|it: u32| Key::new(Kind(1), it.to_string()));
+fn key(ledger: &MemoryLedger, member: usize, is_there: bool) -> Key {
+    let mut keys = (0..).map(|it: u32| Key::new(ActorKind(1), it.to_string()));
     let is_it = |key: &Key| ledger.placement.is_top(key, 1, &id(member)) == is_there;
     keys.find(is_it).expect("there are many keys")
 }
@@ -66,10 +66,10 @@ fn a_report_gives_one_credit_however_often_it_is_heard() {
         Ok(()),
         "the last write overdraws"
     );
-    ledger.hear(&id(1), usage(200_000));
+    ledger.on_report(&id(1), usage(200_000));
     assert_eq!(ledger.admit(&key, 1), Err(NoRoom::NoCredit));
     let sample = 2;
-    ledger.hear(
+    ledger.on_report(
         &id(1),
         Usage {
             sample,
@@ -92,7 +92,7 @@ fn active_actors_make_way_for_states() {
         active: 400_000,
         ..usage(850_000)
     };
-    assert!(crowded.is_short() && !crowded.is_full());
+    assert!(crowded.is_under_pressure() && !crowded.is_full());
     assert_eq!(crowded.active_max(), 250_000);
     assert_eq!(
         usage(900_000).active_max(),
@@ -128,7 +128,7 @@ fn growth_during_a_failover_does_not_take_the_room_that_was_reserved_for_it() {
     };
     let mut ledger = ledger(&[reserving; 3]);
     ledger.install(&id(0), &view(2));
-    ledger.hear(
+    ledger.on_report(
         &id(1),
         Usage {
             sample: 2,

@@ -8,7 +8,7 @@
 //! any other, so that no late duplicate of a failed request is executed.
 //!
 //! A request that changed nothing, and whose client gave no id, makes no version. Only the running
-//! actor remembers it, and hands it over in its [`LastWords`]. The keepers do not need it: if the
+//! actor remembers it, and hands it over in its [`FinalSnapshot`]. The keepers do not need it: if the
 //! owner is lost, the requesting node retransmits the request, and ignores the answer to the first
 //! attempt. For the same reason, a long reply to such a request is not remembered at all.
 //!
@@ -20,9 +20,11 @@ use smol_str::SmolStr;
 use super::super::blob::{self, Blob, Raw};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
-use super::super::growing::Later;
-use super::super::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, Known, is_long};
-use super::super::snapshot::{self, BACKUP_BYTES_MAX, Content, Snapshot, SnapshotRef, Timer};
+use super::super::growing::UnknownFields;
+use super::super::ring::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
+use super::super::snapshot::{
+    self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
+};
 use super::requests;
 use super::schedule::{Schedule, TimerChange, TimerOutcome};
 
@@ -38,13 +40,13 @@ pub struct Backup {
     /// Only an actor with a state has timers.
     timers: Schedule,
     /// Unknown fields that a node of a later release has written beside the state.
-    later: Later,
+    later: UnknownFields,
     /// The outcome of the first timer, if the current request fires it.
     fired: Option<TimerOutcome>,
     /// The version, as the shard will count it.
     ver: u64,
     /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
-    is_ahead: bool,
+    has_unversioned_requests: bool,
     /// How many replies the dedup window keeps.
     dedup_len: u8,
     planted: Planted,
@@ -52,7 +54,7 @@ pub struct Backup {
 
 /// The change that a request made to the state.
 #[derive(Debug)]
-pub enum Change {
+pub enum StateChange {
     /// The state is unchanged.
     None,
     /// This is the new state.
@@ -67,7 +69,7 @@ pub enum Retry {
     /// The request got this reply.
     Replied(Blob),
     /// The request was executed, and its reply is evicted.
-    CarriedOut,
+    Executed,
     /// The request failed, and the reason is evicted.
     Failed,
     /// The request may have been executed.
@@ -76,12 +78,12 @@ pub enum Retry {
 
 /// How a request failed.
 #[derive(Debug)]
-pub enum Failure {
+pub enum FailureKind {
     /// A retry gets the same failure.
     Final,
     /// A transient failure: the handler could not reach another actor. A client's retry is
     /// executed. If a timer made the request, it fires again.
-    Passing,
+    Transient,
     /// The cluster has no memory for the change. A client's retry is executed, and a timer stays
     /// due, however long that takes.
     NoRoom,
@@ -92,7 +94,7 @@ pub enum Failure {
 /// The final snapshot of an actor that is about to stop. It includes the requests that made no
 /// version.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct LastWords {
+pub struct FinalSnapshot {
     pub(super) ver: u64,
     pub(super) data: Blob,
 }
@@ -113,9 +115,9 @@ impl Backup {
             data => Snapshot::decode(data)?,
         };
         let (timer, state) = match content {
-            Content::Nothing => (None, None),
-            Content::State(state) => (None, Some(state)),
-            Content::Timed(timer, state) => (Some(timer), Some(state)),
+            SnapshotContent::Nothing => (None, None),
+            SnapshotContent::State(state) => (None, Some(state)),
+            SnapshotContent::Timed(timer, state) => (Some(timer), Some(state)),
         };
         Ok(Self {
             dedup,
@@ -124,7 +126,7 @@ impl Backup {
             later,
             fired: None,
             ver,
-            is_ahead: false,
+            has_unversioned_requests: false,
             dedup_len: DEDUP_WINDOW_LEN as u8,
             planted: Planted::NONE,
         })
@@ -139,12 +141,12 @@ impl Backup {
     }
 
     /// By how many bytes the state and the timers would grow with this change.
-    pub fn growth(&self, change: &Change, timers: &[TimerChange]) -> usize {
+    pub fn growth(&self, change: &StateChange, timers: &[TimerChange]) -> usize {
         let before = self.state.as_ref().map_or(0, |state| state.len());
         let after = match change {
-            Change::None => before,
-            Change::State(state) => state.len(),
-            Change::Deleted => return 0,
+            StateChange::None => before,
+            StateChange::State(state) => state.len(),
+            StateChange::Deleted => return 0,
         };
         // A timer that has fired makes room for the state. The time does not affect the size.
         let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
@@ -176,7 +178,7 @@ impl Backup {
 
     /// Deduplicates a request: returns what is known of an earlier attempt, or None if the handler
     /// must run.
-    pub fn of_retry(&self, request: &Request) -> Option<Retry> {
+    pub fn deduplicate(&self, request: &Request) -> Option<Retry> {
         let ids = request.ids();
         // A transient failure is remembered only under the id from the node.
         let of_node = || ids.id.and(ids.once).map(|_| Ids { once: None, ..ids });
@@ -184,7 +186,7 @@ impl Backup {
     }
 
     /// The timers, the next one first.
-    pub fn timers(&self) -> &[Timer] {
+    pub fn timers(&self) -> &[StoredTimer] {
         self.timers.all()
     }
 
@@ -197,7 +199,7 @@ impl Backup {
     }
 
     /// The timer that a request fires, unless it has already fired.
-    pub fn due_timer(&mut self, request: &Request) -> Option<&Timer> {
+    pub fn due_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
         let call = request
             .quarantined()
             .map_or(request.call(), |(_, call)| call);
@@ -228,7 +230,7 @@ impl Backup {
             .and_then(|(_, call)| requests::time_of(call));
         // A late duplicate must not end the next timer. Only a home of release 0.2.2 sends no exact
         // time.
-        let is_blamed = |timer: &&Timer| Some(timer.due) == blamed || request.made_ms == 0;
+        let is_blamed = |timer: &&StoredTimer| Some(timer.due) == blamed || request.made_ms == 0;
         self.fired = self
             .due_timer(request)
             .filter(is_blamed)
@@ -252,7 +254,7 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        change: Change,
+        change: StateChange,
         timers: Vec<TimerChange>,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
@@ -261,12 +263,12 @@ impl Backup {
 
     /// Remembers a request that changed nothing, without making a version for the id of its client.
     pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
-        if self.dedup.is_aging() {
-            self.dedup.pass(now_ms());
+        if self.dedup.has_expiring_ids() {
+            self.dedup.advance_clock(now_ms());
         }
         self.dedup
             .remember(request.ids(), reply, self.dedup_len.into());
-        self.is_ahead = true;
+        self.has_unversioned_requests = true;
     }
 
     /// By how many bytes this reply would grow the dedup window, where it may evict others. This
@@ -286,22 +288,22 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        failure: Failure,
+        failure: FailureKind,
         now_ms: impl Fn() -> u64,
     ) -> Option<Blob> {
-        let ends = matches!(failure, Failure::Crash);
+        let ends = matches!(failure, FailureKind::Crash);
         let mut request = request.clone();
-        if let Failure::Passing = failure {
+        if let FailureKind::Transient = failure {
             // The client may retry, but no duplicate of this attempt may be executed.
             request.once = false;
             self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
-        } else if let Failure::NoRoom = failure {
+        } else if let FailureKind::NoRoom = failure {
             // No version is made, since a keeper may have no room even for that.
             (request.once, self.fired) = (false, None);
-        } else if self.planted.has(Defect::FailureEndsRounds) {
+        } else if self.planted.has(Defect::FailureEndsRepeats) {
             self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
         }
-        let written = self.record(&request, reply, Change::None, Vec::new(), ends, now_ms);
+        let written = self.record(&request, reply, StateChange::None, Vec::new(), ends, now_ms);
         self.fired = None;
         written.ok().flatten()
     }
@@ -309,25 +311,26 @@ impl Backup {
     /// The final snapshot, if the shard needs one before the actor stops: some requests made no
     /// version, or some ids may have expired. A passivated actor may never be called again, and
     /// must not keep expired ids for ever.
-    pub fn last_words(&self, now_ms: impl Fn() -> u64) -> Option<LastWords> {
-        let data = if self.dedup.is_aging() {
+    pub fn final_snapshot(&self, now_ms: impl Fn() -> u64) -> Option<FinalSnapshot> {
+        let data = if self.dedup.has_expiring_ids() {
             let mut dedup = self.dedup.clone();
-            dedup.pass(now_ms());
+            dedup.advance_clock(now_ms());
             self.encode(&dedup)
         } else {
-            self.is_ahead.then(|| self.encode(&self.dedup))?
+            self.has_unversioned_requests
+                .then(|| self.encode(&self.dedup))?
         };
         let (ver, data) = (self.ver, data.ok()?);
-        Some(LastWords { ver, data })
+        Some(FinalSnapshot { ver, data })
     }
 
     fn known(&self, ids: Ids) -> Option<Retry> {
-        match self.dedup.judge(ids, self.planted) {
-            Known::New => None,
-            Known::Replied(reply) => Some(Retry::Replied(reply.into())),
-            Known::Forgotten => Some(match self.dedup.has_failed(ids) {
+        match self.dedup.lookup(ids, self.planted) {
+            DedupResult::New => None,
+            DedupResult::Replied(reply) => Some(Retry::Replied(reply.into())),
+            DedupResult::Forgotten => Some(match self.dedup.has_failed(ids) {
                 Some(true) => Retry::Failed,
-                Some(false) => Retry::CarriedOut,
+                Some(false) => Retry::Executed,
                 None => Retry::Unknown,
             }),
         }
@@ -339,7 +342,7 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        change: Change,
+        change: StateChange,
         timers: Vec<TimerChange>,
         end: bool,
         now_ms: impl Fn() -> u64,
@@ -353,17 +356,17 @@ impl Backup {
             schedule = (next != self.timers).then_some(next);
         }
         let is_timed_anew = schedule.is_some();
-        let is_read = matches!(change, Change::None) && !request.once && !is_timed_anew;
+        let is_read = matches!(change, StateChange::None) && !request.once && !is_timed_anew;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
-        let has_update = is_remembered || is_timed_anew || end && self.is_ahead;
-        let (state, lasts) = match change {
-            Change::None if !has_update => {
+        let has_update = is_remembered || is_timed_anew || end && self.has_unversioned_requests;
+        let (state, makes_version) = match change {
+            StateChange::None if !has_update => {
                 self.fired = None;
                 return Ok(None);
             }
-            Change::None => (self.state.clone(), request.once || is_timed_anew || end),
-            Change::State(state) => (Some(state), true),
-            Change::Deleted => (None, true),
+            StateChange::None => (self.state.clone(), request.once || is_timed_anew || end),
+            StateChange::State(state) => (Some(state), true),
+            StateChange::Deleted => (None, true),
         };
         let of_state = state.as_ref().map_or(0, |state| state.len());
         let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
@@ -371,8 +374,8 @@ impl Backup {
         let of_dedup = self.dedup.weight_with(of_reply);
         let len = of_state + of_timers + of_dedup + self.later.len();
         blob::check_length(len, BACKUP_BYTES_MAX)?;
-        if self.dedup.is_aging() {
-            self.dedup.pass(now_ms());
+        if self.dedup.has_expiring_ids() {
+            self.dedup.advance_clock(now_ms());
         }
         if is_remembered {
             self.dedup
@@ -385,8 +388,8 @@ impl Backup {
             self.timers = schedule;
         }
         self.state = state;
-        self.is_ahead = !lasts;
-        if !lasts {
+        self.has_unversioned_requests = !makes_version;
+        if !makes_version {
             return Ok(None);
         }
         self.ver += 1;
@@ -398,11 +401,11 @@ impl Backup {
     /// Serializes the backup with this dedup window.
     fn encode(&self, dedup: &DedupWindow) -> Result<Blob, String> {
         let content = match (&self.state, self.timers.unnamed()) {
-            (None, _) => Content::Nothing,
-            (Some(state), None) => Content::State(Raw(state)),
-            (Some(state), Some(timer)) => Content::Timed(timer.clone(), Raw(state)),
+            (None, _) => SnapshotContent::Nothing,
+            (Some(state), None) => SnapshotContent::State(Raw(state)),
+            (Some(state), Some(timer)) => SnapshotContent::Timed(timer.clone(), Raw(state)),
         };
-        let named: Vec<&Timer> = self.timers.named().collect();
+        let named: Vec<&StoredTimer> = self.timers.named().collect();
         SnapshotRef {
             content,
             dedup,
@@ -425,7 +428,7 @@ mod tests {
     /// Commits a request with this client id, which changes the state.
     fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
         let request = call::of_encoded(RequestId(id), b"");
-        let change = Change::State(Blob::from(&id.to_le_bytes()));
+        let change = StateChange::State(Blob::from(&id.to_le_bytes()));
         let written = backup.write(&request, reply, change, Vec::new(), clock::now_ms);
         assert!(written.is_ok_and(|data| data.is_some()));
         request
@@ -445,31 +448,34 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_whose_reply_is_forgotten_hears_how_the_call_ended() {
+    fn a_retry_whose_reply_is_evicted_learns_how_the_call_ended() {
         let (backup, first) = called_often();
-        let known = first.map(|request| backup.of_retry(&request));
-        assert_eq!(known, [Some(Retry::CarriedOut), Some(Retry::Failed)]);
+        let known = first.map(|request| backup.deduplicate(&request));
+        assert_eq!(known, [Some(Retry::Executed), Some(Retry::Failed)]);
     }
 
     #[test]
     fn client_ids_expire_also_when_an_actor_is_passivated() {
         let (mut backup, [request, _]) = called_often();
         // As if the latest call had been long ago.
-        backup.dedup.pass(1);
-        let LastWords { data, ver } = backup
-            .last_words(clock::now_ms)
+        backup.dedup.advance_clock(1);
+        let FinalSnapshot { data, ver } = backup
+            .final_snapshot(clock::now_ms)
             .expect("there is something to forget");
-        let mut rested = Backup::read(&data, ver).expect("it is whole");
-        assert_eq!((ver, rested.dedup.is_aging()), (99, false));
+        let mut passivated = Backup::read(&data, ver).expect("it is whole");
+        assert_eq!((ver, passivated.dedup.has_expiring_ids()), (99, false));
         let mut active = backup.dedup.clone();
-        assert!(active.is_aging());
-        active.pass(clock::now_ms());
-        assert_eq!(active, rested.dedup);
+        assert!(active.has_expiring_ids());
+        active.advance_clock(clock::now_ms());
+        assert_eq!(active, passivated.dedup);
         // The entries stay, and only they identify a retry now.
-        let known = rested.dedup.judge(request.ids(), Planted::NONE);
-        assert_eq!(known, Known::New);
-        commit(&mut rested, 100, b"");
-        assert!(rested.dedup.is_aging(), "the 33rd reply from the end");
+        let known = passivated.dedup.lookup(request.ids(), Planted::NONE);
+        assert_eq!(known, DedupResult::New);
+        commit(&mut passivated, 100, b"");
+        assert!(
+            passivated.dedup.has_expiring_ids(),
+            "the 33rd reply from the end"
+        );
     }
 
     #[test]
@@ -482,7 +488,13 @@ mod tests {
         let before = backup.dedup.clone();
         let mut read = |len| {
             let reply = vec![0; len];
-            let written = backup.write(&request, &reply, Change::None, Vec::new(), clock::now_ms);
+            let written = backup.write(
+                &request,
+                &reply,
+                StateChange::None,
+                Vec::new(),
+                clock::now_ms,
+            );
             assert_eq!(written, Ok(None));
             backup.dedup == before
         };
@@ -507,12 +519,12 @@ mod tests {
             };
             // These requests come from the clients of another node.
             request.id = (n % 4 < 2).then(|| issuer.issue());
-            let timer = Timer::new(n as u64, 1, Blob::EMPTY);
+            let timer = StoredTimer::new(n as u64, 1, Blob::EMPTY);
             let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);
             let written = backup.write(
                 &request,
                 b"reply",
-                Change::State(state),
+                StateChange::State(state),
                 timer,
                 clock::now_ms,
             );
@@ -535,7 +547,13 @@ mod tests {
         let written = backup.encode(&backup.dedup).expect("it has room");
         assert!(written.ends_with(b"more fields"));
         let request = call::without_id(b"");
-        let deleted = backup.write(&request, b"", Change::Deleted, Vec::new(), clock::now_ms);
+        let deleted = backup.write(
+            &request,
+            b"",
+            StateChange::Deleted,
+            Vec::new(),
+            clock::now_ms,
+        );
         let written = deleted.expect("it has room").expect("it has changed");
         assert!(!written.ends_with(b"more fields"));
     }
@@ -543,30 +561,33 @@ mod tests {
     #[test]
     fn an_owner_whose_clock_is_behind_sets_the_next_round_by_the_clock_of_the_home() {
         let (mut backup, hour) = (Backup::read(&[], 0).expect("it is new"), 3_600_000);
-        let timer = Timer {
+        let timer = StoredTimer {
             name: "rounds".into(),
             every: 500,
-            ..Timer::new(hour, 500, Blob::EMPTY)
+            ..StoredTimer::new(hour, 500, Blob::EMPTY)
         };
-        let (state, timers) = (Change::State(Blob::EMPTY), vec![TimerChange::Set(timer)]);
+        let (state, timers) = (
+            StateChange::State(Blob::EMPTY),
+            vec![TimerChange::Set(timer)],
+        );
         backup
             .write(&call::without_id(b""), b"", state, timers, || 0)
             .expect("it has room");
         let request = requests::timer(hour, hour + 30);
         backup.due_timer(&request);
         backup.end_timer();
-        backup.fail(&request, b"", Failure::Final, || 530);
+        backup.fail(&request, b"", FailureKind::Final, || 530);
         assert_eq!(backup.timers()[0].due, hour + 500);
     }
 
     #[test]
     fn a_timer_that_ends_makes_room_for_the_state() {
         let mut backup = Backup::read(&[], 0).expect("it is new");
-        let timers = vec![TimerChange::Set(Timer::new(500, 500, Blob::EMPTY))];
-        let state = Change::State(Blob::EMPTY);
+        let timers = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
+        let state = StateChange::State(Blob::EMPTY);
         let written = backup.write(&call::without_id(b""), b"", state, timers, || 0);
         assert!(written.is_ok());
-        let grown = Change::State(Blob::from(b"more"));
+        let grown = StateChange::State(Blob::from(b"more"));
         assert_eq!(backup.growth(&grown, &[]), 4);
         backup.due_timer(&requests::timer(500, 500));
         backup.end_timer();
@@ -577,8 +598,14 @@ mod tests {
     fn a_deleted_server_still_knows_what_clients_asked() {
         let (mut backup, first) = called_often();
         let request = call::without_id(b"");
-        let deleted = backup.write(&request, b"", Change::Deleted, Vec::new(), clock::now_ms);
+        let deleted = backup.write(
+            &request,
+            b"",
+            StateChange::Deleted,
+            Vec::new(),
+            clock::now_ms,
+        );
         assert!(deleted.is_ok_and(|data| data.is_some()));
-        assert!(first.iter().all(|it| backup.of_retry(it).is_some()));
+        assert!(first.iter().all(|it| backup.deduplicate(it).is_some()));
     }
 }

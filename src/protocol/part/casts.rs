@@ -56,7 +56,7 @@ impl Casts {
             let place = last.map_or(0, |last| last + 1);
             self.waiting.insert((key, place), unbacked);
         } else {
-            effects.push_back(unbacked.in_vain().unwrap_or(Effect::CastsDropped(key)));
+            effects.push_back(unbacked.failure().unwrap_or(Effect::CastsDropped(key)));
         }
     }
 
@@ -91,7 +91,7 @@ impl Casts {
 
     /// Drops all casts, and fails the waiting handlers.
     pub(super) fn abandon(self, effects: &mut VecDeque<Effect>) {
-        effects.extend(self.waiting.values().filter_map(Unbacked::in_vain));
+        effects.extend(self.waiting.values().filter_map(Unbacked::failure));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -138,7 +138,7 @@ impl Unbacked {
         effects: &mut VecDeque<Effect>,
     ) -> bool {
         let Some(acked) = engine.backed_up(key, self.gen_) else {
-            effects.extend(self.in_vain());
+            effects.extend(self.failure());
             return true;
         };
         let is_backed_up = acked >= self.ver || engine.planted().has(Defect::CastBeforeBackup);
@@ -150,7 +150,7 @@ impl Unbacked {
         may_leave
     }
 
-    fn in_vain(&self) -> Option<Effect> {
+    fn failure(&self) -> Option<Effect> {
         self.handler.map(|token| Effect::NotBackedUp { token })
     }
 }

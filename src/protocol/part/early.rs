@@ -11,7 +11,7 @@ use super::super::blob::{Blob, VALUE_BYTES_MAX};
 use super::super::engine::{Copied, Msg, REQUEST_BYTES};
 use super::super::growing::NotKnown;
 use super::super::types::{ClusterId, Epoch, Key, NodeId};
-use super::frame::{Arrived, Head, Read};
+use super::frame::{FrameHead, FrameMessage, ShardFrame};
 
 /// The most frames that are buffered.
 const FRAMES_MAX: usize = 16;
@@ -21,21 +21,21 @@ const BYTES_MAX: usize = 2 * VALUE_BYTES_MAX;
 
 /// The frames that wait for a view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Early(Vec<EarlyFrame>);
+pub(super) struct EarlyFrames(Vec<EarlyFrame>);
 
 /// A frame that waits for a view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct EarlyFrame {
     from: NodeId,
     cluster: ClusterId,
-    head: Head,
-    messages: Vec<Owned>,
+    head: FrameHead,
+    messages: Vec<OwnedMessage>,
     bytes: usize,
 }
 
-/// A [`Read`] that borrows nothing.
+/// A [`FrameMessage`] that borrows nothing.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Owned {
+enum OwnedMessage {
     Copy {
         key: Key,
         is_hold: bool,
@@ -50,14 +50,14 @@ enum Owned {
     },
 }
 
-impl Early {
+impl EarlyFrames {
     /// Buffers a frame if there is room.
     ///
     /// # Errors
     /// A message cannot be deserialized. The whole frame is dropped.
     pub(super) fn keep<'a, E>(
         &mut self,
-        frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+        frame: ShardFrame<'_, impl IntoIterator<Item = Result<FrameMessage<'a>, E>>>,
     ) -> Result<(), E> {
         if self.0.len() == FRAMES_MAX {
             return Ok(());
@@ -65,7 +65,7 @@ impl Early {
         let room = BYTES_MAX - self.0.iter().map(|frame| frame.bytes).sum::<usize>();
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for read in frame.messages {
-            let message = Owned::of(read?);
+            let message = OwnedMessage::of(read?);
             bytes += message.weight();
             if bytes > room {
                 return Ok(());
@@ -76,8 +76,8 @@ impl Early {
             from: frame.from.clone(),
             cluster: frame.cluster,
             // We have sent no frame in that cluster, so its members have none to acknowledge.
-            head: Head {
-                taken: None,
+            head: FrameHead {
+                ack: None,
                 ..frame.head
             },
             messages,
@@ -96,8 +96,8 @@ impl EarlyFrame {
     /// The frame, as if it had just arrived.
     pub(super) fn arrived(
         &self,
-    ) -> Arrived<'_, impl Iterator<Item = Result<Read<'_>, Infallible>>> {
-        Arrived {
+    ) -> ShardFrame<'_, impl Iterator<Item = Result<FrameMessage<'_>, Infallible>>> {
+        ShardFrame {
             from: &self.from,
             cluster: self.cluster,
             head: self.head.clone(),
@@ -106,22 +106,22 @@ impl EarlyFrame {
     }
 }
 
-impl Owned {
-    fn of(read: Read<'_>) -> Self {
+impl OwnedMessage {
+    fn of(read: FrameMessage<'_>) -> Self {
         match read {
-            Read::Copy(key, copied) => Self::Copy {
+            FrameMessage::Copy(key, copied) => Self::Copy {
                 key: key.to_key(),
                 is_hold: copied.is_hold,
                 gen_: copied.gen_,
                 ver: copied.ver,
                 data: copied.data.into(),
             },
-            Read::Other(msg) => Self::Other(msg),
-            Read::NotKnown { what, is_copy } => Self::NotKnown { what, is_copy },
+            FrameMessage::Other(msg) => Self::Other(msg),
+            FrameMessage::NotKnown { what, is_copy } => Self::NotKnown { what, is_copy },
         }
     }
 
-    fn read(&self) -> Read<'_> {
+    fn read(&self) -> FrameMessage<'_> {
         match *self {
             Self::Copy {
                 ref key,
@@ -129,7 +129,7 @@ impl Owned {
                 gen_,
                 ver,
                 ref data,
-            } => Read::Copy(
+            } => FrameMessage::Copy(
                 key.borrowed(),
                 Copied {
                     is_hold,
@@ -138,8 +138,8 @@ impl Owned {
                     data,
                 },
             ),
-            Self::Other(ref msg) => Read::Other(msg.clone()),
-            Self::NotKnown { what, is_copy } => Read::NotKnown { what, is_copy },
+            Self::Other(ref msg) => FrameMessage::Other(msg.clone()),
+            Self::NotKnown { what, is_copy } => FrameMessage::NotKnown { what, is_copy },
         }
     }
 
@@ -188,17 +188,17 @@ mod tests {
                 ver: 1,
                 data: vec![7; len].into(),
             };
-            let mut early = Early::default();
+            let mut early = EarlyFrames::default();
             for _ in 0..=FRAMES_MAX {
-                let Ok(()) = early.keep::<Infallible>(Arrived {
+                let Ok(()) = early.keep::<Infallible>(ShardFrame {
                     from: &member("a@h").id,
                     cluster: ClusterId(1),
-                    head: Head {
+                    head: FrameHead {
                         epoch: Epoch(1),
                         number: 1,
-                        taken: None,
+                        ack: None,
                     },
-                    messages: [Ok(Read::from(&put))],
+                    messages: [Ok(FrameMessage::from(&put))],
                 });
             }
             assert_eq!(early.take().len(), kept);

@@ -1,7 +1,7 @@
 //! The effects of a shard: the actions that its driver must perform.
 
 use super::super::blob::Blob;
-use super::super::engine::{Answer, Located, Page, Progress, Request};
+use super::super::engine::{BarrierProgress, CallAnswer, Located, Page, Request};
 use super::super::types::{Epoch, Key, NodeId};
 
 /// A fire-and-forget call.
@@ -28,7 +28,7 @@ pub enum Deadline {
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Effect {
     /// Answer a client.
-    Answer { token: u64, answer: Answer },
+    Answer { token: u64, answer: CallAnswer },
     /// Report the location of an actor to a client. None: the actor does not exist.
     Found { token: u64, found: Option<Located> },
     /// Give a client the next page of keys.
@@ -69,13 +69,13 @@ pub enum Effect {
     NotBackedUp { token: u64 },
 
     /// Stop waiting for this peer to acknowledge our last frame, which has timed out.
-    GaveUp(NodeId),
+    FrameTimedOut(NodeId),
     /// Send the installed view to this peer, which is in an older epoch.
     ShowView(NodeId),
     /// Ask this peer for its view, which is of a later epoch.
     WantView(NodeId),
     /// Report the progress of this epoch's barrier to the membership.
-    Progress(Epoch, Progress),
+    Progress(Epoch, BarrierProgress),
     /// Ask the membership for the view after this epoch, with the same members, so that tombstones
     /// can be dropped.
     Renew(Epoch),

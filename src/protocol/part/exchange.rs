@@ -12,13 +12,13 @@ use super::super::engine::{Engine, Msg};
 use super::super::types::{Key, NodeId};
 use super::super::view::View;
 use super::effect::Effect;
-use super::frame::{FrameWriter, Head};
+use super::frame::{FrameHead, FrameWriter};
 use super::outbox::Outbox;
 use super::pace;
 
 /// What a shard must know about the links to its peers. The shards of a node share these links, and
 /// their frames are sent in groups.
-pub trait Links {
+pub trait FrameLinks {
     /// Whether the link can take one more frame.
     fn has_room(&mut self, _peer: &NodeId) -> bool {
         true
@@ -39,14 +39,14 @@ pub trait Links {
 #[derive(Debug)]
 pub struct OpenLinks;
 
-impl Links for OpenLinks {}
+impl FrameLinks for OpenLinks {}
 
 /// The outboxes of a shard, one for each peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Exchange {
     /// Sorted by peer. A list, since there are few peers.
     outboxes: Vec<(NodeId, Outbox)>,
-    cursor: Cursor,
+    cursor: OutboxCursor,
     /// Whether a tick has passed since all frames were sent. No frame waits longer than that for
     /// the frames of other shards.
     is_overdue: bool,
@@ -54,7 +54,7 @@ pub(super) struct Exchange {
 
 /// The outbox that filled the last frame. The search for the next frame begins there.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Cursor {
+struct OutboxCursor {
     at: usize,
     /// Whether the link let this outbox ask for an acknowledgement. That also holds for its next
     /// frame, since answers may have filled the last one.
@@ -64,7 +64,7 @@ struct Cursor {
 impl Exchange {
     /// The outbox of this peer, which is created if there is none.
     pub(super) fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
-        self.cursor = Cursor::default();
+        self.cursor = OutboxCursor::default();
         let at = self.outboxes.iter().position(|(id, _)| id == peer);
         let at = at.unwrap_or_else(|| {
             let at = self.outboxes.partition_point(|(id, _)| id < peer);
@@ -78,9 +78,9 @@ impl Exchange {
     pub(super) fn next_frame(
         &mut self,
         engine: &Engine,
-        links: &mut impl Links,
+        links: &mut impl FrameLinks,
         frame: &mut impl FrameWriter,
-    ) -> Option<(&NodeId, Head)> {
+    ) -> Option<(&NodeId, FrameHead)> {
         let mut last = std::mem::take(&mut self.cursor);
         for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(last.at) {
             let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
@@ -90,7 +90,7 @@ impl Exchange {
                 && links.has_room(peer)
                 && let Some(head) = outbox.fill(peer, engine, may_ask, frame)
             {
-                self.cursor = Cursor { at, may_ask };
+                self.cursor = OutboxCursor { at, may_ask };
                 return Some((peer, head));
             }
             if was_expected {
@@ -103,10 +103,10 @@ impl Exchange {
 
     /// Counts a tick, and times out the frames that were not acknowledged in time.
     pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
-        (self.cursor, self.is_overdue) = (Cursor::default(), true);
+        (self.cursor, self.is_overdue) = (OutboxCursor::default(), true);
         for (peer, outbox) in &mut self.outboxes {
             if outbox.tick() {
-                effects.push_back(Effect::GaveUp(peer.clone()));
+                effects.push_back(Effect::FrameTimedOut(peer.clone()));
             }
         }
     }
@@ -130,7 +130,7 @@ impl Exchange {
 
     /// Backpressure on repair: whether the outbox of every peer can take more repair copies.
     pub(super) fn has_room_for_repair(&self) -> bool {
-        let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.heals() < pace::AHEAD_MAX;
+        let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.repairs() < pace::AHEAD_MAX;
         self.outboxes.iter().all(has_room)
     }
 
@@ -144,7 +144,7 @@ impl Exchange {
 
     /// Forgets the peers that are not in this view.
     pub(super) fn keep_members(&mut self, view: &View) {
-        self.cursor = Cursor::default();
+        self.cursor = OutboxCursor::default();
         self.outboxes.retain(|(peer, _)| view.contains(peer));
     }
 
@@ -166,7 +166,7 @@ impl Exchange {
     /// For models: applies `forget` to each outbox, and drops the outboxes that then equal a new
     /// one.
     pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
-        self.cursor = Cursor::default();
+        self.cursor = OutboxCursor::default();
         self.outboxes.retain_mut(|(_, outbox)| {
             forget(outbox);
             *outbox != Outbox::default()
@@ -176,16 +176,16 @@ impl Exchange {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::engine::Answer;
+    use super::super::super::engine::CallAnswer;
     use super::super::frame::FRAME_BYTES;
     use super::super::tests::{Pair, member};
     use super::*;
-    use crate::wire::Frame;
+    use crate::wire::FrameBuffer;
 
     /// A link that lets a shard ask for an acknowledgement once, or never.
     struct Once(bool);
 
-    impl Links for Once {
+    impl FrameLinks for Once {
         fn may_ask(&mut self, _: &NodeId) -> bool {
             std::mem::take(&mut self.0)
         }
@@ -196,7 +196,7 @@ mod tests {
         let next = || {
             Some(
                 pair.owner
-                    .next_frame(&mut link, &mut Frame::default())?
+                    .next_frame(&mut link, &mut FrameBuffer::default())?
                     .1
                     .number
                     > 0,
@@ -218,7 +218,7 @@ mod tests {
     fn a_shard_keeps_its_place_if_answers_fill_its_first_frame() {
         let mut pair = Pair::new();
         pair.change();
-        let answer = Answer::Reply(vec![7; FRAME_BYTES].into());
+        let answer = CallAnswer::Reply(vec![7; FRAME_BYTES].into());
         pair.owner
             .out
             .send(&member("b@h").id, Msg::Reply { token: 1, answer });

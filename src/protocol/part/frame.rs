@@ -10,32 +10,32 @@ pub const FRAME_BYTES: usize = 256 * 1024;
 
 /// A frame received from a peer.
 #[derive(Debug)]
-pub struct Arrived<'a, M> {
+pub struct ShardFrame<'a, M> {
     /// The sender.
     pub from: &'a NodeId,
     /// The sender's cluster.
     pub cluster: ClusterId,
     /// The header.
-    pub head: Head,
-    /// The messages, each as a [`Read`] or as its deserialization error.
+    pub head: FrameHead,
+    /// The messages, each as a [`FrameMessage`] or as its deserialization error.
     pub messages: M,
 }
 
 /// The header of a frame.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Head {
-    /// The epoch of the messages, and of the acknowledgement in `taken`.
+pub struct FrameHead {
+    /// The epoch of the messages, and of the acknowledgement in `ack`.
     pub epoch: Epoch,
     /// The frame's sequence number if its sender waits for an acknowledgement, and 0 otherwise. No
     /// two frames to the same incarnation of a node have the same number.
     pub number: u64,
     /// The acknowledgement of a frame that the receiver sent.
-    pub taken: Option<Taken>,
+    pub ack: Option<FrameAck>,
 }
 
 /// A message of a frame. Puts and Holds are frequent, and borrow from the frame.
 #[derive(Debug)]
-pub enum Read<'a> {
+pub enum FrameMessage<'a> {
     /// A [`Msg::Put`], or a [`Msg::Hold`].
     Copy(KeyRef<'a>, Copied<'a>),
     /// Any other message.
@@ -49,7 +49,7 @@ pub enum Read<'a> {
     },
 }
 
-impl<'a> From<&'a Msg> for Read<'a> {
+impl<'a> From<&'a Msg> for FrameMessage<'a> {
     /// The message as its receiver reads it from a frame.
     fn from(msg: &'a Msg) -> Self {
         let (Msg::Put {
@@ -77,7 +77,7 @@ impl<'a> From<&'a Msg> for Read<'a> {
     }
 }
 
-impl Read<'_> {
+impl FrameMessage<'_> {
     /// The key that the message is about. None if it is not about a single key.
     pub fn key(&self) -> Option<KeyRef<'_>> {
         match self {
@@ -128,17 +128,17 @@ impl FrameWriter for Vec<Msg> {
 
 /// The acknowledgement of a frame.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Taken {
+pub struct FrameAck {
     /// The number of the frame.
     pub number: u64,
     /// Which of the frame's Puts and Holds the receiver keeps. So a few bytes acknowledge many
     /// copies.
-    pub copies: Copies,
+    pub copies: KeptCopies,
 }
 
 /// Which Puts and Holds of a frame the receiver keeps.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Copies {
+pub enum KeptCopies {
     /// No copy counts: the receiver is in another epoch, or cannot read the frame.
     Void,
     /// The receiver keeps all copies, with these exceptions.

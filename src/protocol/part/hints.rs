@@ -65,10 +65,10 @@ impl Hints {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::Kind;
+    use crate::protocol::types::ActorKind;
 
     fn key(n: usize) -> Key {
-        Key::new(Kind(1), n.to_string())
+        Key::new(ActorKind(1), n.to_string())
     }
 
     #[test]

@@ -6,9 +6,9 @@
 
 use super::super::blob::Blob;
 use super::super::engine::{Ran, RecoveredRecords, Request, Room, Selection};
-use super::super::types::{ClusterId, Epoch, Key, Kind, NodeId};
+use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId};
 use super::super::view::View;
-use super::backup::LastWords;
+use super::backup::FinalSnapshot;
 use super::effect::Cast;
 
 /// The view in which the node has a lease right now, if any. The lease counts only while the shard
@@ -52,7 +52,7 @@ pub enum Input {
     /// A client asks for the next keys of an actor type whose hashes are `from` or greater.
     List {
         token: u64,
-        kind: Kind,
+        kind: ActorKind,
         from: u64,
         selection: Box<Selection>,
     },
@@ -90,10 +90,10 @@ pub enum Input {
         ver: u64,
     },
     /// An actor is about to be killed, and hands over its final snapshot.
-    LastWords {
+    FinalSnapshot {
         key: Key,
         gen_: Epoch,
-        words: LastWords,
+        snapshot: FinalSnapshot,
     },
     /// An actor has stopped. With `again`, a `Restart` follows. Otherwise the next request starts
     /// the actor.
@@ -104,7 +104,7 @@ pub enum Input {
     Passivate {
         key: Key,
         gen_: Epoch,
-        words: Option<LastWords>,
+        snapshot: Option<FinalSnapshot>,
     },
     /// An actor should move to the member `to`. The shard defers its requests, and the next `Passivate` that succeeds completes the move.
     Move { key: Key, gen_: Epoch, to: NodeId },
@@ -141,7 +141,7 @@ pub enum Input {
     /// The node is about to leave. The shard accepts no new external requests.
     Quiesce,
     /// A full shutdown begins. The shard fires no more timers; they fire after the next start.
-    Mute,
+    StopTimers,
 
     /// [`TICK_MS`](super::TICK_MS) have passed. `now_ms` is the Unix time, for the timers of
     /// actors.

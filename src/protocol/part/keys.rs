@@ -7,7 +7,7 @@ use crate::protocol::types::{Key, KeyRef};
 
 /// Keys in arrival order, each at most once.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Keys {
+pub(super) struct KeyQueue {
     /// May still contain removed keys (lazy deletion).
     order: VecDeque<Key>,
     /// The hashes of the queued keys. Of two keys with the same hash, only one is queued. The other
@@ -15,7 +15,7 @@ pub(super) struct Keys {
     queued: Index<()>,
 }
 
-impl Keys {
+impl KeyQueue {
     pub(super) fn push(&mut self, key: &Key) {
         if !self.contains(key) {
             self.queued.insert(key.hash(), ());

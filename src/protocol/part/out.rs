@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::super::engine::{self, Answer, Effects, Msg};
+use super::super::engine::{self, CallAnswer, Effects, Msg};
 use super::super::types::{Key, NodeId};
 use super::effect::Effect;
 use super::exchange::Exchange;
@@ -22,7 +22,7 @@ pub(super) struct Out {
     /// The effects queued for the driver.
     pub(super) effects: VecDeque<Effect>,
     /// The answers to clients, by token. They are frequent, and much smaller than an effect.
-    answers: VecDeque<(u64, Answer)>,
+    answers: VecDeque<(u64, CallAnswer)>,
     /// The other effects of the engine's current step.
     of_engine: VecDeque<engine::Effect>,
     /// The most bytes of answers that are queued for one peer.
@@ -75,7 +75,7 @@ impl Effects for Out {
         }
     }
 
-    fn answer(&mut self, token: u64, answer: Answer) {
+    fn answer(&mut self, token: u64, answer: CallAnswer) {
         match token < OWN_TOKENS {
             true => self.answers.push_back((token, answer)),
             false => self.push(engine::Effect::Answer { token, answer }),

@@ -9,12 +9,12 @@ use std::collections::{BTreeSet, VecDeque};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::{Bases, Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
-use super::frame::{Copies, FrameWriter, Head, Taken};
-use super::keys::Keys;
-use super::pace::Pace;
+use super::frame::{FrameAck, FrameHead, FrameWriter, KeptCopies};
+use super::keys::KeyQueue;
+use super::pace::RepairBudget;
 
 /// The acknowledgement timeout of a frame, in ticks. After it, the next frame no longer waits.
-const WAITED_MAX: u32 = 20;
+const ACK_TIMEOUT_TICKS: u32 = 20;
 
 /// The most unacknowledged frames that are tracked per peer: one in flight, and earlier ones that
 /// timed out. Beyond that, both sides forget the oldest.
@@ -23,21 +23,21 @@ const FRAMES_MAX: usize = 4;
 /// Identifies a queued request, for deduplication: while it is queued, a second one with the same
 /// identity is not needed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-enum Ask {
+enum RequestKey {
     Claim(Key),
     Forward(u64),
     Locate(u64),
-    Inquire(Key),
+    RecoverKey(Key),
 }
 
-impl Ask {
+impl RequestKey {
     fn of(msg: &Msg) -> Option<Self> {
         match msg {
             Msg::Claim { key, .. } => Some(Self::Claim(key.clone())),
             // A first attempt is never a duplicate.
             Msg::Forward { token, request, .. } if request.again => Some(Self::Forward(*token)),
             Msg::Locate { token, .. } => Some(Self::Locate(*token)),
-            Msg::Inquire { key } => Some(Self::Inquire(key.clone())),
+            Msg::RecoverKey { key } => Some(Self::RecoverKey(key.clone())),
             _ => None,
         }
     }
@@ -48,7 +48,7 @@ pub(super) type Sent = (Key, (bool, Epoch, u64));
 
 /// A frame that the peer has not acknowledged yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Flight {
+struct UnackedFrame {
     number: u64,
     /// The frame's copies, in order.
     copies: Vec<Sent>,
@@ -62,9 +62,9 @@ pub(super) struct Outbox {
     /// The last sequence number given to a frame.
     number: u64,
     /// The acknowledgements that we owe for frames received from the peer.
-    taken: VecDeque<Taken>,
+    acks_owed: VecDeque<FrameAck>,
     /// Our unacknowledged frames, oldest first. The last one is in flight, unless it has timed out.
-    flights: VecDeque<Flight>,
+    unacked: VecDeque<UnackedFrame>,
     /// Whether the peer has acknowledged our frame, and this shard has not sent another since.
     /// Other shards may be waiting for this shard.
     expected: bool,
@@ -73,11 +73,11 @@ pub(super) struct Outbox {
     answers_bytes: usize,
     requests: VecDeque<Msg>,
     /// The identities of the messages in `requests`, so that none is queued twice.
-    asked: BTreeSet<Ask>,
+    asked: BTreeSet<RequestKey>,
     /// Keys whose latest state the peer must get, with clients waiting for that.
-    puts: Keys,
+    puts: KeyQueue,
     /// Keys whose latest state the peer must get, with no client waiting: the repair copies.
-    heals: Keys,
+    repairs: KeyQueue,
     bases: Bases,
 }
 
@@ -91,7 +91,7 @@ impl Outbox {
                 self.answers_bytes += bytes;
                 self.answers.push_back(msg);
             }
-        } else if Ask::of(&msg).is_none_or(|ask| self.asked.insert(ask)) {
+        } else if RequestKey::of(&msg).is_none_or(|ask| self.asked.insert(ask)) {
             self.requests.push_back(msg);
         }
     }
@@ -99,10 +99,10 @@ impl Outbox {
     /// Queues a key whose latest state the peer must get. `awaited`: a client waits for that.
     pub(super) fn copy(&mut self, key: &Key, awaited: bool) {
         if awaited {
-            self.heals.remove(key);
+            self.repairs.remove(key);
             self.puts.push(key);
         } else if !self.puts.contains(key) {
-            self.heals.push(key);
+            self.repairs.push(key);
         }
     }
 
@@ -112,17 +112,17 @@ impl Outbox {
     }
 
     /// How many repair copies are queued.
-    pub(super) fn heals(&self) -> usize {
-        self.heals.len()
+    pub(super) fn repairs(&self) -> usize {
+        self.repairs.len()
     }
 
     /// Records that a frame with these copies was sent, and awaits its acknowledgement.
     fn sent(&mut self, number: u64, copies: Vec<Sent>) {
-        if self.flights.len() == FRAMES_MAX {
-            self.flights.pop_front();
+        if self.unacked.len() == FRAMES_MAX {
+            self.unacked.pop_front();
         }
         let waited = 0;
-        self.flights.push_back(Flight {
+        self.unacked.push_back(UnackedFrame {
             number,
             copies,
             waited,
@@ -131,8 +131,8 @@ impl Outbox {
 
     /// Whether the next frame with requests or copies must wait for the last one.
     fn is_in_flight(&self) -> bool {
-        let last = self.flights.back();
-        last.is_some_and(|flight| flight.waited < WAITED_MAX)
+        let last = self.unacked.back();
+        last.is_some_and(|flight| flight.waited < ACK_TIMEOUT_TICKS)
     }
 
     /// Whether other shards may be waiting for this shard to send a frame or pass. The caller must
@@ -145,9 +145,10 @@ impl Outbox {
     /// acknowledgement that arrives after the timeout still counts, since the peer has the copies.
     pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<Sent> {
         self.expected = true;
-        let is_it = |flight: &Flight| flight.number == number || planted.has(Defect::AnyFrame);
-        let at = self.flights.iter().position(is_it);
-        let flight = at.and_then(|at| self.flights.remove(at));
+        let is_it =
+            |flight: &UnackedFrame| flight.number == number || planted.has(Defect::AnyFrame);
+        let at = self.unacked.iter().position(is_it);
+        let flight = at.and_then(|at| self.unacked.remove(at));
         flight.map(|flight| flight.copies).unwrap_or_default()
     }
 
@@ -171,25 +172,25 @@ impl Outbox {
     }
 
     /// Records that we received a frame from the peer, and must acknowledge it.
-    pub(super) fn owe_ack(&mut self, taken: Taken) {
-        if self.taken.len() == FRAMES_MAX {
-            self.taken.pop_front();
+    pub(super) fn owe_ack(&mut self, ack: FrameAck) {
+        if self.acks_owed.len() == FRAMES_MAX {
+            self.acks_owed.pop_front();
         }
-        self.taken.push_back(taken);
+        self.acks_owed.push_back(ack);
     }
 
     /// Counts a tick. Returns whether the frame in flight times out now, as when the peer dropped
     /// it for lack of our view. Also frees the memory of queues that were long and are empty now.
     pub(super) fn tick(&mut self) -> bool {
         let was_in_flight = self.is_in_flight();
-        if was_in_flight && let Some(flight) = self.flights.back_mut() {
+        if was_in_flight && let Some(flight) = self.unacked.back_mut() {
             flight.waited += 1;
         }
         if !self.is_waiting() && self.answers.is_empty() {
             *self = Self {
                 number: self.number,
-                taken: std::mem::take(&mut self.taken),
-                flights: std::mem::take(&mut self.flights),
+                acks_owed: std::mem::take(&mut self.acks_owed),
+                unacked: std::mem::take(&mut self.unacked),
                 bases: std::mem::take(&mut self.bases),
                 expected: self.expected,
                 ..Self::default()
@@ -210,24 +211,24 @@ impl Outbox {
     /// Clears the queues after a view change, which voids the copies in earlier frames. The engine
     /// retransmits the messages that are still needed.
     pub(super) fn clear(&mut self) {
-        for taken in &mut self.taken {
-            taken.copies = Copies::Void;
+        for ack in &mut self.acks_owed {
+            ack.copies = KeptCopies::Void;
         }
-        for flight in &mut self.flights {
+        for flight in &mut self.unacked {
             flight.copies.clear();
         }
         self.answers.clear();
         self.answers_bytes = 0;
         self.requests.clear();
         self.asked.clear();
-        self.puts = Keys::default();
-        self.heals = Keys::default();
+        self.puts = KeyQueue::default();
+        self.repairs = KeyQueue::default();
         self.bases = Bases::default();
     }
 
     /// Whether there is something to send now. With `may_ask`, this includes messages that the peer must acknowledge.
     pub(super) fn is_ready(&self, may_ask: bool) -> bool {
-        !self.taken.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
+        !self.acks_owed.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
     }
 
     /// Whether requests or copies are queued, and no frame is in flight.
@@ -237,7 +238,7 @@ impl Outbox {
 
     /// Whether requests or copies are queued.
     fn is_waiting(&self) -> bool {
-        !self.requests.is_empty() || !self.puts.is_empty() || !self.heals.is_empty()
+        !self.requests.is_empty() || !self.puts.is_empty() || !self.repairs.is_empty()
     }
 
     /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there is nothing to send.
@@ -247,7 +248,7 @@ impl Outbox {
         engine: &Engine,
         may_ask: bool,
         frame: &mut impl FrameWriter,
-    ) -> Option<Head> {
+    ) -> Option<FrameHead> {
         while !frame.is_full()
             && let Some(answer) = self.next_answer()
         {
@@ -263,11 +264,11 @@ impl Outbox {
                 self.sent(number, copies);
             }
         }
-        let taken = self.taken.pop_front();
-        (!frame.is_empty() || taken.is_some()).then(|| Head {
+        let ack = self.acks_owed.pop_front();
+        (!frame.is_empty() || ack.is_some()).then(|| FrameHead {
             epoch: engine.epoch(),
             number,
-            taken,
+            ack,
         })
     }
 
@@ -304,14 +305,15 @@ impl Outbox {
         }
         let repair_start = frame.len();
         let is_asked = engine.held_bytes() > 0;
-        let hurries = !engine.view().leaving.is_empty();
-        let Pace { count, bytes } = Pace::beside(awaited, repair_start - begun, is_asked, hurries);
+        let is_urgent = !engine.view().leaving.is_empty();
+        let RepairBudget { count, bytes } =
+            RepairBudget::beside(awaited, repair_start - begun, is_asked, is_urgent);
         for number in 0..count {
             if number % PREFETCHED == 0 {
-                let ahead = self.heals.ahead();
+                let ahead = self.repairs.ahead();
                 engine.prefetch(ahead.take(PREFETCHED.min(count - number)));
             }
-            let Some(key) = self.heals.pop() else { break };
+            let Some(key) = self.repairs.pop() else { break };
             copy(frame, key);
             if frame.len() - repair_start >= bytes {
                 break;
@@ -330,7 +332,7 @@ impl Outbox {
     /// The next request to send.
     fn next_request(&mut self) -> Option<Msg> {
         let msg = self.requests.pop_front()?;
-        if let Some(ask) = Ask::of(&msg) {
+        if let Some(ask) = RequestKey::of(&msg) {
             self.asked.remove(&ask);
         }
         Some(msg)
@@ -346,14 +348,14 @@ impl Outbox {
 
     /// Counts ticks until the frame in flight times out. Returns whether there was one.
     pub(super) fn give_up(&mut self) -> bool {
-        (0..WAITED_MAX).any(|_| self.tick())
+        (0..ACK_TIMEOUT_TICKS).any(|_| self.tick())
     }
 
     /// Forgets the frames that were sent, and the priorities of the queued copies.
     pub(super) fn forget_frames(&mut self) {
         self.number = 0;
-        self.flights.clear();
-        while let Some(key) = self.heals.pop() {
+        self.unacked.clear();
+        while let Some(key) = self.repairs.pop() {
             self.puts.push(&key);
         }
     }
@@ -362,11 +364,11 @@ impl Outbox {
 #[cfg(test)]
 mod tests {
     use super::super::super::engine::Request;
-    use super::super::super::types::{Kind, RequestId};
+    use super::super::super::types::{ActorKind, RequestId};
     use super::*;
 
     fn put(name: &str) -> Sent {
-        (Key::new(Kind(1), name), (false, Epoch(1), 1))
+        (Key::new(ActorKind(1), name), (false, Epoch(1), 1))
     }
 
     fn acked(outbox: &mut Outbox, number: u64) -> Vec<Sent> {
@@ -377,7 +379,7 @@ mod tests {
     fn a_frame_that_was_given_up_counts_when_its_acknowledgement_comes() {
         let mut outbox = Outbox::default();
         outbox.sent(1, vec![put("a")]);
-        assert!((1..WAITED_MAX).all(|_| !outbox.tick()));
+        assert!((1..ACK_TIMEOUT_TICKS).all(|_| !outbox.tick()));
         assert!(outbox.is_in_flight());
         assert!(outbox.tick());
         assert!(!outbox.is_in_flight() && !outbox.tick());
@@ -400,8 +402,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_client_waits_for_goes_before_what_heals() {
-        let key = |name: &str| Key::new(Kind(1), name);
+    fn what_a_client_waits_for_goes_before_repair_copies() {
+        let key = |name: &str| Key::new(ActorKind(1), name);
         let mut outbox = Outbox::default();
         for name in ["a", "b", "c"] {
             outbox.copy(&key(name), false);
@@ -410,7 +412,7 @@ mod tests {
         outbox.copy(&key("b"), false);
         outbox.copy(&key("d"), true);
         let put = |outbox: &mut Outbox| outbox.puts.pop();
-        let repair = |outbox: &mut Outbox| outbox.heals.pop();
+        let repair = |outbox: &mut Outbox| outbox.repairs.pop();
         assert_eq!(put(&mut outbox), Some(key("b")));
         assert_eq!(repair(&mut outbox), Some(key("a")));
         assert_eq!(put(&mut outbox), Some(key("d")));
@@ -423,7 +425,7 @@ mod tests {
     fn a_request_that_is_tried_again_while_it_waits_is_queued_once_more_and_not_oftener() {
         let mut outbox = Outbox::default();
         let forward = |again| Msg::Forward {
-            key: Key::new(Kind(1), "a"),
+            key: Key::new(ActorKind(1), "a"),
             token: 7,
             request: Request {
                 id: Some(RequestId(1)),
@@ -446,7 +448,7 @@ mod tests {
     #[test]
     fn a_queue_that_was_long_gives_its_memory_back_when_nothing_waits() {
         let mut outbox = Outbox::default();
-        let key = |number: usize| Key::new(Kind(1), number.to_string());
+        let key = |number: usize| Key::new(ActorKind(1), number.to_string());
         (0..1_000).for_each(|number| outbox.copy(&key(number), true));
         outbox.tick();
         assert!(!outbox.puts.is_empty());
@@ -461,12 +463,15 @@ mod tests {
     fn what_was_sent_or_taken_in_under_another_view_counts_for_nothing() {
         let mut outbox = Outbox::default();
         outbox.sent(1, vec![put("a")]);
-        let copies = Copies::Kept { except: Vec::new() };
-        outbox.owe_ack(Taken { number: 7, copies });
+        let copies = KeptCopies::Kept { except: Vec::new() };
+        outbox.owe_ack(FrameAck { number: 7, copies });
         outbox.clear();
         assert_eq!(acked(&mut outbox, 1), []);
         assert!(!outbox.is_in_flight());
-        let copies = Copies::Void;
-        assert_eq!(outbox.taken.pop_front(), Some(Taken { number: 7, copies }));
+        let copies = KeptCopies::Void;
+        assert_eq!(
+            outbox.acks_owed.pop_front(),
+            Some(FrameAck { number: 7, copies })
+        );
     }
 }

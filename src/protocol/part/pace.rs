@@ -10,41 +10,41 @@ use super::frame::FRAME_BYTES;
 
 /// How many more repair copies than awaited messages go into a frame, since there may be few
 /// awaited messages.
-const BESIDE: usize = 12;
+const EXTRA_COPIES: usize = 12;
 
 /// The batch size of repair copies while no client waits for the shard.
-const ALONE: usize = 32;
+const IDLE_COPIES: usize = 32;
 
 /// While a node leaves, the two batch sizes above grow by this factor. The node waits for the
 /// copies and may have only seconds, and on a busy machine each frame waits for its turn.
-const HURRY: usize = 8;
+const LEAVE_FACTOR: usize = 8;
 
 /// Every frame has room for this many bytes of repair copies.
 const BYTES_MIN: usize = 32 * 1024;
 
 /// Backpressure: when this many repair copies (one frame) are queued for one peer, the shard looks
 /// for no more. The copies must still be in the CPU cache when they are sent.
-pub(super) const AHEAD_MAX: usize = ALONE;
+pub(super) const AHEAD_MAX: usize = IDLE_COPIES;
 
 /// The budget of repair copies for one frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Pace {
+pub(super) struct RepairBudget {
     /// At most this many copies.
     pub(super) count: usize,
     /// No further copy after this many bytes.
     pub(super) bytes: usize,
 }
 
-impl Pace {
+impl RepairBudget {
     /// The budget of a frame that has `awaited` messages, of `bytes` bytes, that clients wait for.
-    /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame. `hurries`:
+    /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame. `is_urgent`:
     /// a leaving node waits for the copies.
-    pub(super) fn beside(awaited: usize, bytes: usize, is_asked: bool, hurries: bool) -> Self {
-        let times = if hurries { HURRY } else { 1 };
+    pub(super) fn beside(awaited: usize, bytes: usize, is_asked: bool, is_urgent: bool) -> Self {
+        let times = if is_urgent { LEAVE_FACTOR } else { 1 };
         let count = if is_asked || awaited > 0 {
-            awaited + BESIDE * times
+            awaited + EXTRA_COPIES * times
         } else {
-            ALONE * times
+            IDLE_COPIES * times
         };
         Self {
             count,
@@ -58,32 +58,35 @@ mod tests {
     use super::*;
 
     fn pace(awaited: usize, bytes: usize, is_asked: bool) -> (usize, usize) {
-        let Pace { count, bytes } = Pace::beside(awaited, bytes, is_asked, false);
+        let RepairBudget { count, bytes } = RepairBudget::beside(awaited, bytes, is_asked, false);
         (count, bytes)
     }
 
     #[test]
-    fn clients_get_no_less_than_what_heals_and_it_goes_on_whatever_they_ask() {
+    fn clients_get_no_less_than_repair_and_repair_continues_under_any_load() {
         let few = pace(2, 60, true);
-        assert_eq!(few, (2 + BESIDE, BYTES_MIN));
+        assert_eq!(few, (2 + EXTRA_COPIES, BYTES_MIN));
         let many = pace(1_000, 100_000, true);
-        assert_eq!(many, (1_000 + BESIDE, 100_000));
+        assert_eq!(many, (1_000 + EXTRA_COPIES, 100_000));
         let long = pace(1, 4 * 1024 * 1024, true);
-        assert_eq!(long, (1 + BESIDE, FRAME_BYTES));
+        assert_eq!(long, (1 + EXTRA_COPIES, FRAME_BYTES));
     }
 
     #[test]
     fn a_frame_without_client_messages_is_throttled_while_the_shard_has_clients() {
-        assert_eq!(pace(0, 0, true).0, BESIDE);
-        assert_eq!(pace(0, 0, false).0, ALONE);
+        assert_eq!(pace(0, 0, true).0, EXTRA_COPIES);
+        assert_eq!(pace(0, 0, false).0, IDLE_COPIES);
     }
 
     #[test]
     fn a_node_that_leaves_waits_for_fewer_frames_and_clients_for_no_longer_ones() {
         for is_asked in [false, true] {
             let (normal, bytes) = pace(0, 0, is_asked);
-            let hurried = Pace::beside(0, 0, is_asked, true);
-            assert_eq!((hurried.count, hurried.bytes), (HURRY * normal, bytes));
+            let hurried = RepairBudget::beside(0, 0, is_asked, true);
+            assert_eq!(
+                (hurried.count, hurried.bytes),
+                (LEAVE_FACTOR * normal, bytes)
+            );
         }
     }
 }

@@ -13,7 +13,7 @@ use smallvec::SmallVec;
 
 use super::super::engine::{Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
-use super::frame::{Arrived, Copies, Read, Taken};
+use super::frame::{FrameAck, FrameMessage, KeptCopies, ShardFrame};
 use super::out::Out;
 use super::outbox::Sent;
 
@@ -23,21 +23,21 @@ use super::outbox::Sent;
 /// # Errors
 /// Returns the error of the first message that cannot be deserialized. The messages before it have
 /// taken effect.
-pub(super) fn take_in<'a, E>(
+pub(super) fn receive_frame<'a, E>(
     engine: &mut Engine,
     out: &mut Out,
     leased: bool,
-    frame: Arrived<'_, impl IntoIterator<Item = Result<Read<'a>, E>>>,
+    frame: ShardFrame<'_, impl IntoIterator<Item = Result<FrameMessage<'a>, E>>>,
     mut on_ack: impl FnMut(&Key, &Engine, &mut Out),
 ) -> Result<(), E> {
-    let Arrived {
+    let ShardFrame {
         from,
         head,
         messages,
         ..
     } = frame;
     let same_epoch = head.epoch == engine.epoch();
-    if let Some(Taken { number, copies }) = head.taken {
+    if let Some(FrameAck { number, copies }) = head.ack {
         let outbox = out.exchange.outbox(from);
         let sent = outbox.acked(number, engine.planted());
         let count = sent.len();
@@ -62,12 +62,12 @@ pub(super) fn take_in<'a, E>(
     acked.iter().for_each(|key| on_ack(key, engine, out));
     if head.number > 0 {
         let copies = match same_epoch && read.is_ok() {
-            true => Copies::Kept { except },
-            false => Copies::Void,
+            true => KeptCopies::Kept { except },
+            false => KeptCopies::Void,
         };
         let number = head.number;
         let outbox = out.exchange.outbox(from);
-        outbox.owe_ack(Taken { number, copies });
+        outbox.owe_ack(FrameAck { number, copies });
     }
     read
 }
@@ -88,7 +88,7 @@ fn read<'a, E>(
     leased: bool,
     from: &NodeId,
     epoch: Epoch,
-    messages: impl IntoIterator<Item = Result<Read<'a>, E>>,
+    messages: impl IntoIterator<Item = Result<FrameMessage<'a>, E>>,
     outcome: &mut ReadOutcome,
     out: &mut Out,
 ) -> Result<(), E> {
@@ -101,32 +101,32 @@ fn read<'a, E>(
         if near.is_empty() {
             return Ok(());
         }
-        engine.prefetch(near.iter().flatten().filter_map(Read::key));
+        engine.prefetch(near.iter().flatten().filter_map(FrameMessage::key));
         for read in near.drain(..) {
             match read? {
-                Read::Copy(key, copied) if same_epoch => {
+                FrameMessage::Copy(key, copied) if same_epoch => {
                     if !engine.keep(from, key, copied, out) {
                         outcome.except.push(place);
                     }
                     place += 1;
                 }
-                Read::Other(Msg::Patch(patch)) if same_epoch => {
+                FrameMessage::Other(Msg::Patch(patch)) if same_epoch => {
                     if !engine.patch(from, &patch, out) {
                         outcome.except.push(place);
                     }
                     place += 1;
                 }
-                Read::Copy(key, copied) => {
+                FrameMessage::Copy(key, copied) => {
                     let msg = copied.to_msg(key.to_key());
                     engine.receive(leased, from, epoch, msg, out);
                 }
-                Read::Other(msg) => {
+                FrameMessage::Other(msg) => {
                     if let Msg::PutAck { key, .. } = &msg {
                         outcome.acked.push(key.clone());
                     }
                     engine.receive(leased, from, epoch, msg, out);
                 }
-                Read::NotKnown { what, is_copy } => {
+                FrameMessage::NotKnown { what, is_copy } => {
                     if is_copy {
                         outcome.except.push(place);
                         place += 1;
@@ -141,8 +141,8 @@ fn read<'a, E>(
 }
 
 /// Which copies of a frame its receiver has kept. None if they are void.
-fn without_exceptions(mut copies: Vec<Sent>, answer: Copies) -> Option<Vec<Sent>> {
-    let Copies::Kept { except } = answer else {
+fn without_exceptions(mut copies: Vec<Sent>, answer: KeptCopies) -> Option<Vec<Sent>> {
+    let KeptCopies::Kept { except } = answer else {
         return None;
     };
     if !except.is_sorted_by(|a, b| a < b) {

@@ -23,13 +23,13 @@ pub(super) struct TimerDispatcher {
     open: BTreeMap<u64, (Key, u32)>,
     /// How many tokens were used.
     used: u64,
-    is_muted: bool,
+    is_stopped: bool,
 }
 
 impl TimerDispatcher {
     /// Calls the actors whose timers are due, and whose home is this node.
     pub(super) fn fire_due(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
-        if self.is_muted {
+        if self.is_stopped {
             return;
         }
         for due in engine.due_timers(now_ms) {
@@ -47,8 +47,8 @@ impl TimerDispatcher {
     }
 
     /// Stops firing timers.
-    pub(super) fn mute(&mut self) {
-        self.is_muted = true;
+    pub(super) fn stop(&mut self) {
+        self.is_stopped = true;
     }
 
     /// Records an answer. Returns whether it belongs to one of the shard's own calls, so that no
@@ -62,11 +62,11 @@ impl TimerDispatcher {
     }
 
     /// Counts a tick, and takes the calls that have timed out. Their timers fire again.
-    pub(super) fn take_overdue(&mut self, patience_ticks: u32) -> Vec<(u64, Key)> {
+    pub(super) fn take_overdue(&mut self, timeout_ticks: u32) -> Vec<(u64, Key)> {
         let mut overdue = Vec::new();
         self.open.retain(|token, (key, waited)| {
             *waited = waited.saturating_add(1);
-            let waits = *waited <= patience_ticks;
+            let waits = *waited <= timeout_ticks;
             overdue.extend((!waits).then(|| (*token, key.clone())));
             waits
         });
@@ -77,18 +77,18 @@ impl TimerDispatcher {
 #[cfg(test)]
 mod tests {
     use super::super::super::blob::Blob;
-    use super::super::super::snapshot::Timer;
+    use super::super::super::snapshot::StoredTimer;
     use super::super::tests::{Pair, install, member};
-    use super::super::{Backup, Change, Input, TimerChange};
+    use super::super::{Backup, Input, StateChange, TimerChange};
     use super::*;
 
     const DUE: Input = Input::Tick { now_ms: 500 };
 
     fn timed() -> Pair {
         let (mut pair, request) = (Pair::new(), requests::plain(Blob::EMPTY));
-        let timer = vec![TimerChange::Set(Timer::new(500, 500, Blob::EMPTY))];
+        let timer = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
         let mut backup = Backup::read(&[], 1).expect("it is new");
-        let data = backup.write(&request, b"", Change::State(Blob::EMPTY), timer, || 0);
+        let data = backup.write(&request, b"", StateChange::State(Blob::EMPTY), timer, || 0);
         pair.call(request, data.expect("it has room"));
         pair.settle();
         pair
@@ -105,14 +105,14 @@ mod tests {
     #[test]
     fn a_shard_with_stopped_timers_fires_none() {
         let mut pair = timed();
-        assert_eq!(pair.step(Input::Mute), []);
+        assert_eq!(pair.step(Input::StopTimers), []);
         assert_eq!(pair.step(DUE), []);
     }
 
     #[test]
     fn after_a_loss_the_shard_itself_waits_for_the_call_and_gives_it_up_in_time() {
         let mut pair = timed();
-        pair.owner.settings.patience_ticks = 3;
+        pair.owner.settings.timeout_ticks = 3;
         let (lost, mut again) = (member("b@h").id, member("b@h"));
         again.id.incarnation += 1;
         let next = pair.owner.engine().view().next(&[lost], Some(&again), &[]);

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use smol_str::SmolStr;
 
 use super::super::ring::REMEMBERED_MS;
-use super::super::snapshot::Timer;
+use super::super::snapshot::StoredTimer;
 
 /// The most named timers that an actor can have: see [`Context::timer`](crate::Context::timer).
 pub const TIMERS_MAX: usize = 1_000;
@@ -34,11 +34,11 @@ pub const TIMERS_MAX: usize = 1_000;
 const RETRY_WINDOW_MS: u64 = REMEMBERED_MS;
 
 /// The retry delay (a fixed backoff) of a timer.
-const PUT_OFF_MS: u64 = 1_000;
+const RETRY_DELAY_MS: u64 = 1_000;
 
 /// Tolerance for clock skew: a timer that is this much further away than requested was set by a
 /// wrong clock.
-const WRONG_MS: u64 = 60_000;
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
 /// The most bytes that the numbers and lengths of a serialized timer take.
 const TIMER_BYTES: usize = 66;
@@ -47,7 +47,7 @@ const TIMER_BYTES: usize = 66;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TimerChange {
     /// The handler sets this timer, replacing any with the same name.
-    Set(Timer),
+    Set(StoredTimer),
     /// The handler cancels the timer with this name.
     Cancel(SmolStr),
 }
@@ -68,11 +68,11 @@ pub(super) enum TimerOutcome {
 
 /// The timers of one actor, ordered by due time. Their names are unique.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Schedule(Vec<Timer>);
+pub(super) struct Schedule(Vec<StoredTimer>);
 
 impl Schedule {
     /// The timers of a snapshot.
-    pub(super) fn new(unnamed: Option<Timer>, named: Vec<Timer>) -> Self {
+    pub(super) fn new(unnamed: Option<StoredTimer>, named: Vec<StoredTimer>) -> Self {
         let mut schedule = Self(named);
         schedule.0.extend(unnamed);
         // The due times stay as the home sees them.
@@ -81,29 +81,30 @@ impl Schedule {
         schedule
     }
 
-    pub(super) fn all(&self) -> &[Timer] {
+    pub(super) fn all(&self) -> &[StoredTimer] {
         &self.0
     }
 
-    pub(super) fn unnamed(&self) -> Option<&Timer> {
+    pub(super) fn unnamed(&self) -> Option<&StoredTimer> {
         self.0.iter().find(|timer| timer.name.is_empty())
     }
 
-    pub(super) fn named(&self) -> impl Iterator<Item = &Timer> {
+    pub(super) fn named(&self) -> impl Iterator<Item = &StoredTimer> {
         self.0.iter().filter(|timer| !timer.name.is_empty())
     }
 
     /// The first timer, if a request for the time `due`, made at `now`, fires it. A home of release
     /// 0.2.2 knows only the unnamed timer, and sends its own time as `due`. So any later time fires
     /// that timer.
-    pub(super) fn fired_by(&self, due: u64, now: u64) -> Option<&Timer> {
+    pub(super) fn fired_by(&self, due: u64, now: u64) -> Option<&StoredTimer> {
         let first = self.0.first()?;
         (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
     }
 
     /// How many bytes the timers take in a backup, at most.
     pub(super) fn weight(&self) -> usize {
-        let weight = |it: &Timer| TIMER_BYTES + it.name.len() + it.call.len() + it.later.len();
+        let weight =
+            |it: &StoredTimer| TIMER_BYTES + it.name.len() + it.call.len() + it.later.len();
         self.0.iter().map(weight).sum()
     }
 
@@ -144,7 +145,7 @@ impl Schedule {
     }
 
     /// Removes the first timer. Returns it if it will fire again.
-    fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<Timer> {
+    fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<StoredTimer> {
         let mut timer = self.0.remove(0);
         let stays = match outcome {
             TimerOutcome::Unread => true,
@@ -152,13 +153,13 @@ impl Schedule {
             TimerOutcome::Handled | TimerOutcome::Quarantined => false,
         };
         // `engine/timers.rs` sees only the first timer, and would never correct the others.
-        self.0.iter_mut().for_each(|other| wait_anew(other, now));
+        self.0.iter_mut().for_each(|other| correct_skew(other, now));
         self.0.sort_by_key(|timer| timer.due);
         self.spread();
         if stays {
             // A sole timer needs no new version: its home fires it again shortly.
             if !self.0.is_empty() {
-                put_off(&mut timer, now.saturating_add(PUT_OFF_MS));
+                postpone(&mut timer, now.saturating_add(RETRY_DELAY_MS));
             }
             return Some(timer);
         }
@@ -168,13 +169,18 @@ impl Schedule {
         timer.due = timer.time().saturating_add(timer.every);
         (timer.after, timer.late, timer.first_since) = (timer.every, 0, 0);
         catch_up(&mut timer, now.saturating_add(1));
-        wait_anew(&mut timer, now);
+        correct_skew(&mut timer, now);
         Some(timer)
     }
 
     /// Removes the timers that are changed. Returns the timers to insert, including the one that
     /// fires `again`. Of several changes to one name, the last wins.
-    fn change(&mut self, again: Option<Timer>, changes: Vec<TimerChange>, now: u64) -> Vec<Timer> {
+    fn change(
+        &mut self,
+        again: Option<StoredTimer>,
+        changes: Vec<TimerChange>,
+        now: u64,
+    ) -> Vec<StoredTimer> {
         let mut last = BTreeMap::new();
         for change in changes {
             match change {
@@ -184,7 +190,7 @@ impl Schedule {
         }
         self.0.retain(|timer| !last.contains_key(&timer.name));
         let again = again.filter(|timer| !last.contains_key(&timer.name));
-        let mut new: Vec<Timer> = last.into_values().flatten().collect();
+        let mut new: Vec<StoredTimer> = last.into_values().flatten().collect();
         // Timers that are already late keep their order.
         new.sort_by_key(|timer| timer.due);
         new.iter_mut().for_each(|timer| catch_up(timer, now));
@@ -193,7 +199,7 @@ impl Schedule {
 
     /// Inserts a timer. If its millisecond is taken, it goes behind the timers that were requested
     /// for no later.
-    fn insert(&mut self, mut timer: Timer) {
+    fn insert(&mut self, mut timer: StoredTimer) {
         let wanted = timer.due;
         let mut at = self.0.partition_point(|it| it.due < wanted);
         while self
@@ -202,7 +208,7 @@ impl Schedule {
             .is_some_and(|it| it.due == timer.due && it.time() <= wanted)
         {
             let next = timer.due.saturating_add(1);
-            put_off(&mut timer, next);
+            postpone(&mut timer, next);
             at += 1;
         }
         self.0.insert(at, timer);
@@ -213,7 +219,7 @@ impl Schedule {
     fn spread(&mut self) {
         let mut free = 0;
         for timer in &mut self.0 {
-            put_off(timer, free);
+            postpone(timer, free);
             free = timer.due.saturating_add(1);
         }
     }
@@ -221,19 +227,19 @@ impl Schedule {
 
 /// Whether there is time for a retry: before the ids of the handler's calls expire, and before the
 /// next round.
-fn may_retry(timer: &Timer, now: u64) -> bool {
+fn may_retry(timer: &StoredTimer, now: u64) -> bool {
     let age = now.saturating_sub(timer.time());
-    age < RETRY_WINDOW_MS && (timer.every == 0 || age + PUT_OFF_MS < timer.every)
+    age < RETRY_WINDOW_MS && (timer.every == 0 || age + RETRY_DELAY_MS < timer.every)
 }
 
 /// Postpones a timer to `earliest` or later. Its handler sees the same time as before.
-fn put_off(timer: &mut Timer, earliest: u64) {
+fn postpone(timer: &mut StoredTimer, earliest: u64) {
     let due = timer.due.max(earliest);
     (timer.due, timer.late) = (due, due - timer.time());
 }
 
 /// Moves a timer out of the past: to `now`, or to its first round from then on.
-fn catch_up(timer: &mut Timer, now: u64) {
+fn catch_up(timer: &mut StoredTimer, now: u64) {
     let (behind, step) = (now.saturating_sub(timer.due), timer.every.max(1));
     timer.due = timer
         .due
@@ -244,9 +250,9 @@ fn catch_up(timer: &mut Timer, now: u64) {
 }
 
 /// Restarts the wait of a timer that was set by a wrong clock. A repeating timer keeps its phase.
-fn wait_anew(timer: &mut Timer, now: u64) {
+fn correct_skew(timer: &mut StoredTimer, now: u64) {
     let longest = now.saturating_add(timer.after);
-    if timer.due > longest.saturating_add(WRONG_MS) {
+    if timer.due > longest.saturating_add(CLOCK_SKEW_MAX_MS) {
         let step = timer.every.max(1);
         let ahead = timer.time().saturating_sub(longest).div_ceil(step);
         (timer.due, timer.late) = (timer.time().saturating_sub(ahead.saturating_mul(step)), 0);

@@ -26,7 +26,7 @@ pub struct Settings {
     /// The minimum retention time of a tombstone.
     pub tombstone_ticks: u64,
     /// The timeout of the shard's own calls.
-    pub patience_ticks: u32,
+    pub timeout_ticks: u32,
     /// Whether the node writes its records to a disk.
     pub has_disk: bool,
     /// For checks with few keys: how many slots one step of a sweep visits.
@@ -46,7 +46,7 @@ impl Default for Settings {
             bytes_max: usize::MAX,
             servers_max: usize::MAX,
             tombstone_ticks: 0,
-            patience_ticks: u32::MAX,
+            timeout_ticks: u32::MAX,
             has_disk: false,
             swept_at_once: None,
             large_from: None,

@@ -16,7 +16,7 @@ use super::effect::Effect;
 
 /// Rate limit: how many actors are offered for passivation per tick, so that the shard stays
 /// responsive.
-const AT_A_TICK: usize = 1_000;
+const OFFERS_PER_TICK: usize = 1_000;
 
 /// The actors of this node that had no state when last checked.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -33,7 +33,7 @@ impl Stateless {
         match ran.data() {
             Some(data) if is_tombstone(data) => drop(self.keys.insert(key.clone())),
             // The actor's first call may have failed.
-            None if *ran != Ran::Unknown => self.look_at(key, engine),
+            None if *ran != Ran::Unknown => self.recheck(key, engine),
             Some(_) | None => {}
         }
     }
@@ -52,7 +52,7 @@ impl Stateless {
     }
 
     /// Tracks the actor only if this node owns it and it has no state.
-    pub(super) fn look_at(&mut self, key: &Key, engine: &Engine) {
+    pub(super) fn recheck(&mut self, key: &Key, engine: &Engine) {
         self.check(key, engine);
     }
 
@@ -61,7 +61,7 @@ impl Stateless {
     pub(super) fn tick(&mut self, engine: &Engine, effects: &mut VecDeque<Effect>) {
         let from = self.next.take().map_or(Unbounded, Included);
         let mut remaining = self.keys.range((from, Unbounded)).cloned();
-        let keys: Vec<Key> = remaining.by_ref().take(AT_A_TICK).collect();
+        let keys: Vec<Key> = remaining.by_ref().take(OFFERS_PER_TICK).collect();
         self.next = remaining.next();
         for key in keys {
             if let Some(gen_) = self.check(&key, engine) {
@@ -104,14 +104,14 @@ mod tests {
         let mut pair = Pair::new();
         let keys = (0..).map(|n| Key::new(pair.key.kind(), format!("blank {n}")));
         let keys = keys.filter(|key| pair.owner.engine.has_authority(key));
-        for key in keys.take(AT_A_TICK + 5).collect::<Vec<_>>() {
+        for key in keys.take(OFFERS_PER_TICK + 5).collect::<Vec<_>>() {
             pair.key = key;
             pair.call(requests::plain(Blob::EMPTY), Some(Blob::from(&[0])));
             pair.settle();
         }
         assert_eq!(
             [(); 3].map(|()| pair.tick().len()),
-            [AT_A_TICK, 5, AT_A_TICK]
+            [OFFERS_PER_TICK, 5, OFFERS_PER_TICK]
         );
     }
 }

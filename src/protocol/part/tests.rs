@@ -2,7 +2,7 @@
 //! in which a shard does things.
 
 use super::super::blob::Blob;
-use super::super::types::{ClusterId, Kind, Member};
+use super::super::types::{ActorKind, ClusterId, Member};
 use super::*;
 
 /// The generation of the actor.
@@ -30,13 +30,13 @@ pub(super) fn deliver(from: &mut Shard, to: &mut Shard, lease: Leased) -> bool {
     let (mut messages, mut any) = (Vec::new(), false);
     while let Some((peer, head)) = from.next_frame(&mut OpenLinks, &mut messages) {
         if *peer == to.me {
-            let frame = Arrived {
+            let frame = ShardFrame {
                 from: &from.me,
                 cluster: from.engine.view().cluster,
                 head,
                 messages: messages.iter().map(|msg| Ok(msg.into())),
             };
-            let Ok(()) = to.take_in::<Infallible>(lease, frame);
+            let Ok(()) = to.receive_frame::<Infallible>(lease, frame);
             any = true;
         }
         messages.clear();
@@ -53,7 +53,7 @@ impl Pair {
         };
         let shard = |name| Shard::new(member(name).id, view.clone(), Settings::default());
         let (owner, keeper) = (shard("a@h"), shard("b@h"));
-        let mut keys = (0..100).map(|n| Key::new(Kind(1), n.to_string()));
+        let mut keys = (0..100).map(|n| Key::new(ActorKind(1), n.to_string()));
         let key = keys.find(|key| owner.engine.has_authority(key));
         let mut pair = Self {
             owner,
@@ -108,7 +108,7 @@ impl Pair {
         self.step(Input::Passivate {
             key: self.key.clone(),
             gen_: GEN,
-            words: None,
+            snapshot: None,
         });
         self.owner.engine.owns(&self.key).is_none()
     }
@@ -167,7 +167,7 @@ fn the_end_of_an_incarnation_ends_all_waits_and_leaves_nothing_behind() {
     let new = Shard::new(me.clone(), view.clone(), Settings::default());
     let unknown = Effect::Answer {
         token: 0,
-        answer: Answer::Unknown,
+        answer: CallAnswer::Unknown,
     };
     assert_eq!(
         pair.step(Input::Reset { me, view }),
@@ -185,7 +185,7 @@ fn a_shard_with_nothing_on_probation_passes_its_turn_on_once() {
 
 #[test]
 fn a_move_tells_the_watchers_to_ask_again() {
-    let tells = |planted| {
+    let notifies = |planted| {
         let mut pair = Pair::new();
         pair.owner.settings.planted = planted;
         let mut view = pair.owner.engine.view().next(&[], None, &[]);
@@ -207,7 +207,7 @@ fn a_move_tells_the_watchers_to_ask_again() {
         pair.settle();
         effects(&mut pair.keeper).contains(&Effect::Changed(pair.key))
     };
-    assert!(tells(crate::protocol::defect::Planted::NONE));
+    assert!(notifies(crate::protocol::defect::Planted::NONE));
     #[cfg(debug_assertions)]
-    assert!(!tells(Defect::MoveForgetsWatchers.into()));
+    assert!(!notifies(Defect::MoveForgetsWatchers.into()));
 }

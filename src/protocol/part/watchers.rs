@@ -19,10 +19,10 @@ use super::settings::TICK_MS;
 
 /// The polling interval: the longest time until a node asks for a version again, if its clients
 /// still wait.
-pub const ASKED_AGAIN_MS: u64 = 5_000;
+pub const WATCH_POLL_MS: u64 = 5_000;
 
 /// A watch expires if no node has renewed it during one whole period of this length.
-const PERIOD_TICKS: u64 = 2 * ASKED_AGAIN_MS / TICK_MS;
+const PERIOD_TICKS: u64 = 2 * WATCH_POLL_MS / TICK_MS;
 
 /// The most watched actors per shard. The watchers of further actors learn of changes by polling.
 const WATCHED_MAX: usize = 100_000;
@@ -139,7 +139,7 @@ impl Watchers {
 
 impl ChangeNotice {
     /// Notifies the nodes that are still members.
-    pub(super) fn tell(self, me: &NodeId, view: &View, out: &mut Out) {
+    pub(super) fn send(self, me: &NodeId, view: &View, out: &mut Out) {
         for id in view.ids().filter(|id| self.nodes.contains(&id.name)) {
             let key = self.key.clone();
             match id == me {
@@ -170,17 +170,17 @@ mod tests {
     }
 
     #[test]
-    fn each_node_is_told_once_when_the_keepers_have_the_change() {
+    fn each_node_is_notified_once_when_the_keepers_have_the_change() {
         let mut pair = watched_by(&["a@h", "b@h", "b@h"]);
-        for told in [vec![Effect::Changed(pair.key.clone())], vec![]] {
+        for notified in [vec![Effect::Changed(pair.key.clone())], vec![]] {
             assert_eq!(pair.change(), []);
-            assert_eq!(pair.settle(), told);
-            assert_eq!(effects(&mut pair.keeper), told);
+            assert_eq!(pair.settle(), notified);
+            assert_eq!(effects(&mut pair.keeper), notified);
         }
     }
 
     #[test]
-    fn a_change_is_told_when_the_keepers_have_it_though_the_server_has_changed_again() {
+    fn a_change_is_reported_when_the_keepers_have_it_though_the_actor_has_changed_again() {
         let mut pair = watched_by(&["a@h"]);
         pair.change();
         deliver(&mut pair.owner, &mut pair.keeper, pair.lease);

@@ -49,10 +49,10 @@ const BATCHES_MAX: usize = REMEMBERED_IDS.div_ceil(BATCH) * SHARE / (SHARE - 1) 
 
 /// The client ids whose replies were evicted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Deserialize)]
-#[serde(try_from = "Written")]
+#[serde(try_from = "SerializedOldIds")]
 pub(super) struct OldIds {
     /// The latest clock reading, in milliseconds. 0: none yet.
-    told: u64,
+    last_reading: u64,
     /// The total elapsed time since the first reading, according to the clocks.
     age: u64,
     /// The latest ids, oldest first.
@@ -64,32 +64,40 @@ pub(super) struct OldIds {
 /// The serialized form of [`OldIds`], not validated yet. Like that of the dedup window, it never
 /// gains a field.
 #[derive(Deserialize)]
-struct Written(u64, u64, Blob, Blob);
+struct SerializedOldIds(u64, u64, Blob, Blob);
 
-/// Skips a [`Written`] at the front of `bytes`. None if it is truncated.
+/// Skips a [`SerializedOldIds`] at the front of `bytes`. None if it is truncated.
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
-    growing::number(bytes)?;
-    growing::number(bytes)?;
-    growing::next(bytes)?;
-    growing::next(bytes).map(drop)
+    growing::take_varint(bytes)?;
+    growing::take_varint(bytes)?;
+    growing::take_prefixed(bytes)?;
+    growing::take_prefixed(bytes).map(drop)
 }
 
 impl Serialize for OldIds {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        (self.told, self.age, Raw(&self.open), Raw(&self.closed)).serialize(to)
+        (
+            self.last_reading,
+            self.age,
+            Raw(&self.open),
+            Raw(&self.closed),
+        )
+            .serialize(to)
     }
 }
 
-impl TryFrom<Written> for OldIds {
+impl TryFrom<SerializedOldIds> for OldIds {
     type Error = &'static str;
 
     /// Accepts data from a peer if it has only complete ids and batches.
-    fn try_from(Written(told, age, open, closed): Written) -> Result<Self, &'static str> {
+    fn try_from(
+        SerializedOldIds(last_reading, age, open, closed): SerializedOldIds,
+    ) -> Result<Self, &'static str> {
         if open.len() % ID != 0 || open.len() >= BATCH * ID || closed.len() % BATCH_BYTES != 0 {
             return Err("an old id is truncated");
         }
         Ok(Self {
-            told,
+            last_reading,
             age,
             open: open.to_vec(),
             closed: closed.to_vec(),
@@ -102,7 +110,7 @@ const FAILED: u64 = 1 << 63;
 
 /// The 63-bit fingerprint that is stored of an id. Client ids are hashes. Even at an actor with the
 /// most ids, only one new call in 10^14 collides with another by chance.
-fn mark(id: RequestId) -> u64 {
+fn fingerprint(id: RequestId) -> u64 {
     (id.0 ^ id.0 >> 64) as u64 & !FAILED
 }
 
@@ -116,27 +124,27 @@ fn find(batch: &[u8], wanted: u64) -> Option<u64> {
         return None;
     }
     let halves = first.iter().zip(second).filter(|(first, _)| is_it(first));
-    let mut marks = halves.map(|(first, second)| {
+    let mut fingerprints = halves.map(|(first, second)| {
         u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*second)) << 32
     });
-    marks.find(|mark| mark & !FAILED == wanted)
+    fingerprints.find(|fingerprint| fingerprint & !FAILED == wanted)
 }
 
 impl OldIds {
     /// Whether the call with this id failed. None if the id is not stored.
     pub(super) fn has_failed(&self, id: RequestId) -> Option<bool> {
-        let wanted = mark(id);
+        let wanted = fingerprint(id);
         let mut open = self.open().map(|id| u64::from_le_bytes(*id));
-        let in_open = open.find(|mark| mark & !FAILED == wanted);
+        let in_open = open.find(|fingerprint| fingerprint & !FAILED == wanted);
         let mut batches = self.batches().map(|(_, ids)| ids);
         let found = in_open.or_else(|| batches.find_map(|ids| find(ids, wanted)));
-        found.map(|mark| mark & FAILED != 0)
+        found.map(|fingerprint| fingerprint & FAILED != 0)
     }
 
     /// Adds an id that is not stored yet.
     pub(super) fn push(&mut self, id: RequestId, has_failed: bool) {
         let failed = if has_failed { FAILED } else { 0 };
-        self.open.extend((mark(id) | failed).to_le_bytes());
+        self.open.extend((fingerprint(id) | failed).to_le_bytes());
         if self.open.len() == BATCH * ID {
             let mut batch = self.age.to_le_bytes().to_vec();
             for half in [0..ID / 2, ID / 2..ID] {
@@ -153,16 +161,16 @@ impl OldIds {
 
     /// Advances the clock to `now`, in milliseconds, and evicts ids that are older than
     /// [`REMEMBERED_MS`].
-    pub(super) fn pass(&mut self, now: u64) {
-        if (1..=REMEMBERED_MS).contains(&self.told.saturating_sub(now)) {
+    pub(super) fn advance_clock(&mut self, now: u64) {
+        if (1..=REMEMBERED_MS).contains(&self.last_reading.saturating_sub(now)) {
             // Another node's clock was ahead. Time resumes when this clock catches up.
             return;
         }
-        let passed = match self.told {
+        let passed = match self.last_reading {
             0 => 0,
-            told => now.saturating_sub(told),
+            last_reading => now.saturating_sub(last_reading),
         };
-        self.told = now;
+        self.last_reading = now;
         self.age = self.age.saturating_add(passed);
         if passed > REMEMBERED_MS {
             // All ids were added before the previous clock reading.
@@ -224,7 +232,7 @@ mod tests {
     fn called(ids: usize, pause: u64) -> OldIds {
         let mut old = OldIds::default();
         for n in 0..ids {
-            old.pass(BEGIN + n as u64 * pause);
+            old.advance_clock(BEGIN + n as u64 * pause);
             old.push(id(n), n % 3 == 0);
         }
         old
@@ -259,10 +267,10 @@ mod tests {
         for count in [1, 10 * BATCH] {
             let mut old = called(count, 1);
             let end = BEGIN + count as u64;
-            old.pass(end + REMEMBERED_MS - 1);
+            old.advance_clock(end + REMEMBERED_MS - 1);
             assert!(old.has_failed(id(count - 1)).is_some());
             let mut moved = old.clone();
-            moved.pass(end + 2 * REMEMBERED_MS);
+            moved.advance_clock(end + 2 * REMEMBERED_MS);
             assert!(moved.is_empty());
         }
     }
@@ -270,11 +278,11 @@ mod tests {
     #[test]
     fn ids_that_come_after_a_long_silence_are_as_new_as_any() {
         let mut old = called(3, 1);
-        old.pass(BEGIN + 2 * REMEMBERED_MS);
+        old.advance_clock(BEGIN + 2 * REMEMBERED_MS);
         assert!(old.is_empty());
         // The clock has not been advanced since.
         old.push(id(7), false);
-        old.pass(BEGIN + 5 * REMEMBERED_MS);
+        old.advance_clock(BEGIN + 5 * REMEMBERED_MS);
         assert!(old.has_failed(id(7)).is_some());
     }
 
@@ -283,14 +291,14 @@ mod tests {
         const CENTURY: u64 = 100 * 365 * 24 * 60 * 60 * 1_000;
         let mut old = called(3 * BATCH, 1);
         // The actor moves to a node whose clock is a century ahead, and back.
-        old.pass(BEGIN + CENTURY);
+        old.advance_clock(BEGIN + CENTURY);
         assert!(old.is_empty());
         old.push(id(7), false);
-        old.pass(BEGIN + 1_000);
+        old.advance_clock(BEGIN + 1_000);
         assert!(old.has_failed(id(7)).is_some());
-        old.pass(BEGIN + REMEMBERED_MS);
+        old.advance_clock(BEGIN + REMEMBERED_MS);
         assert!(old.has_failed(id(7)).is_some());
-        old.pass(BEGIN + 3 * REMEMBERED_MS);
+        old.advance_clock(BEGIN + 3 * REMEMBERED_MS);
         assert!(old.is_empty());
     }
 
@@ -326,7 +334,7 @@ mod tests {
             for (n, (pause, behind)) in calls.into_iter().enumerate() {
                 // From zero to a few minutes.
                 now += (1 << pause) - 1;
-                old.pass(now - behind);
+                old.advance_clock(now - behind);
                 old.push(id(n), false);
                 given.push((n, now));
                 given.retain(|(_, at)| now - at <= REMEMBERED_MS - SKEW);

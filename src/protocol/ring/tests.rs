@@ -36,7 +36,7 @@ impl DedupWindow {
 
     /// For how many nodes the latest evicted id is kept.
     fn nodes(&self) -> usize {
-        self.past.as_ref().map_or(0, |past| past.of_nodes.len())
+        self.evicted.as_ref().map_or(0, |past| past.of_nodes.len())
     }
 }
 
@@ -47,25 +47,25 @@ fn filled(count: usize) -> DedupWindow {
 }
 
 fn lookup<'a>(dedup: &'a DedupWindow, id: &RequestId) -> Option<&'a [u8]> {
-    match dedup.judge(of_node(*id, 0), Planted::NONE) {
-        Known::Replied(reply) => Some(reply),
-        Known::New => None,
-        Known::Forgotten => panic!("{id:?} is forgotten"),
+    match dedup.lookup(of_node(*id, 0), Planted::NONE) {
+        DedupResult::Replied(reply) => Some(reply),
+        DedupResult::New => None,
+        DedupResult::Forgotten => panic!("{id:?} is forgotten"),
     }
 }
 
 /// Looks up a late duplicate that is not marked as a retransmission.
-fn lookup_late(dedup: &DedupWindow, id: RequestId) -> Known<'_> {
-    dedup.judge(of_node(id, 0), Planted::NONE)
+fn lookup_late(dedup: &DedupWindow, id: RequestId) -> DedupResult<'_> {
+    dedup.lookup(of_node(id, 0), Planted::NONE)
 }
 
-fn again(dedup: &DedupWindow, id: RequestId) -> Known<'_> {
-    judged_again(dedup, of_node(id, 0))
+fn again(dedup: &DedupWindow, id: RequestId) -> DedupResult<'_> {
+    lookup_again(dedup, of_node(id, 0))
 }
 
-fn judged_again(dedup: &DedupWindow, ids: Ids) -> Known<'_> {
+fn lookup_again(dedup: &DedupWindow, ids: Ids) -> DedupResult<'_> {
     let again = true;
-    dedup.judge(Ids { again, ..ids }, Planted::NONE)
+    dedup.lookup(Ids { again, ..ids }, Planted::NONE)
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn the_oldest_is_evicted_when_the_window_is_full() {
     assert_eq!(lookup(&dedup, &id(0)), Some(&*reply(0)));
     dedup.record(id(DEDUP_WINDOW_LEN), 0, &reply(DEDUP_WINDOW_LEN));
     assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
-    assert_eq!(again(&dedup, id(0)), Known::Forgotten);
+    assert_eq!(again(&dedup, id(0)), DedupResult::Forgotten);
     assert_eq!(lookup(&dedup, &id(1)), Some(&*reply(1)));
     assert_eq!(
         lookup(&dedup, &id(DEDUP_WINDOW_LEN)),
@@ -134,10 +134,10 @@ fn large_replies_are_evicted_earlier_and_the_window_reports_it() {
     for n in 0..4 {
         dedup.record(id(n), 0, &large);
     }
-    assert_eq!(again(&dedup, id(9)), Known::New);
+    assert_eq!(again(&dedup, id(9)), DedupResult::New);
     dedup.record(id(4), 0, &large);
-    assert_eq!(again(&dedup, id(0)), Known::Forgotten);
-    assert_eq!(again(&dedup, id(9)), Known::New);
+    assert_eq!(again(&dedup, id(0)), DedupResult::Forgotten);
+    assert_eq!(again(&dedup, id(9)), DedupResult::New);
     assert_eq!(dedup.len(), 4);
 }
 
@@ -151,12 +151,12 @@ fn a_long_reply_pushes_out_no_short_one_and_only_the_latest_is_remembered() {
         dedup.record(id(n), 0, &long);
         let written = postcard::to_stdvec(&dedup).expect("it encodes");
         assert!(written.len() <= weight && weight < 17 * DEDUP_BYTES_MAX);
-        assert_eq!(again(&dedup, id(0)), Known::Replied(b"short"));
-        assert_eq!(again(&dedup, id(n)), Known::Replied(&long));
+        assert_eq!(again(&dedup, id(0)), DedupResult::Replied(b"short"));
+        assert_eq!(again(&dedup, id(n)), DedupResult::Replied(&long));
     }
     dedup.record(id(4), 0, b"short");
     assert_eq!(dedup.len(), 3);
-    assert_eq!(again(&dedup, id(2)), Known::Forgotten);
+    assert_eq!(again(&dedup, id(2)), DedupResult::Forgotten);
 }
 
 #[test]
@@ -175,8 +175,8 @@ fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_cal
         // The retry comes from another node, which gives it another id.
         for (retried, has_failed) in [(0, Some(false)), (1, Some(true)), (2, None)] {
             let retry = of_client(id(retried), Some(issue("c@h")));
-            let known = has_failed.map_or(Known::New, |_| Known::Forgotten);
-            assert_eq!(dedup.judge(retry, Planted::NONE), known);
+            let known = has_failed.map_or(DedupResult::New, |_| DedupResult::Forgotten);
+            assert_eq!(dedup.lookup(retry, Planted::NONE), known);
             assert_eq!(dedup.has_failed(retry), has_failed);
         }
     }
@@ -186,13 +186,13 @@ fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_cal
 fn a_first_try_that_comes_after_a_thousand_others_is_not_carried_out_again() {
     let mut dedup = DedupWindow::default();
     for n in 0..1_000 {
-        dedup.pass(1_000_000 + n as u64);
+        dedup.advance_clock(1_000_000 + n as u64);
         dedup.remember(of_client(id(n), None), &reply(n), DEDUP_WINDOW_LEN);
     }
     let mut woken = Issuer::new(&NodeId::new("a@h", 1), 2);
     for n in 0..1_000 {
         let late = of_client(id(n), Some(woken.issue()));
-        assert_ne!(dedup.judge(late, Planted::NONE), Known::New, "{n}");
+        assert_ne!(dedup.lookup(late, Planted::NONE), DedupResult::New, "{n}");
     }
     assert_eq!(dedup.len(), DEDUP_WINDOW_LEN);
 }
@@ -204,9 +204,12 @@ fn requests_without_a_clients_id_push_out_none() {
     let first = of_client(id(1), None);
     dedup.remember(first, b"first", DEDUP_WINDOW_LEN);
     (0..3 * DEDUP_WINDOW_LEN).for_each(|_| dedup.record(issuer.issue(), 0, b""));
-    assert_eq!(dedup.judge(first, Planted::NONE), Known::Replied(b"first"));
+    assert_eq!(
+        dedup.lookup(first, Planted::NONE),
+        DedupResult::Replied(b"first")
+    );
     assert_eq!(dedup.len(), DEDUP_WINDOW_LEN + 1);
-    assert!(!dedup.is_aging(), "no id here can expire");
+    assert!(!dedup.has_expiring_ids(), "no id here can expire");
 }
 
 /// The view changes while requests are in flight, and their nodes retransmit them.
@@ -227,17 +230,17 @@ fn a_repeated_request_that_never_ran_is_carried_out_however_many_others_were() {
         of_node(of_b, 1),
         of_client(id(1_000), Some(of_a)),
     ] {
-        assert_eq!(judged_again(&dedup, never_ran), Known::New);
+        assert_eq!(lookup_again(&dedup, never_ran), DedupResult::New);
     }
     // These requests were executed, so they are not executed twice.
-    assert_eq!(lookup_late(&dedup, heard), Known::Replied(b"heard"));
+    assert_eq!(lookup_late(&dedup, heard), DedupResult::Replied(b"heard"));
     let first_of_b = RequestId(of_b.0 - 3 * DEDUP_WINDOW_LEN as u128 / 2);
     let ran = of_client(id(0), Some(first_of_b));
-    assert_eq!(judged_again(&dedup, ran), Known::Forgotten);
+    assert_eq!(lookup_again(&dedup, ran), DedupResult::Forgotten);
     // The node that sends this request handled it before, and so gave it no id.
     assert_eq!(
-        judged_again(&dedup, of_client(id(0), None)),
-        Known::Forgotten
+        lookup_again(&dedup, of_client(id(0), None)),
+        DedupResult::Forgotten
     );
 }
 
@@ -251,28 +254,32 @@ fn a_later_incarnation_of_a_node_continues_with_later_ids() {
     for _ in 0..10_000 {
         dedup.record(before.issue(), 0, b"before");
     }
-    assert_eq!(again(&dedup, after.issue()), Known::New);
+    assert_eq!(again(&dedup, after.issue()), DedupResult::New);
     assert_eq!(dedup.nodes(), 1);
 }
 
 #[test]
 fn the_latest_forgotten_ids_of_a_bounded_number_of_nodes_are_kept() {
     let mut dedup = DedupWindow::default();
-    let nodes = 0..=FORGOTTEN_MAX;
+    let nodes = 0..=EVICTED_NODES_MAX;
     let mut ids = nodes.map(|n| Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue());
     let first = ids.next().expect("there are many");
     dedup.remember(of_node(first, 1), b"", 1);
     let last = ids
         .inspect(|id| dedup.remember(of_node(*id, 1), b"", 1))
         .last();
-    assert_eq!(dedup.nodes(), FORGOTTEN_MAX);
-    assert_eq!(again(&dedup, first), Known::Forgotten);
+    assert_eq!(dedup.nodes(), EVICTED_NODES_MAX);
+    assert_eq!(again(&dedup, first), DedupResult::Forgotten);
     assert_eq!(
         again(&dedup, last.expect("there are many")),
-        Known::Replied(b"")
+        DedupResult::Replied(b"")
     );
     let stranger = Issuer::new(&NodeId::new("x@h", 1), 2).issue();
-    assert_eq!(again(&dedup, stranger), Known::Forgotten, "nobody can tell");
+    assert_eq!(
+        again(&dedup, stranger),
+        DedupResult::Forgotten,
+        "nobody can tell"
+    );
 }
 
 /// An issuer with three open ids, and a dedup window that has their replies.
@@ -288,7 +295,7 @@ fn three() -> (Issuer, [RequestId; 3], DedupWindow) {
 }
 
 #[test]
-fn what_was_heard_is_forgotten_and_never_carried_out_again() {
+fn an_acknowledged_request_is_evicted_and_never_executed_again() {
     let (mut issuer, [first, second, third], mut dedup) = three();
     assert_eq!(dedup.len(), 3);
     issuer.close(first);
@@ -297,17 +304,17 @@ fn what_was_heard_is_forgotten_and_never_carried_out_again() {
     let span = issuer.span(fourth, Planted::NONE);
     assert_eq!(span, 3, "the second is open");
     dedup.record(fourth, span, &reply(3));
-    assert_eq!(again(&dedup, first), Known::Forgotten);
+    assert_eq!(again(&dedup, first), DedupResult::Forgotten);
     for (n, id) in [(1, second), (2, third), (3, fourth)] {
-        assert_eq!(again(&dedup, id), Known::Replied(&reply(n)));
+        assert_eq!(again(&dedup, id), DedupResult::Replied(&reply(n)));
     }
     let fifth = issuer.issue();
-    assert_eq!(again(&dedup, fifth), Known::New, "no reply was lost");
-    assert_eq!(lookup_late(&dedup, first), Known::Forgotten);
+    assert_eq!(again(&dedup, fifth), DedupResult::New, "no reply was lost");
+    assert_eq!(lookup_late(&dedup, first), DedupResult::Forgotten);
 }
 
 #[test]
-fn what_one_has_heard_says_nothing_of_what_others_ask() {
+fn the_acknowledgements_of_one_issuer_evict_nothing_of_others() {
     let (mut issuer, ids, mut dedup) = three();
     let mut other = Issuer::new(&NodeId::new("b@h", 1), 2);
     let same_node = Issuer::new(&NodeId::new("a@h", 1), 3).issue();
@@ -321,9 +328,12 @@ fn what_one_has_heard_says_nothing_of_what_others_ask() {
     dedup.record(latest, issuer.span(latest, Planted::NONE), b"latest");
     assert_eq!(dedup.len(), 4);
     for ids in [of_node(theirs, 0), of_node(same_node, 0), clients] {
-        assert_eq!(dedup.judge(ids, Planted::NONE), Known::Replied(b"other"));
+        assert_eq!(
+            dedup.lookup(ids, Planted::NONE),
+            DedupResult::Replied(b"other")
+        );
     }
-    assert_eq!(again(&dedup, other.issue()), Known::New);
+    assert_eq!(again(&dedup, other.issue()), DedupResult::New);
     assert_eq!(issuer.span(theirs, Planted::NONE), 0);
     issuer.close(theirs);
     assert_eq!(issuer.open().collect::<Vec<_>>(), [latest]);
@@ -364,9 +374,9 @@ fn a_reply_of_any_length_is_read_back() {
 #[test]
 fn no_more_forgotten_ids_are_kept_than_there_may_be() {
     let mut dedup = DedupWindow::default();
-    for n in 0..FORGOTTEN_MAX + 2 {
+    for n in 0..EVICTED_NODES_MAX + 2 {
         let issued = Issuer::new(&NodeId::new(format!("{n}@h"), 1), 2).issue();
         dedup.remember(of_node(issued, 1), b"", 1);
     }
-    assert_eq!(dedup.nodes(), FORGOTTEN_MAX);
+    assert_eq!(dedup.nodes(), EVICTED_NODES_MAX);
 }

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 pub(crate) const BEGIN_MS: u64 = 1_893_456_000_000;
 
 /// Events ordered by time. Simultaneous events keep their insertion order.
-pub(super) struct Agenda<E> {
-    events: BTreeMap<Entry, E>,
+pub(super) struct EventQueue<E> {
+    events: BTreeMap<EventKey, E>,
     added: u64,
 }
 
 /// The key of an event in its queue: its time and a sequence number.
-pub(super) type Entry = (u64, u64);
+pub(super) type EventKey = (u64, u64);
 
-impl<E> Agenda<E> {
+impl<E> EventQueue<E> {
     pub(super) fn new() -> Self {
         Self {
             events: BTreeMap::new(),
@@ -22,13 +22,13 @@ impl<E> Agenda<E> {
         }
     }
 
-    pub(super) fn add(&mut self, at_ms: u64, event: E) -> Entry {
+    pub(super) fn add(&mut self, at_ms: u64, event: E) -> EventKey {
         self.added += 1;
         self.events.insert((at_ms, self.added), event);
         (at_ms, self.added)
     }
 
-    pub(super) fn remove(&mut self, entry: Entry) {
+    pub(super) fn remove(&mut self, entry: EventKey) {
         self.events.remove(&entry);
     }
 

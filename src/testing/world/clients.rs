@@ -8,19 +8,19 @@ use crate::call::{self, Version};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::Answer;
+use crate::protocol::engine::CallAnswer;
 use crate::protocol::types::{Key, NodeId};
 
-use super::agenda::{Agenda, Entry};
-use super::port::{PATIENCE_MS, Place, Reply};
+use super::agenda::{EventKey, EventQueue};
+use super::port::{ServerOnNode, SimReplySender, TIMEOUT_MS};
 
 /// The recipient of a request's outcome.
-pub(super) enum Client {
+pub(super) enum SimClient {
     /// The handler of that actor, or the test.
-    Caller(Option<Place>, Reply),
+    Caller(Option<ServerOnNode>, SimReplySender),
     /// A handler that probes for a deadlock, or waits for a backup. It is exempt from faults, and
     /// is not traced.
-    Silent(Reply),
+    Silent(SimReplySender),
     /// The followers of the actor.
     Followers,
     /// No recipient: the test has cast the call.
@@ -30,60 +30,60 @@ pub(super) enum Client {
 }
 
 /// A pending request.
-pub(super) struct Open {
+pub(super) struct SimRequest {
     /// The node that received the request.
     pub(super) node: NodeId,
     pub(super) key: Key,
-    pub(super) client: Client,
-    pub(super) patience_ms: u64,
+    pub(super) client: SimClient,
+    pub(super) timeout_ms: u64,
 }
 
-impl Open {
+impl SimRequest {
     /// A request with the default timeout.
-    pub(super) fn plain(node: NodeId, key: Key, client: Client) -> Self {
+    pub(super) fn plain(node: NodeId, key: Key, client: SimClient) -> Self {
         Self {
             node,
             key,
             client,
-            patience_ms: PATIENCE_MS,
+            timeout_ms: TIMEOUT_MS,
         }
     }
 }
 
 /// The pending requests, by token. The shards limit their number.
-pub(super) struct Clients {
+pub(super) struct SimClients {
     /// Each request with its start time and its deadline.
-    open: BTreeMap<u64, (Open, u64, Entry)>,
-    pub(super) deadlines: Agenda<u64>,
+    open: BTreeMap<u64, (SimRequest, u64, EventKey)>,
+    pub(super) deadlines: EventQueue<u64>,
     tokens: u64,
 }
 
-impl Clients {
+impl SimClients {
     pub(super) fn new() -> Self {
         Self {
             open: BTreeMap::new(),
-            deadlines: Agenda::new(),
+            deadlines: EventQueue::new(),
             tokens: 0,
         }
     }
 
     /// Records a request, and returns its token.
-    pub(super) fn add(&mut self, open: Open, now_ms: u64) -> u64 {
+    pub(super) fn add(&mut self, open: SimRequest, now_ms: u64) -> u64 {
         self.tokens += 1;
         let deadline = self
             .deadlines
-            .add(now_ms.saturating_add(open.patience_ms), self.tokens);
+            .add(now_ms.saturating_add(open.timeout_ms), self.tokens);
         self.open.insert(self.tokens, (open, now_ms, deadline));
         self.tokens
     }
 
-    pub(super) fn take(&mut self, token: u64) -> Option<Open> {
+    pub(super) fn take(&mut self, token: u64) -> Option<SimRequest> {
         let (open, _, deadline) = self.open.remove(&token)?;
         self.deadlines.remove(deadline);
         Some(open)
     }
 
-    pub(super) fn take_all_of(&mut self, node: &NodeId) -> Vec<Open> {
+    pub(super) fn take_all_of(&mut self, node: &NodeId) -> Vec<SimRequest> {
         let of_node = self
             .open
             .iter()
@@ -103,22 +103,24 @@ impl Clients {
     /// The node through which a cast of the test to this actor is in flight.
     pub(super) fn node_of_cast(&self, key: &Key) -> Option<NodeId> {
         let mut open = self.open.values().map(|(open, ..)| open);
-        let cast = open.find(|it| matches!(it.client, Client::CastOfTest) && it.key == *key);
+        let cast = open.find(|it| matches!(it.client, SimClient::CastOfTest) && it.key == *key);
         cast.map(|it| it.node.clone())
     }
 }
 
 /// Converts a shard's answer into the client's result.
-pub(super) fn outcome_of(answer: Answer) -> Result<Blob, CallError> {
+pub(super) fn outcome_of(answer: CallAnswer) -> Result<Blob, CallError> {
     Err(match answer {
-        Answer::Reply(outcome) => return Ok(outcome),
-        Answer::Overloaded => CallError::Overloaded,
-        Answer::Full => CallError::Full,
-        Answer::Unavailable => CallError::PossibleLoss(Vec::new()),
-        Answer::Leaving => CallError::Leaving,
-        Answer::NotHosted => CallError::NotHosted,
-        Answer::NotServing => CallError::Suspended(Vec::new()),
-        Answer::Unknown | Answer::Elsewhere(_) | Answer::Quarantined(_) => CallError::Lost,
+        CallAnswer::Reply(outcome) => return Ok(outcome),
+        CallAnswer::Overloaded => CallError::Overloaded,
+        CallAnswer::Full => CallError::Full,
+        CallAnswer::Unavailable => CallError::PossibleLoss(Vec::new()),
+        CallAnswer::Leaving => CallError::Leaving,
+        CallAnswer::NotHosted => CallError::NotHosted,
+        CallAnswer::NotServing => CallError::Suspended(Vec::new()),
+        CallAnswer::Unknown | CallAnswer::Elsewhere(_) | CallAnswer::Quarantined(_) => {
+            CallError::Lost
+        }
     })
 }
 
@@ -141,7 +143,7 @@ impl Followers {
     }
 
     /// Notifies the followers of the result of a version query. None if the result has no version.
-    pub(super) fn tell(&self, key: &Key, outcome: Result<Blob, CallError>) -> Option<()> {
+    pub(super) fn notify(&self, key: &Key, outcome: Result<Blob, CallError>) -> Option<()> {
         let version: Version = encoding::read(call::read_outcome(&outcome.ok()?).ok()?).ok()?;
         for follower in self.0.get(key).into_iter().flatten() {
             if *follower.borrow() < version {

@@ -2,32 +2,32 @@
 //! between them. Its counterpart in a real node is `actors/driver.rs`.
 //!
 //! A shard gets no input while some of its effects are pending. So an effect that leads to an input
-//! becomes an [`Event`].
+//! becomes an [`DriverEvent`].
 
 mod strikes;
 
 use std::sync::Arc;
 
-use crate::actors::server::{Health, Served};
-use crate::call::{Question, Version};
+use crate::actors::server::{Served, ServerHealth};
+use crate::call::{DeadlockProbe, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{ASKED_AGAIN_MS, Cast, Effect, Input, TICK_MS, requests};
+use crate::protocol::part::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-use super::agenda::Agenda;
-use super::clients::{Client, Clients, Followers, Open, outcome_of};
-use super::faults::{Fault, Faults, Moment};
+use super::agenda::EventQueue;
+use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
+use super::faults::{Fault, FaultPoint, Faults};
 use super::nodes::{NodeNotice, Nodes};
-use super::port::{Place, Port, Reply};
-use super::servers::{Handled, Servers, Types, needs_runtime};
-use super::story::{Story, shown};
-use super::timers::Timers;
+use super::port::{ServerOnNode, SimReplySender, WorldPort};
+use super::servers::{SimHandled, SimServers, SimTypes, needs_runtime};
+use super::story::{RunTrace, shown};
+use super::timers::SimTimers;
 
 /// Why a run cannot continue.
-pub(super) enum Stop {
+pub(super) enum RunAbort {
     /// Two nodes were lost with one request, so the cluster quarantines it as a poison message.
     /// What follows is not the application's fault.
     Quarantined,
@@ -39,40 +39,40 @@ pub(super) enum Stop {
     Broken(String),
 }
 
-enum Event {
+enum DriverEvent {
     /// An actor checks its queue.
-    Serve(Place),
-    Restart(Place, Epoch),
-    Passivate(Place, Epoch),
+    Serve(ServerOnNode),
+    Restart(ServerOnNode, Epoch),
+    Passivate(ServerOnNode, Epoch),
     Cast(NodeId, Cast),
     Answer(u64, Result<Blob, CallError>),
     AskVersion(Key),
-    Strike(Fault, Place),
+    Strike(Fault, ServerOnNode),
 }
 
 /// The cluster of one run.
-pub(super) struct Driver {
-    port: Arc<Port>,
+pub(super) struct SimDriver {
+    port: Arc<WorldPort>,
     /// Whether casts are dropped, and timers do not fire.
     is_single_server: bool,
     nodes: Nodes,
-    clients: Clients,
-    timers: Timers,
-    events: Agenda<Event>,
+    clients: SimClients,
+    timers: SimTimers,
+    events: EventQueue<DriverEvent>,
     ticks: u64,
     /// When the most recently lost node restarted.
     returned_ms: u64,
-    pub(super) servers: Servers,
+    pub(super) servers: SimServers,
     pub(super) followers: Followers,
     pub(super) faults: Faults,
-    pub(super) story: Story,
-    pub(super) stop: Option<Stop>,
+    pub(super) trace: RunTrace,
+    pub(super) stop: Option<RunAbort>,
 }
 
-impl Driver {
+impl SimDriver {
     pub(super) fn new(
-        port: &Arc<Port>,
-        types: Types,
+        port: &Arc<WorldPort>,
+        types: SimTypes,
         is_single_server: bool,
         planted: Planted,
     ) -> Self {
@@ -80,15 +80,15 @@ impl Driver {
             port: Arc::clone(port),
             is_single_server,
             nodes: Nodes::new(port, planted),
-            clients: Clients::new(),
-            timers: Timers::default(),
-            events: Agenda::new(),
+            clients: SimClients::new(),
+            timers: SimTimers::default(),
+            events: EventQueue::new(),
             ticks: 0,
             returned_ms: 0,
-            servers: Servers::new(port, types.clone(), is_single_server),
+            servers: SimServers::new(port, types.clone(), is_single_server),
             followers: Followers::default(),
             faults: Faults::new(port),
-            story: Story::new(port, types),
+            trace: RunTrace::new(port, types),
             stop: None,
         }
     }
@@ -120,17 +120,17 @@ impl Driver {
     }
 
     /// Processes one event that is due.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn process_next(&mut self) {
         let now_ms = self.port.now_ms();
         if let Some(event) = self.events.take(now_ms) {
-            self.happen(event);
+            self.process(event);
         } else if let Some(token) = self.clients.deadlines.take(now_ms) {
             let open = self.clients.take(token).expect("it has a deadline");
-            let (key, timeout_ms) = (open.key.clone(), open.patience_ms);
+            let (key, timeout_ms) = (open.key.clone(), open.timeout_ms);
             self.step(&open.node, Input::Cancel { token, key });
             self.deliver(open, Err(CallError::Unknown { timeout_ms }));
         } else {
-            self.nodes.go_on();
+            self.nodes.process_next();
             self.take_notices();
         }
     }
@@ -143,7 +143,7 @@ impl Driver {
         });
         self.take_notices();
         self.ticks += 1;
-        if self.ticks.is_multiple_of(ASKED_AGAIN_MS / TICK_MS) {
+        if self.ticks.is_multiple_of(WATCH_POLL_MS / TICK_MS) {
             self.ask_all_versions();
         }
     }
@@ -151,11 +151,11 @@ impl Driver {
     /// Begins a call of the handler at `from`, or a call or a cast of the test.
     pub(super) fn call(
         &mut self,
-        from: Option<Place>,
+        from: Option<ServerOnNode>,
         key: Key,
         request: Request,
-        patience_ms: u64,
-        reply: Reply,
+        timeout_ms: u64,
+        reply: SimReplySender,
     ) {
         let node = match &from {
             Some((node, _)) => node.clone(),
@@ -168,21 +168,21 @@ impl Driver {
                     .unwrap_or_else(|| self.nodes.any())
             }
         };
-        let client = if Question::read(&request).is_some() {
-            Client::Silent(reply)
+        let client = if DeadlockProbe::read(&request).is_some() {
+            SimClient::Silent(reply)
         } else if from.is_none() && reply.is_closed() {
-            self.story.sent(None, "casts to", &key, &request);
-            Client::CastOfTest
+            self.trace.sent(None, "casts to", &key, &request);
+            SimClient::CastOfTest
         } else {
-            self.story.sent(from.as_ref(), "calls", &key, &request);
-            Client::Caller(from, reply)
+            self.trace.sent(from.as_ref(), "calls", &key, &request);
+            SimClient::Caller(from, reply)
         };
         self.ask(
-            Open {
+            SimRequest {
                 node,
                 key,
                 client,
-                patience_ms,
+                timeout_ms,
             },
             request,
         );
@@ -190,16 +190,16 @@ impl Driver {
 
     pub(super) fn await_backup(
         &mut self,
-        (node, key): Place,
+        (node, key): ServerOnNode,
         version: Version,
-        patience_ms: u64,
-        reply: Reply,
+        timeout_ms: u64,
+        reply: SimReplySender,
     ) {
-        let open = Open {
+        let open = SimRequest {
             node: node.clone(),
             key: key.clone(),
-            client: Client::Silent(reply),
-            patience_ms,
+            client: SimClient::Silent(reply),
+            timeout_ms,
         };
         let token = self.clients.add(open, self.port.now_ms());
         let (gen_, ver) = (Epoch(version.generation), version.number);
@@ -218,17 +218,17 @@ impl Driver {
     pub(super) fn ask_version(&mut self, key: Key) {
         let node = self.nodes.any();
         let request = requests::watch(&node.name);
-        self.ask(Open::plain(node, key, Client::Followers), request);
+        self.ask(SimRequest::plain(node, key, SimClient::Followers), request);
     }
 
     /// Reports the outcome of a handler to its shard.
     pub(super) fn report(
         &mut self,
-        Handled {
+        SimHandled {
             place,
             gen_,
             served,
-        }: Handled,
+        }: SimHandled,
     ) {
         let Served {
             ran,
@@ -239,11 +239,11 @@ impl Driver {
         } = served;
         let (node, key) = &place;
         if let Ran::Done { reply, data } = &ran {
-            self.story.ended(&place, reply, data.as_deref());
+            self.trace.ended(&place, reply, data.as_deref());
             if !self.is_single_server {
                 self.timers.track(key, data.as_deref().unwrap_or_default());
-                if health != Health::Well && needs_runtime(&shown(reply)) {
-                    self.stop = Some(Stop::Waits(key.clone()));
+                if health != ServerHealth::Healthy && needs_runtime(&shown(reply)) {
+                    self.stop = Some(RunAbort::Waits(key.clone()));
                 }
             }
         }
@@ -258,7 +258,7 @@ impl Driver {
         );
         if !casts.is_empty() && !self.is_single_server {
             for cast in &casts {
-                self.story
+                self.trace
                     .sent(Some(&place), "casts to", &cast.key, &cast.request);
             }
             self.step(
@@ -271,57 +271,63 @@ impl Driver {
                 },
             );
         }
-        if health != Health::Well {
+        if health != ServerHealth::Healthy {
             self.crash(&place);
         } else if self.servers.is_busy(&place) {
             self.events
-                .add(self.port.later(0..5), Event::Serve(place.clone()));
+                .add(self.port.later(0..5), DriverEvent::Serve(place.clone()));
         }
-        if let Some(fault) = self.faults.at(Moment::Handled) {
+        if let Some(fault) = self.faults.at(FaultPoint::Handled) {
             // The fault strikes before the backup, before the reply, or after both.
             let latest_ms = if fault == Fault::Passivate {
                 200
             } else {
                 *self.port.pick(&[1, 8, 40])
             };
-            self.events
-                .add(self.port.later(0..latest_ms), Event::Strike(fault, place));
+            self.events.add(
+                self.port.later(0..latest_ms),
+                DriverEvent::Strike(fault, place),
+            );
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn process(&mut self, event: DriverEvent) {
         match event {
-            Event::Serve(place) => {
-                for answer in self.servers.answer_questions(&place) {
+            DriverEvent::Serve(place) => {
+                for answer in self.servers.answer_probes(&place) {
                     self.step(&place.0, answer);
                 }
                 if let Some(request) = self.servers.begin(&place)
                     && let Some(backup) = self.nodes.backup_at(&place)
                 {
-                    self.story.begun(&place, &request, backup);
+                    self.trace.begun(&place, &request, backup);
                 }
             }
-            Event::Restart((node, key), gen_) => self.step(&node, Input::Restart { key, gen_ }),
-            Event::Passivate(place, gen_) => self.passivate(&place, gen_),
-            Event::Cast(node, Cast { key, request }) => {
-                self.ask(Open::plain(node, key, Client::Cast), request)
+            DriverEvent::Restart((node, key), gen_) => {
+                self.step(&node, Input::Restart { key, gen_ })
             }
-            Event::Answer(token, outcome) => self.answer(token, outcome),
-            Event::AskVersion(key) if self.followers.keys().contains(&key) => self.ask_version(key),
-            Event::Strike(fault, place) if self.faults.are_on => self.strike(fault, &place),
-            Event::AskVersion(_) | Event::Strike(..) => {}
+            DriverEvent::Passivate(place, gen_) => self.passivate(&place, gen_),
+            DriverEvent::Cast(node, Cast { key, request }) => {
+                self.ask(SimRequest::plain(node, key, SimClient::Cast), request)
+            }
+            DriverEvent::Answer(token, outcome) => self.answer(token, outcome),
+            DriverEvent::AskVersion(key) if self.followers.keys().contains(&key) => {
+                self.ask_version(key)
+            }
+            DriverEvent::Strike(fault, place) if self.faults.are_on => self.strike(fault, &place),
+            DriverEvent::AskVersion(_) | DriverEvent::Strike(..) => {}
         }
     }
 
-    fn ask(&mut self, open: Open, request: Request) {
+    fn ask(&mut self, open: SimRequest, request: Request) {
         let (node, key) = (open.node.clone(), open.key.clone());
         let is_timer = requests::time_of(request.call()).is_some();
-        let is_cast = matches!(open.client, Client::Cast | Client::CastOfTest) && !is_timer;
+        let is_cast = matches!(open.client, SimClient::Cast | SimClient::CastOfTest) && !is_timer;
         if self.servers.types.name_of(&key).is_none() {
-            self.stop = Some(Stop::NotRegistered(key));
-        } else if is_cast && self.faults.at(Moment::Cast).is_some() {
-            self.story
-                .mark(format!("a cast to {} is lost", self.story.name(&key)));
+            self.stop = Some(RunAbort::NotRegistered(key));
+        } else if is_cast && self.faults.at(FaultPoint::Cast).is_some() {
+            self.trace
+                .mark(format!("a cast to {} is lost", self.trace.name(&key)));
         } else if self.nodes.runs(&node) {
             let token = self.clients.add(open, self.port.now_ms());
             // `is_inside` matters only to a node that is leaving.
@@ -339,7 +345,7 @@ impl Driver {
 
     fn ask_all_versions(&mut self) {
         for key in self.followers.keys() {
-            self.schedule_now(Event::AskVersion(key));
+            self.schedule_now(DriverEvent::AskVersion(key));
         }
     }
 
@@ -348,13 +354,13 @@ impl Driver {
         let Some(open) = self.clients.take(token) else {
             return;
         };
-        if let Client::Caller(from, reply) = &open.client
+        if let SimClient::Caller(from, reply) = &open.client
             && !reply.is_closed()
         {
             let moment = if from.is_some() {
-                Moment::AnswerToHandler
+                FaultPoint::AnswerToHandler
             } else {
-                Moment::AnswerToTest
+                FaultPoint::AnswerToTest
             };
             match (self.faults.at(moment), from) {
                 (Some(Fault::Drop), _) => outcome = Err(CallError::Lost),
@@ -365,24 +371,28 @@ impl Driver {
         self.deliver(open, outcome);
     }
 
-    fn deliver(&mut self, Open { key, client, .. }: Open, outcome: Result<Blob, CallError>) {
+    fn deliver(
+        &mut self,
+        SimRequest { key, client, .. }: SimRequest,
+        outcome: Result<Blob, CallError>,
+    ) {
         match client {
-            Client::Caller(to, reply) if !reply.is_closed() => {
-                self.story.answered(to.as_ref(), &key, &outcome);
+            SimClient::Caller(to, reply) if !reply.is_closed() => {
+                self.trace.answered(to.as_ref(), &key, &outcome);
                 let _ = reply.send(outcome);
             }
-            Client::Silent(reply) => drop(reply.send(outcome)),
-            Client::Followers => {
-                if self.followers.tell(&key, outcome).is_none() {
+            SimClient::Silent(reply) => drop(reply.send(outcome)),
+            SimClient::Followers => {
+                if self.followers.notify(&key, outcome).is_none() {
                     self.events
-                        .add(self.port.later(100..200), Event::AskVersion(key));
+                        .add(self.port.later(100..200), DriverEvent::AskVersion(key));
                 }
             }
-            Client::Caller(..) | Client::Cast | Client::CastOfTest => {}
+            SimClient::Caller(..) | SimClient::Cast | SimClient::CastOfTest => {}
         }
     }
 
-    fn schedule_now(&mut self, event: Event) {
+    fn schedule_now(&mut self, event: DriverEvent) {
         self.events.add(self.port.now_ms(), event);
     }
 
@@ -398,7 +408,7 @@ impl Driver {
                 NodeNotice::Installed => self.ask_all_versions(),
                 NodeNotice::Returned => {
                     self.returned_ms = self.port.now_ms();
-                    self.story.tell(format!("{} starts again", node.name));
+                    self.trace.record(format!("{} starts again", node.name));
                 }
                 NodeNotice::Ended => {
                     self.servers.stop_all_of(&node);
@@ -420,33 +430,36 @@ impl Driver {
             } => self.servers.start((node, key), gen_, data, ver),
             Effect::Run { key, request, .. } => {
                 if request.quarantined().is_some() {
-                    self.stop = Some(Stop::Quarantined);
+                    self.stop = Some(RunAbort::Quarantined);
                 }
                 let place = (node, key);
                 self.servers.queue(&place, request);
-                self.events.add(self.port.later(1..5), Event::Serve(place));
+                self.events
+                    .add(self.port.later(1..5), DriverEvent::Serve(place));
             }
             Effect::Stop { key, .. } => self.servers.stop(&(node, key)),
             Effect::Stateless { key, gen_ } => {
-                self.schedule_now(Event::Passivate((node, key), gen_))
+                self.schedule_now(DriverEvent::Passivate((node, key), gen_))
             }
             Effect::Answer { token, answer } => {
-                self.schedule_now(Event::Answer(token, outcome_of(answer)))
+                self.schedule_now(DriverEvent::Answer(token, outcome_of(answer)))
             }
-            Effect::BackedUp { token } => self.schedule_now(Event::Answer(token, Ok(Blob::EMPTY))),
+            Effect::BackedUp { token } => {
+                self.schedule_now(DriverEvent::Answer(token, Ok(Blob::EMPTY)))
+            }
             Effect::NotBackedUp { token } => {
-                self.schedule_now(Event::Answer(token, Err(CallError::Lost)))
+                self.schedule_now(DriverEvent::Answer(token, Err(CallError::Lost)))
             }
             Effect::Cast(cast) if !self.is_single_server => {
-                self.schedule_now(Event::Cast(node, cast))
+                self.schedule_now(DriverEvent::Cast(node, cast))
             }
-            Effect::Changed(key) => self.schedule_now(Event::AskVersion(key)),
+            Effect::Changed(key) => self.schedule_now(DriverEvent::AskVersion(key)),
             Effect::Broken(reason) | Effect::Refused { reason, .. } => {
-                self.stop = Some(Stop::Broken(reason))
+                self.stop = Some(RunAbort::Broken(reason))
             }
             Effect::CastsDropped(key) => {
-                let server = self.story.name(&key);
-                self.story
+                let server = self.trace.name(&key);
+                self.trace
                     .mark(format!("casts of {server} are dropped: too many wait"));
             }
             Effect::Cast(_) => {}
@@ -455,7 +468,7 @@ impl Driver {
             Effect::Readable { .. } | Effect::Found { .. } | Effect::Listed { .. } => {}
             // These effects are for the membership, the links and other shards, which are not
             // simulated.
-            Effect::GaveUp(_)
+            Effect::FrameTimedOut(_)
             | Effect::ShowView(_)
             | Effect::WantView(_)
             | Effect::Progress(..)

@@ -1,15 +1,15 @@
 //! The fault injection schedule: decides when a fault happens, and which.
 //!
-//! Faults at random times would mostly hit idle nodes. So the simulator offers each [`Moment`] at
+//! Faults at random times would mostly hit idle nodes. So the simulator offers each [`FaultPoint`] at
 //! which a fault matters, and the seed decides how many of them are used. Faults come in short
 //! bursts with pauses between them, so that an application that retries makes progress.
 
 use std::sync::Arc;
 
-use super::port::Port;
+use super::port::WorldPort;
 
 /// How long a burst lasts.
-const STORM_MS: u64 = 4_000;
+const BURST_MS: u64 = 4_000;
 
 /// The limit on the faults in one burst.
 const FAULTS_MAX: u32 = 8;
@@ -20,7 +20,7 @@ const PAUSE_MS: u64 = 10_000;
 
 /// A point at which a fault can be injected.
 #[derive(Clone, Copy)]
-pub(super) enum Moment {
+pub(super) enum FaultPoint {
     /// The test is about to get a reply.
     AnswerToTest,
     /// A handler is about to get a reply: the callee has done its work, and the caller has not.
@@ -50,7 +50,7 @@ pub(super) enum Fault {
 
 /// The fault schedule of one run.
 pub(super) struct Faults {
-    port: Arc<Port>,
+    port: Arc<WorldPort>,
     pub(super) are_on: bool,
     /// The probability of a fault at each injection point, in percent. With a low one, the faults
     /// reach the late steps of a test.
@@ -63,7 +63,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn new(port: &Arc<Port>) -> Self {
+    pub(super) fn new(port: &Arc<WorldPort>) -> Self {
         Self {
             port: Arc::clone(port),
             are_on: true,
@@ -79,23 +79,23 @@ impl Faults {
     }
 
     /// What goes wrong at this moment, if anything.
-    pub(super) fn at(&mut self, moment: Moment) -> Option<Fault> {
+    pub(super) fn at(&mut self, point: FaultPoint) -> Option<Fault> {
         use Fault::{Drop, KillServer, LoseAnyNode, LoseNode, Partition, Passivate};
         if !self.are_on || self.port.random_in(0..100) >= self.percent {
             return None;
         }
         let now_ms = self.port.now_ms();
-        if now_ms > self.began_ms + STORM_MS + self.pause_ms {
+        if now_ms > self.began_ms + BURST_MS + self.pause_ms {
             (self.began_ms, self.left) = (now_ms, FAULTS_MAX);
             self.pause_ms *= 2;
-        } else if now_ms > self.began_ms + STORM_MS {
+        } else if now_ms > self.began_ms + BURST_MS {
             return None;
         }
         self.left = self.left.checked_sub(1)?;
-        let faults: &[Fault] = match moment {
-            Moment::AnswerToTest | Moment::Cast => &[Drop],
-            Moment::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Partition],
-            Moment::Handled => &[
+        let faults: &[Fault] = match point {
+            FaultPoint::AnswerToTest | FaultPoint::Cast => &[Drop],
+            FaultPoint::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Partition],
+            FaultPoint::Handled => &[
                 KillServer,
                 Passivate,
                 LoseNode,

@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
-use crate::protocol::engine::Progress;
+use crate::protocol::engine::BarrierProgress;
 use crate::protocol::part::{
-    Arrived, Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, TICK_MS,
+    Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, TICK_MS,
 };
 use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
 use crate::protocol::view::View;
-use crate::wire::{self, Frame};
+use crate::wire::{self, FrameBuffer};
 
-use super::agenda::Agenda;
-use super::port::{PATIENCE_MS, Place, Port};
+use super::agenda::EventQueue;
+use super::port::{ServerOnNode, TIMEOUT_MS, WorldPort};
 
 /// The limit on the pending requests of a shard.
 const WAITING_MAX: usize = 10_000;
@@ -36,7 +36,7 @@ pub(super) enum NodeNotice {
     Installed,
 }
 
-enum Event {
+enum SimNodeEvent {
     Frame { from: NodeId, bytes: Vec<u8> },
     Input(Input),
     Install(View),
@@ -46,7 +46,7 @@ enum Event {
 
 /// The nodes of one run.
 pub(super) struct Nodes {
-    port: Arc<Port>,
+    port: Arc<WorldPort>,
     settings: Settings,
     shards: BTreeMap<NodeId, Shard>,
     view: View,
@@ -54,12 +54,12 @@ pub(super) struct Nodes {
     away: Option<NodeId>,
     /// The arrival time of the last frame between two nodes, so that frames stay in order.
     last_ms: BTreeMap<(NodeId, NodeId), u64>,
-    events: Agenda<(NodeId, Event)>,
+    events: EventQueue<(NodeId, SimNodeEvent)>,
     notices: VecDeque<(NodeId, NodeNotice)>,
 }
 
 impl Nodes {
-    pub(super) fn new(port: &Arc<Port>, planted: Planted) -> Self {
+    pub(super) fn new(port: &Arc<WorldPort>, planted: Planted) -> Self {
         let names = (1..=port.random_in(3..6)).map(|number| format!("node{number}"));
         let view = View {
             recovery: None,
@@ -73,7 +73,7 @@ impl Nodes {
         let settings = Settings {
             waiting_max: WAITING_MAX,
             tombstone_ticks: REMEMBERED_MS / TICK_MS,
-            patience_ticks: (PATIENCE_MS / TICK_MS) as u32,
+            timeout_ticks: (TIMEOUT_MS / TICK_MS) as u32,
             planted,
             ..Settings::default()
         };
@@ -85,7 +85,7 @@ impl Nodes {
             view,
             away: None,
             last_ms: BTreeMap::new(),
-            events: Agenda::new(),
+            events: EventQueue::new(),
             notices: VecDeque::new(),
         }
     }
@@ -119,7 +119,7 @@ impl Nodes {
     }
 
     /// The latest backup that this actor has written on this node.
-    pub(super) fn backup_at(&self, (id, key): &Place) -> Option<&Blob> {
+    pub(super) fn backup_at(&self, (id, key): &ServerOnNode) -> Option<&Blob> {
         Some(self.shards.get(id)?.engine().owned_state(key)?.2)
     }
 
@@ -150,14 +150,14 @@ impl Nodes {
         self.end(id);
         self.away = Some(id.clone());
         self.events
-            .add(self.port.later(0..50), (id.clone(), Event::Evict));
+            .add(self.port.later(0..50), (id.clone(), SimNodeEvent::Evict));
     }
 
     /// Partitions a node from all others. It keeps running.
     pub(super) fn partition(&mut self, id: &NodeId) {
         self.away = Some(id.clone());
         self.events
-            .add(self.port.later(0..700), (id.clone(), Event::Evict));
+            .add(self.port.later(0..700), (id.clone(), SimNodeEvent::Evict));
     }
 
     /// Gives a shard an input. The caller must drain all notices before the next input.
@@ -180,46 +180,46 @@ impl Nodes {
     }
 
     /// Processes the next event if it is due.
-    pub(super) fn go_on(&mut self) {
+    pub(super) fn process_next(&mut self) {
         let Some((id, event)) = self.events.take(self.port.now_ms()) else {
             return;
         };
         match event {
-            Event::Frame { from, .. } if self.is_partitioned(&from) || self.is_partitioned(&id) => {
-            }
-            Event::Frame { from, bytes } => {
+            SimNodeEvent::Frame { from, .. }
+                if self.is_partitioned(&from) || self.is_partitioned(&id) => {}
+            SimNodeEvent::Frame { from, bytes } => {
                 let (cluster, head, messages) = wire::read_frame(&bytes).expect("our own frame");
-                let frame = Arrived {
+                let frame = ShardFrame {
                     from: &from,
                     cluster,
                     head,
                     messages,
                 };
                 self.drive(&id, |shard, lease| {
-                    shard.take_in(lease, frame).expect("our own messages")
+                    shard.receive_frame(lease, frame).expect("our own messages")
                 });
             }
-            Event::Input(input) => self.step(&id, input),
-            Event::Install(view) => {
+            SimNodeEvent::Input(input) => self.step(&id, input),
+            SimNodeEvent::Install(view) => {
                 let left = Vec::new();
                 self.step(&id, Input::Install { view, left });
                 self.soon(&id, Input::Leased);
                 self.notices.push_back((id, NodeNotice::Installed));
             }
-            Event::Evict => {
+            SimNodeEvent::Evict => {
                 self.decide(self.view.next(std::slice::from_ref(&id), None, &[]));
                 // By then all shards have had a tick in the new view, which timestamps the loss.
                 self.events
-                    .add(self.port.later(200..1_000), (id, Event::Return));
+                    .add(self.port.later(200..1_000), (id, SimNodeEvent::Return));
             }
-            Event::Return => self.come_back(id),
+            SimNodeEvent::Return => self.rejoin(id),
         }
     }
 
-    fn come_back(&mut self, id: NodeId) {
+    fn rejoin(&mut self, id: NodeId) {
         if !self.have_all_copies() {
             self.events
-                .add(self.port.later(100..200), (id, Event::Return));
+                .add(self.port.later(100..200), (id, SimNodeEvent::Return));
             return;
         }
         // A partitioned node learns that it was evicted, and resets.
@@ -260,15 +260,17 @@ impl Nodes {
         for id in view.ids() {
             self.events.add(
                 self.port.later(1..60),
-                (id.clone(), Event::Install(view.clone())),
+                (id.clone(), SimNodeEvent::Install(view.clone())),
             );
         }
         self.view = view;
     }
 
     fn soon(&mut self, id: &NodeId, input: Input) {
-        self.events
-            .add(self.port.now_ms() + 1, (id.clone(), Event::Input(input)));
+        self.events.add(
+            self.port.now_ms() + 1,
+            (id.clone(), SimNodeEvent::Input(input)),
+        );
     }
 
     /// Gives a shard an input or a frame, takes its effects, and sends its frames. Both are sorted
@@ -288,13 +290,15 @@ impl Nodes {
         for effect in effects {
             match effect {
                 // A simulated node has only this shard.
-                Effect::Progress(epoch, Progress::Complete) => inputs.push(Input::Synced(epoch)),
+                Effect::Progress(epoch, BarrierProgress::Complete) => {
+                    inputs.push(Input::Synced(epoch))
+                }
                 effect => self
                     .notices
                     .push_back((id.clone(), NodeNotice::Effect(effect))),
             }
         }
-        let (mut frame, cluster) = (Frame::default(), shard.engine().view().cluster);
+        let (mut frame, cluster) = (FrameBuffer::default(), shard.engine().view().cluster);
         let mut frames = Vec::new();
         while let Some((to, head)) = shard.next_frame(&mut OpenLinks, &mut frame) {
             frames.push((to.clone(), frame.finish(cluster, head)));
@@ -306,7 +310,7 @@ impl Nodes {
             *last_ms = self.port.later(1..slowest_ms).max(*last_ms);
             let from = id.clone();
             self.events
-                .add(*last_ms, (to, Event::Frame { from, bytes }));
+                .add(*last_ms, (to, SimNodeEvent::Frame { from, bytes }));
         }
         if shard.next_deadline() == Deadline::Now {
             inputs.push(Input::Repair);

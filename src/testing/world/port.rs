@@ -13,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::actors::circles::{self, OpenCalls};
-use crate::call::{self, Asked, Calls, Version};
+use crate::call::{self, CallTransport, StartedCall, Version};
 use crate::clock;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -24,33 +24,33 @@ use crate::sync::lock;
 use super::agenda::BEGIN_MS;
 
 /// The default call timeout, as on a node with the default settings.
-pub(super) const PATIENCE_MS: u64 = 10_000;
+pub(super) const TIMEOUT_MS: u64 = 10_000;
 
 /// The bound of the command queue. Further calls are refused.
-const ORDERS_MAX: usize = 100_000;
+const COMMANDS_MAX: usize = 100_000;
 
 /// An actor on one node.
-pub(super) type Place = (NodeId, Key);
+pub(super) type ServerOnNode = (NodeId, Key);
 
 /// The reply sender of a call.
-pub(super) type Reply = oneshot::Sender<Result<Blob, CallError>>;
+pub(super) type SimReplySender = oneshot::Sender<Result<Blob, CallError>>;
 
 /// A command from the test or a handler to the simulator.
-pub(crate) enum Order {
+pub(crate) enum WorldCommand {
     /// A call of the handler at `from`, or of the test.
     Call {
-        from: Option<Place>,
+        from: Option<ServerOnNode>,
         key: Key,
         request: Request,
-        patience_ms: u64,
-        reply: Reply,
+        timeout_ms: u64,
+        reply: SimReplySender,
     },
     /// A handler waits until the keepers have a version of its actor.
     AwaitBackup {
-        from: Place,
+        from: ServerOnNode,
         version: Version,
-        patience_ms: u64,
-        reply: Reply,
+        timeout_ms: u64,
+        reply: SimReplySender,
     },
     Follow(Key, watch::Sender<Version>),
     SleepUntil(u64, oneshot::Sender<()>),
@@ -62,21 +62,21 @@ pub(crate) enum Order {
 }
 
 /// The clock, the RNG and the command queue of one run.
-pub(crate) struct Port {
+pub(crate) struct WorldPort {
     pub(crate) seed: u64,
-    rolls: AtomicU64,
+    draws: AtomicU64,
     now_ms: AtomicU64,
     /// None once the run is over.
-    orders: Mutex<Option<VecDeque<Order>>>,
+    commands: Mutex<Option<VecDeque<WorldCommand>>>,
 }
 
-impl Port {
+impl WorldPort {
     pub(super) fn new(seed: u64) -> Arc<Self> {
         Arc::new(Self {
             seed,
-            rolls: AtomicU64::new(0),
+            draws: AtomicU64::new(0),
             now_ms: AtomicU64::new(BEGIN_MS),
-            orders: Mutex::new(Some(VecDeque::new())),
+            commands: Mutex::new(Some(VecDeque::new())),
         })
     }
 
@@ -91,7 +91,7 @@ impl Port {
     /// The next random number of this seed. This avoids the generators of `rand`, whose output may
     /// change with an update.
     pub(crate) fn random(&self) -> u64 {
-        let input = u128::from(self.seed) << 64 | u128::from(self.rolls.fetch_add(1, Relaxed));
+        let input = u128::from(self.seed) << 64 | u128::from(self.draws.fetch_add(1, Relaxed));
         xxh3_64(&input.to_le_bytes())
     }
 
@@ -108,25 +108,25 @@ impl Port {
         self.now_ms() + self.random_in(delays_ms)
     }
 
-    pub(crate) fn order(&self, order: Order) {
-        if let Some(orders) = &mut *lock(&self.orders) {
-            orders.push_back(order);
+    pub(crate) fn command(&self, command: WorldCommand) {
+        if let Some(commands) = &mut *lock(&self.commands) {
+            commands.push_back(command);
         }
     }
 
-    pub(super) fn next_order(&self) -> Option<Order> {
-        lock(&self.orders).as_mut()?.pop_front()
+    pub(super) fn next_command(&self) -> Option<WorldCommand> {
+        lock(&self.commands).as_mut()?.pop_front()
     }
 
     /// Ends the run. Calls through any remaining handles fail.
     pub(super) fn close(&self) {
-        lock(&self.orders).take();
+        lock(&self.commands).take();
     }
 
     fn check_room(&self) -> Result<(), CallError> {
-        match lock(&self.orders).as_ref().map(VecDeque::len) {
+        match lock(&self.commands).as_ref().map(VecDeque::len) {
             None => Err(CallError::Leaving),
-            Some(ORDERS_MAX..) => Err(CallError::Overloaded),
+            Some(COMMANDS_MAX..) => Err(CallError::Overloaded),
             Some(_) => Ok(()),
         }
     }
@@ -134,10 +134,10 @@ impl Port {
 
 /// The interface through which the test, or the handlers of one actor, call actors.
 #[derive(Clone)]
-pub(super) struct Way {
-    port: Arc<Port>,
+pub(super) struct SimCalls {
+    port: Arc<WorldPort>,
     /// None for the test.
-    from: Option<Place>,
+    from: Option<ServerOnNode>,
     pub(super) open_calls: Arc<OpenCalls>,
     /// Each wait holds a weak reference.
     waits: Arc<()>,
@@ -145,8 +145,8 @@ pub(super) struct Way {
     followers: Arc<Mutex<Vec<watch::Sender<Version>>>>,
 }
 
-impl Way {
-    pub(super) fn new(port: &Arc<Port>, from: Option<Place>) -> Self {
+impl SimCalls {
+    pub(super) fn new(port: &Arc<WorldPort>, from: Option<ServerOnNode>) -> Self {
         Self {
             port: Arc::clone(port),
             from,
@@ -166,10 +166,10 @@ impl Way {
     fn wait<T: Send + 'static>(
         &self,
         lost: T,
-        order: impl FnOnce(oneshot::Sender<T>) -> Order,
+        command: impl FnOnce(oneshot::Sender<T>) -> WorldCommand,
     ) -> BoxFuture<'static, T> {
         let ((reply, result), counted) = (oneshot::channel(), Arc::downgrade(&self.waits));
-        self.port.order(order(reply));
+        self.port.command(command(reply));
         Box::pin(async move {
             let _counted = counted;
             result.await.unwrap_or(lost)
@@ -192,30 +192,30 @@ impl Way {
     }
 }
 
-impl Calls for Way {
+impl CallTransport for SimCalls {
     fn ask(
         &self,
         key: KeyRef<'_>,
         mut request: Request,
-        patience: Option<Duration>,
-    ) -> Result<Asked, CallError> {
+        timeout: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
         self.port.check_room()?;
         self.renumber(&mut request);
         let of_handler = call::of_handler(&request);
-        let outcome = self.wait(Err(CallError::Lost), |reply| Order::Call {
+        let outcome = self.wait(Err(CallError::Lost), |reply| WorldCommand::Call {
             from: self.from.clone(),
             key: key.to_key(),
             request,
-            patience_ms: patience.map_or(PATIENCE_MS, clock::ms_of),
+            timeout_ms: timeout.map_or(TIMEOUT_MS, clock::ms_of),
             reply,
         });
         let Some(call) = of_handler else {
-            return Ok(Asked::Later(outcome));
+            return Ok(StartedCall::Later(outcome));
         };
-        let (way, at) = (Arc::new(self.clone()), key.to_key());
-        Ok(Asked::Later(Box::pin(async move {
-            let open = Arc::clone(&way.open_calls);
-            circles::answer((way, &open), call, at, outcome).await
+        let (sim_calls, at) = (Arc::new(self.clone()), key.to_key());
+        Ok(StartedCall::Later(Box::pin(async move {
+            let open = Arc::clone(&sim_calls.open_calls);
+            circles::answer((sim_calls, &open), call, at, outcome).await
         })))
     }
 
@@ -223,15 +223,15 @@ impl Calls for Way {
         &self,
         _: KeyRef<'_>,
         version: Version,
-        patience: Option<Duration>,
+        timeout: Option<Duration>,
     ) -> BoxFuture<'static, Result<(), CallError>> {
-        let outcome = self.wait(Err(CallError::Lost), |reply| Order::AwaitBackup {
+        let outcome = self.wait(Err(CallError::Lost), |reply| WorldCommand::AwaitBackup {
             from: self
                 .from
                 .clone()
                 .expect("only a handler waits for a backup"),
             version,
-            patience_ms: patience.map_or(PATIENCE_MS, clock::ms_of),
+            timeout_ms: timeout.map_or(TIMEOUT_MS, clock::ms_of),
             reply,
         });
         Box::pin(async { outcome.await.map(drop) })
@@ -247,12 +247,13 @@ impl Calls for Way {
             followers.retain(|it| !it.is_closed());
             followers.push(latest.clone());
         }
-        self.port.order(Order::Follow(key.to_key(), latest));
+        self.port
+            .command(WorldCommand::Follow(key.to_key(), latest));
         Ok(versions)
     }
 
     fn is_leaving(&self) -> bool {
-        lock(&self.port.orders).is_none()
+        lock(&self.port.commands).is_none()
     }
 
     fn now_ms(&self) -> u64 {
@@ -262,7 +263,7 @@ impl Calls for Way {
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
         // A loop of zero-length sleeps must not stop the clock.
         let until_ms = self.now_ms().saturating_add(clock::ms_of(time).max(1));
-        self.wait((), |reply| Order::SleepUntil(until_ms, reply))
+        self.wait((), |reply| WorldCommand::SleepUntil(until_ms, reply))
     }
 
     fn random(&self) -> u128 {

@@ -8,24 +8,24 @@ use std::sync::Arc;
 use futures_util::future::LocalBoxFuture;
 
 use crate::actors::instance::Instance;
-use crate::actors::memory::Memory;
+use crate::actors::memory::NodeMemory;
 use crate::actors::part::ThisNode;
 use crate::actors::server::{ActiveServer, Hosting, Served};
-use crate::call::{self, Calls, Question};
+use crate::call::{self, CallTransport, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::part::{Input, LastWords};
-use crate::protocol::types::{Epoch, Key, Kind, NodeId, NodeName};
+use crate::protocol::part::{FinalSnapshot, Input};
+use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
 
 use super::super::no_others::NoOthers;
 use super::agenda::BEGIN_MS;
-use super::port::{Place, Port, Way};
+use super::port::{ServerOnNode, SimCalls, WorldPort};
 use super::tasks::{TaskId, Tasks};
 
 /// The actor types of a run.
 #[derive(Clone, Default)]
-pub(crate) struct Types(BTreeMap<Kind, (&'static str, NewHost)>);
+pub(crate) struct SimTypes(BTreeMap<ActorKind, (&'static str, NewHost)>);
 
 /// Instantiates an actor type for one process.
 type NewHost = Rc<dyn Fn() -> Host>;
@@ -33,7 +33,7 @@ type NewHost = Rc<dyn Fn() -> Host>;
 /// Activates an actor from its backup and version.
 type Host = Box<dyn Fn(Blob, u64) -> Box<dyn AnyServer>>;
 
-impl Types {
+impl SimTypes {
     /// Adds a type. Returns false if one of that name existed.
     pub(crate) fn add<G: GenServer>(
         &mut self,
@@ -44,7 +44,7 @@ impl Types {
             Box::new(move |data, ver| Box::new(ActiveServer::new(Arc::clone(&hosting), data, ver)))
         };
         self.0
-            .insert(Kind::of(G::NAME), (G::NAME, Rc::new(new_host)))
+            .insert(ActorKind::of(G::NAME), (G::NAME, Rc::new(new_host)))
             .is_none()
     }
 
@@ -62,7 +62,7 @@ trait AnyServer {
         request: &'a Request,
     ) -> LocalBoxFuture<'a, Served>;
 
-    fn words(&self, node: &ThisNode) -> Option<LastWords>;
+    fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot>;
 }
 
 impl<G: GenServer> AnyServer for ActiveServer<G> {
@@ -75,17 +75,17 @@ impl<G: GenServer> AnyServer for ActiveServer<G> {
         Box::pin(self.serve(instance, node, request))
     }
 
-    fn words(&self, node: &ThisNode) -> Option<LastWords> {
-        self.last_words(node)
+    fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot> {
+        self.final_snapshot(node)
     }
 }
 
 /// An actor's view of a simulated node.
-pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
+pub(crate) fn this_node(name: NodeName, transport: Arc<dyn CallTransport>) -> ThisNode {
     ThisNode {
-        memory: Memory::default(),
+        memory: NodeMemory::default(),
         name,
-        calls,
+        transport,
         crashes: None,
         release: String::new(),
         open_calls: Default::default(),
@@ -94,9 +94,9 @@ pub(crate) fn this_node(name: NodeName, calls: Arc<dyn Calls>) -> ThisNode {
 }
 
 /// One activation of an actor.
-struct Slot {
+struct SimSlot {
     gen_: Epoch,
-    way: Way,
+    sim_calls: SimCalls,
     node: Rc<ThisNode>,
     queue: VecDeque<Request>,
     /// None while the task of a handler owns it.
@@ -105,28 +105,28 @@ struct Slot {
 }
 
 /// A request that an actor has handled.
-pub(super) struct Handled {
-    pub(super) place: Place,
+pub(super) struct SimHandled {
+    pub(super) place: ServerOnNode,
     pub(super) gen_: Epoch,
     pub(super) served: Served,
 }
 
 /// The result of a handler's task, which also returns the actor.
-pub(super) struct Ended(Handled, Box<dyn AnyServer>);
+pub(super) struct HandlerResult(SimHandled, Box<dyn AnyServer>);
 
 /// The actors of one run.
-pub(super) struct Servers {
-    port: Arc<Port>,
-    pub(super) types: Types,
+pub(super) struct SimServers {
+    port: Arc<WorldPort>,
+    pub(super) types: SimTypes,
     /// Whether calls to other actors fail.
     is_single_server: bool,
-    hosts: BTreeMap<(NodeId, Kind), Host>,
-    slots: BTreeMap<Place, Slot>,
-    pub(super) handlers: Tasks<'static, Ended>,
+    hosts: BTreeMap<(NodeId, ActorKind), Host>,
+    slots: BTreeMap<ServerOnNode, SimSlot>,
+    pub(super) handlers: Tasks<'static, HandlerResult>,
 }
 
-impl Servers {
-    pub(super) fn new(port: &Arc<Port>, types: Types, is_single_server: bool) -> Self {
+impl SimServers {
+    pub(super) fn new(port: &Arc<WorldPort>, types: SimTypes, is_single_server: bool) -> Self {
         Self {
             port: Arc::clone(port),
             types,
@@ -137,21 +137,21 @@ impl Servers {
         }
     }
 
-    pub(super) fn start(&mut self, place: Place, gen_: Epoch, data: Blob, ver: u64) {
+    pub(super) fn start(&mut self, place: ServerOnNode, gen_: Epoch, data: Blob, ver: u64) {
         self.stop(&place);
         let (id, kind) = (&place.0, place.1.kind());
         let host = self
             .hosts
             .entry((id.clone(), kind))
             .or_insert_with(&*self.types.0[&kind].1);
-        let way = Way::new(&self.port, Some(place.clone()));
-        let calls: Arc<dyn Calls> = match self.is_single_server {
+        let sim_calls = SimCalls::new(&self.port, Some(place.clone()));
+        let calls: Arc<dyn CallTransport> = match self.is_single_server {
             true => Arc::new(NoOthers { now_ms: BEGIN_MS }),
-            false => Arc::new(way.clone()),
+            false => Arc::new(sim_calls.clone()),
         };
-        let slot = Slot {
+        let slot = SimSlot {
             gen_,
-            way,
+            sim_calls,
             node: Rc::new(this_node(id.name.clone(), calls)),
             queue: VecDeque::new(),
             server: Some(host(data, ver)),
@@ -161,14 +161,14 @@ impl Servers {
     }
 
     /// Stops an actor, even in the middle of a handler.
-    pub(super) fn stop(&mut self, place: &Place) {
+    pub(super) fn stop(&mut self, place: &ServerOnNode) {
         if let Some(task) = self.slots.remove(place).and_then(|slot| slot.task) {
             self.handlers.abort(task);
         }
     }
 
     pub(super) fn stop_all_of(&mut self, node: &NodeId) {
-        let places: Vec<Place> = self
+        let places: Vec<ServerOnNode> = self
             .slots
             .keys()
             .filter(|(id, _)| id == node)
@@ -179,22 +179,22 @@ impl Servers {
     }
 
     /// The generation of the actor, if it is active on that node.
-    pub(super) fn generation(&self, place: &Place) -> Option<Epoch> {
+    pub(super) fn generation(&self, place: &ServerOnNode) -> Option<Epoch> {
         self.slots.get(place).map(|slot| slot.gen_)
     }
 
-    pub(super) fn is_busy(&self, place: &Place) -> bool {
+    pub(super) fn is_busy(&self, place: &ServerOnNode) -> bool {
         self.slots
             .get(place)
             .is_some_and(|slot| slot.task.is_some() || !slot.queue.is_empty())
     }
 
-    pub(super) fn last_words(&self, place: &Place) -> Option<LastWords> {
+    pub(super) fn final_snapshot(&self, place: &ServerOnNode) -> Option<FinalSnapshot> {
         let slot = self.slots.get(place)?;
-        slot.server.as_ref()?.words(&slot.node)
+        slot.server.as_ref()?.snapshot(&slot.node)
     }
 
-    pub(super) fn queue(&mut self, place: &Place, request: Request) {
+    pub(super) fn queue(&mut self, place: &ServerOnNode, request: Request) {
         let slot = self
             .slots
             .get_mut(place)
@@ -204,10 +204,13 @@ impl Servers {
 
     /// Answers the deadlock probes in an actor's queue, and refuses the queued calls that the
     /// probes ask to abort.
-    pub(super) fn answer_questions(&mut self, place: &Place) -> Vec<Input> {
+    pub(super) fn answer_probes(&mut self, place: &ServerOnNode) -> Vec<Input> {
         let mut answers = Vec::new();
-        let Some(Slot {
-            gen_, way, queue, ..
+        let Some(SimSlot {
+            gen_,
+            sim_calls,
+            queue,
+            ..
         }) = self.slots.get_mut(place)
         else {
             return answers;
@@ -224,23 +227,23 @@ impl Servers {
         while let Some((at, question)) = queue
             .iter()
             .enumerate()
-            .find_map(|(at, it)| Some((at, Question::read(it)?)))
+            .find_map(|(at, it)| Some((at, DeadlockProbe::read(it)?)))
         {
             let request = queue.remove(at);
             let is_it = |it: &Request| question.is_about(it);
-            if question.refuses
+            if question.aborts
                 && let Some(at) = queue.iter().position(is_it)
             {
-                answer(queue.remove(at), Question::refusal());
+                answer(queue.remove(at), DeadlockProbe::refusal());
             }
-            let whom = (queue.iter().any(is_it), way.open_calls.of(&place.1));
+            let whom = (queue.iter().any(is_it), sim_calls.open_calls.of(&place.1));
             answer(request, call::answered(&whom).unwrap_or_default());
         }
         answers
     }
 
     /// Starts handling the oldest request and returns it, unless a handler is running.
-    pub(super) fn begin(&mut self, place: &Place) -> Option<Request> {
+    pub(super) fn begin(&mut self, place: &ServerOnNode) -> Option<Request> {
         let slot = self
             .slots
             .get_mut(place)
@@ -255,8 +258,8 @@ impl Servers {
         slot.task = Some(self.handlers.spawn(Box::pin(async move {
             let instance = Instance::new(place.1.clone(), gen_, 0);
             let served = server.handle(&instance, &node, &request).await;
-            Ended(
-                Handled {
+            HandlerResult(
+                SimHandled {
                     place,
                     gen_,
                     served,
@@ -268,8 +271,8 @@ impl Servers {
     }
 
     /// Polls a handler. Returns its outcome if it has just finished.
-    pub(super) fn poll(&mut self, task: TaskId) -> Option<Handled> {
-        let Ended(handled, server) = self.handlers.poll(task)?;
+    pub(super) fn poll(&mut self, task: TaskId) -> Option<SimHandled> {
+        let HandlerResult(handled, server) = self.handlers.poll(task)?;
         let slot = self
             .slots
             .get_mut(&handled.place)
@@ -285,7 +288,7 @@ impl Servers {
             return None;
         }
         let mut running = self.slots.iter().filter(|(_, slot)| slot.task.is_some());
-        let is_stuck = !running.clone().any(|(_, slot)| slot.way.is_awaited());
+        let is_stuck = !running.clone().any(|(_, slot)| slot.sim_calls.is_awaited());
         running.next().filter(|_| is_stuck).map(|((_, key), _)| key)
     }
 }

@@ -14,12 +14,12 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::Backup;
-use crate::protocol::snapshot::Timer;
+use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
 
 use super::agenda::BEGIN_MS;
-use super::port::{Place, Port};
-use super::servers::Types;
+use super::port::{ServerOnNode, WorldPort};
+use super::servers::SimTypes;
 
 /// How many lines are kept.
 const LINES_MAX: usize = 10_000;
@@ -33,7 +33,7 @@ const LAST_LINES: usize = 12;
 /// How many words of a failure's reason are matched against the keys.
 const WORDS_MAX: usize = 100;
 
-struct Line {
+struct TraceLine {
     at_ms: u64,
     /// Whether the line reports a fault, or a handler that runs again or fails.
     is_marked: bool,
@@ -41,21 +41,21 @@ struct Line {
 }
 
 /// The latest lines of one run.
-pub(super) struct Story {
-    port: Arc<Port>,
-    types: Types,
-    lines: VecDeque<Line>,
+pub(super) struct RunTrace {
+    port: Arc<WorldPort>,
+    types: SimTypes,
+    lines: VecDeque<TraceLine>,
     forgotten: usize,
     /// By the hash of each call: how many times it was made and not yet handled. A handler run
     /// beyond that count is a duplicate.
     unhandled: BTreeMap<u64, u32>,
     /// For each running handler: the timers that its actor had before, and the name of the one that
     /// fires.
-    timers: BTreeMap<Place, (Vec<Timer>, Option<SmolStr>)>,
+    timers: BTreeMap<ServerOnNode, (Vec<StoredTimer>, Option<SmolStr>)>,
 }
 
-impl Story {
-    pub(super) fn new(port: &Arc<Port>, types: Types) -> Self {
+impl RunTrace {
+    pub(super) fn new(port: &Arc<WorldPort>, types: SimTypes) -> Self {
         Self {
             port: Arc::clone(port),
             types,
@@ -70,7 +70,7 @@ impl Story {
     pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
         let seed = self.port.seed;
         let mut text = format!("seed {seed}: {reason}\n\n");
-        let mut told: Vec<usize> = (0..self.lines.len()).rev().collect();
+        let mut selected: Vec<usize> = (0..self.lines.len()).rev().collect();
         if !is_whole {
             // Lines about an actor that the reason names rank just below the faults.
             let words = reason.split(|c: char| !c.is_alphanumeric()).take(WORDS_MAX);
@@ -79,16 +79,16 @@ impl Story {
                 .map(|it| format!("'{it}'"))
                 .collect();
             let is_named = |at: usize| keys.iter().any(|key| self.lines[at].text.contains(key));
-            told.sort_by_cached_key(|at| match self.distance(*at) {
+            selected.sort_by_cached_key(|at| match self.distance(*at) {
                 0 => 0,
                 _ if is_named(*at) => 1,
                 distance => distance + 1,
             });
-            told.truncate(SHORT_LINES);
+            selected.truncate(SHORT_LINES);
         }
-        told.sort_unstable();
+        selected.sort_unstable();
         let mut next = 0;
-        for at in told {
+        for at in selected {
             let left_out = self.forgotten + at - next;
             if left_out > 0 {
                 let _ = writeln!(text, "{:>12}   ({left_out} more)", "…");
@@ -113,7 +113,7 @@ impl Story {
         text
     }
 
-    pub(super) fn tell(&mut self, text: String) {
+    pub(super) fn record(&mut self, text: String) {
         self.add(false, text);
     }
 
@@ -130,7 +130,13 @@ impl Story {
     }
 
     /// Records that an actor, or the test, "calls" or "casts to" another actor.
-    pub(super) fn sent(&mut self, from: Option<&Place>, verb: &str, key: &Key, request: &Request) {
+    pub(super) fn sent(
+        &mut self,
+        from: Option<&ServerOnNode>,
+        verb: &str,
+        key: &Key,
+        request: &Request,
+    ) {
         let Some(what) = asked(request) else { return };
         // All tries under one id are one call.
         let more = u32::from(!request.once);
@@ -138,7 +144,7 @@ impl Story {
             .entry(identity(key, request))
             .and_modify(|it| *it += more)
             .or_insert(1);
-        self.tell(format!(
+        self.record(format!(
             "{} {verb} {}: {what}",
             self.caller(from),
             self.name(key)
@@ -146,7 +152,12 @@ impl Story {
     }
 
     /// Records that an actor with this backup starts handling a request.
-    pub(super) fn begun(&mut self, place @ (node, key): &Place, request: &Request, backup: &[u8]) {
+    pub(super) fn begun(
+        &mut self,
+        place @ (node, key): &ServerOnNode,
+        request: &Request,
+        backup: &[u8],
+    ) {
         let Ok(mut backup) = Backup::read(backup, 0) else {
             return;
         };
@@ -158,21 +169,21 @@ impl Story {
                 let Some(timer) = backup.due_timer(request) else {
                     return;
                 };
-                let what = format!("{} of {}", value(&timer.call), its(timer));
+                let what = format!("{} of {}", value(&timer.call), timer_label(timer));
                 (what, hash((key, &timer.name, timer.time())))
             }
             (_, Some(what)) => (what, identity(key, request)),
             (_, None) => return,
         };
         let (server, node) = (self.name(key), &node.name);
-        if backup.of_retry(request).is_some() {
-            return self.tell(format!("{server} on {node} knows {what} by its id"));
+        if backup.deduplicate(request).is_some() {
+            return self.record(format!("{server} on {node} knows {what} by its id"));
         }
         match self.unhandled.entry(identity).or_insert(1) {
             0 => self.mark(format!("{server} on {node} handles {what} again")),
             unhandled => {
                 *unhandled -= 1;
-                self.tell(format!("{server} on {node} handles {what}"));
+                self.record(format!("{server} on {node} handles {what}"));
             }
         }
     }
@@ -181,7 +192,7 @@ impl Story {
     /// records how the new `backup` changes the timers.
     pub(super) fn ended(
         &mut self,
-        place @ (_, key): &Place,
+        place @ (_, key): &ServerOnNode,
         outcome: &[u8],
         backup: Option<&[u8]>,
     ) {
@@ -200,7 +211,11 @@ impl Story {
                     .any(|old| old.name == new.name && old.time() == new.time())
             {
                 let due = time(new.time().saturating_sub(BEGIN_MS));
-                self.tell(format!("{} sets {} for {due}", self.name(key), its(new)));
+                self.record(format!(
+                    "{} sets {} for {due}",
+                    self.name(key),
+                    timer_label(new)
+                ));
             }
         }
         for old in before
@@ -208,20 +223,20 @@ impl Story {
             .filter(|old| Some(&old.name) != firing.as_ref())
         {
             if after.timers().iter().all(|new| new.name != old.name) {
-                self.tell(format!("{} ends {}", self.name(key), its(old)));
+                self.record(format!("{} ends {}", self.name(key), timer_label(old)));
             }
         }
     }
 
     pub(super) fn answered(
         &mut self,
-        to: Option<&Place>,
+        to: Option<&ServerOnNode>,
         key: &Key,
         outcome: &Result<Blob, CallError>,
     ) {
         let (caller, server) = (self.caller(to), self.name(key));
         match outcome {
-            Ok(outcome) => self.tell(format!("{server} answers {caller}: {}", shown(outcome))),
+            Ok(outcome) => self.record(format!("{server} answers {caller}: {}", shown(outcome))),
             // The test often gets no reply, and retries. If those lines were marked, they would
             // fill a short trace.
             Err(error) => self.add(
@@ -231,7 +246,7 @@ impl Story {
         }
     }
 
-    fn caller(&self, from: Option<&Place>) -> String {
+    fn caller(&self, from: Option<&ServerOnNode>) -> String {
         from.map_or_else(|| "the test".to_owned(), |(_, key)| self.name(key))
     }
 
@@ -241,7 +256,7 @@ impl Story {
             self.forgotten += 1;
         }
         let at_ms = self.port.now_ms();
-        self.lines.push_back(Line {
+        self.lines.push_back(TraceLine {
             at_ms,
             is_marked,
             text,
@@ -263,7 +278,7 @@ pub(crate) fn shown(outcome: &[u8]) -> String {
     call::read_outcome(outcome).map_or_else(|error| error.to_string(), value)
 }
 
-fn its(timer: &Timer) -> String {
+fn timer_label(timer: &StoredTimer) -> String {
     match timer.name.as_str() {
         "" => "its timer".to_owned(),
         name => format!("its timer '{name}'"),
@@ -277,7 +292,10 @@ fn asked(request: &Request) -> Option<String> {
         Operation::Delete => Some("delete()".to_owned()),
         Operation::Timers => Some("timers()".to_owned()),
         Operation::State => Some("state()".to_owned()),
-        Operation::Timer | Operation::Whom | Operation::Version | Operation::Import { .. } => None,
+        Operation::Timer
+        | Operation::DeadlockProbe
+        | Operation::Version
+        | Operation::Import { .. } => None,
     }
 }
 

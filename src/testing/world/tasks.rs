@@ -22,9 +22,9 @@ pub(super) struct Tasks<'a, T> {
     spawned: u64,
 }
 
-struct Bell(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
+struct TaskWaker(TaskId, Arc<Mutex<BTreeSet<TaskId>>>);
 
-impl Wake for Bell {
+impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         lock(&self.1).insert(self.0);
     }
@@ -42,7 +42,7 @@ impl<'a, T> Tasks<'a, T> {
     pub(super) fn spawn(&mut self, task: LocalBoxFuture<'a, T>) -> TaskId {
         self.spawned += 1;
         let id = TaskId(self.spawned);
-        let waker = Waker::from(Arc::new(Bell(id, Arc::clone(&self.woken))));
+        let waker = Waker::from(Arc::new(TaskWaker(id, Arc::clone(&self.woken))));
         waker.wake_by_ref();
         self.running.insert(id, (task, waker));
         id

@@ -14,9 +14,9 @@ use super::nodes::Nodes;
 
 /// The actors that have ever had a timer.
 #[derive(Default)]
-pub(super) struct Timers(BTreeSet<Key>);
+pub(super) struct SimTimers(BTreeSet<Key>);
 
-impl Timers {
+impl SimTimers {
     /// Tracks an actor if its new backup has a timer.
     pub(super) fn track(&mut self, key: &Key, backup: &[u8]) {
         if snapshot::due(backup).is_some() {

@@ -5,17 +5,19 @@ use std::fs;
 use tempfile::{TempDir, tempdir};
 
 use super::*;
-use crate::disk::{Batch, Limit, Place};
-use crate::protocol::engine::Records as _;
-use crate::protocol::snapshot::{Content, Snapshot};
+use crate::disk::{Limit, StoreDir, WriteBatch};
+use crate::protocol::engine::RecordSink as _;
+use crate::protocol::snapshot::{Snapshot, SnapshotContent};
 use crate::protocol::types::{ClusterId, Epoch, NodeName};
 
 const STATE: Option<u8> = Some(5);
 const TOMBSTONE: Option<u8> = None;
 
 fn encoded(state: Option<u8>) -> Vec<u8> {
-    let content = state.map_or(Content::Nothing, |it| Content::State(vec![it].into()));
-    crate::transfer::written(&Snapshot {
+    let content = state.map_or(SnapshotContent::Nothing, |it| {
+        SnapshotContent::State(vec![it].into())
+    });
+    crate::transfer::serialize(&Snapshot {
         content,
         ..Snapshot::default()
     })
@@ -31,19 +33,19 @@ fn manifest() -> Manifest {
 }
 
 /// Appends to the store of `node` in the data directory.
-fn write(data: &TempDir, node: &str, manifest: &Manifest, fill: impl FnOnce(&mut Batch)) {
-    let place = Place::take(data.path(), &NodeName::new(node)).expect("it is free");
+fn write(data: &TempDir, node: &str, manifest: &Manifest, fill: impl FnOnce(&mut WriteBatch)) {
+    let place = StoreDir::take(data.path(), &NodeName::new(node)).expect("it is free");
     let mut store = disk::Store::new(place, Limit::DEFAULT);
     store.open().expect("it opens");
-    let mut batch = Batch::of_manifest(manifest);
+    let mut batch = WriteBatch::of_manifest(manifest);
     fill(&mut batch);
     store.write(&mut batch).expect("it is written");
     store.close().expect("it is closed");
 }
 
-fn put(batch: &mut Batch, key: &str, (generation, number): (u64, u64), state: Option<u8>) {
+fn put(batch: &mut WriteBatch, key: &str, (generation, number): (u64, u64), state: Option<u8>) {
     batch.put(
-        Kind::of("player"),
+        ActorKind::of("player"),
         key,
         Epoch(generation),
         number,
@@ -85,7 +87,7 @@ fn the_newest_copy_wins_and_a_removal_counts_only_in_its_store() {
             put(batch, key, (2, 7), STATE);
         }
         for key in ["moved", "removed"] {
-            batch.remove(Kind::of("player"), key);
+            batch.remove(ActorKind::of("player"), key);
         }
     });
     let expected = [
@@ -102,7 +104,7 @@ fn the_newest_copy_wins_and_a_removal_counts_only_in_its_store() {
 #[test]
 fn an_outdated_store_is_named_and_types_off_the_disk_are_left_out() {
     let data = tempdir().expect("a directory");
-    let cache = Kind::of("cache");
+    let cache = ActorKind::of("cache");
     write(&data, "a@h", &manifest(), |batch| {
         batch.put(cache, "page", Epoch(1), 1, &encoded(STATE));
     });

@@ -1,22 +1,24 @@
 //! A sample of each request to an actor, of each failure, and of the messages between a shell and a
 //! node in an export or an import.
 
-use super::recorded::{check_growing, check_whole};
-use crate::call::{self, CallFailure, Passing, Question};
+use super::recorded::{check_all_variants, check_codec};
+use crate::call::{self, CallFailure, DeadlockProbe, Transient};
 use crate::error::Crash;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::part::requests;
 use crate::protocol::types::{NodeName, RequestId};
 use crate::trace::Trace;
-use crate::transfer::{self, Cursor, Imported, Order, Reply, Saved, SavedTimer};
+use crate::transfer::{
+    self, ExportCursor, Imported, Saved, SavedTimer, TransferReply, TransferRequest,
+};
 
 #[test]
 fn what_a_call_asks_is_read_and_written_as_recorded() {
     let node = NodeName::new("a@h");
-    let question = Question {
+    let question = DeadlockProbe {
         number: 7,
-        refuses: true,
+        aborts: true,
     };
     let mut quarantined = call::without_id(b"\x01");
     quarantined.payload = Blob::from(b"\xff\x03a@h\x00\x01");
@@ -57,8 +59,8 @@ fn what_a_call_asks_is_read_and_written_as_recorded() {
         assert!(call::Operation::read(request.call()).is_some(), "{name}");
     }
     assert_eq!(samples[6].1.quarantined(), Some(("a@h", &b"\x00\x01"[..])));
-    assert_eq!(Question::read(&samples[5].1), Some(question));
-    check_growing("calls", &samples);
+    assert_eq!(DeadlockProbe::read(&samples[5].1), Some(question));
+    check_codec("calls", &samples);
 }
 
 #[test]
@@ -70,33 +72,36 @@ fn why_a_call_failed_is_read_and_written_as_recorded() {
         node: "a@h".to_owned(),
         reason: text(),
     };
-    let passing = CallFailure::Passing;
+    let passing = CallFailure::Transient;
     let samples = [
         ("Crashed", CallFailure::Crashed(crash)),
         ("Failed", CallFailure::Failed(text())),
         ("Codec", CallFailure::Codec(text())),
         ("Forgotten", CallFailure::Forgotten),
-        ("Unknown", passing(Passing::Unknown { timeout_ms: 5_000 })),
-        ("Lost", passing(Passing::Lost)),
-        ("Loop", passing(Passing::Loop)),
-        ("Alone", passing(Passing::Alone)),
-        ("Suspended", passing(Passing::Suspended(names.clone()))),
-        ("OtherCookie", passing(Passing::OtherCookie(names.clone()))),
-        ("PossibleLoss", passing(Passing::PossibleLoss(names))),
-        ("Leaving", passing(Passing::Leaving)),
-        ("Overloaded", passing(Passing::Overloaded)),
-        ("Full", passing(Passing::Full)),
-        ("NotHosted", passing(Passing::NotHosted)),
+        ("Unknown", passing(Transient::Unknown { timeout_ms: 5_000 })),
+        ("Lost", passing(Transient::Lost)),
+        ("Loop", passing(Transient::Loop)),
+        ("Alone", passing(Transient::Alone)),
+        ("Suspended", passing(Transient::Suspended(names.clone()))),
+        (
+            "OtherCookie",
+            passing(Transient::OtherCookie(names.clone())),
+        ),
+        ("PossibleLoss", passing(Transient::PossibleLoss(names))),
+        ("Leaving", passing(Transient::Leaving)),
+        ("Overloaded", passing(Transient::Overloaded)),
+        ("Full", passing(Transient::Full)),
+        ("NotHosted", passing(Transient::NotHosted)),
     ];
-    check_growing("failures", &samples);
-    check_whole(&samples);
+    check_codec("failures", &samples);
+    check_all_variants(&samples);
     let passing = samples
         .into_iter()
         .filter_map(|(name, failure)| match failure {
-            CallFailure::Passing(passing) => Some((name, passing)),
+            CallFailure::Transient(passing) => Some((name, passing)),
             _ => None,
         });
-    check_whole(&passing.collect::<Vec<_>>());
+    check_all_variants(&passing.collect::<Vec<_>>());
 }
 
 #[test]
@@ -114,13 +119,13 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             generation: 3,
             number: 300,
         },
-        content: transfer::Content {
+        content: transfer::SavedContent {
             state_version: 2,
             state: Blob::from(b"state"),
             timers: vec![timer],
         },
     }];
-    let next = Some(Cursor {
+    let next = Some(ExportCursor {
         cluster: 1 << 60,
         shard: 3,
         from: 1 << 61,
@@ -129,21 +134,21 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     let orders = [
         (
             "Export",
-            Order::Export {
+            TransferRequest::Export {
                 from: next,
                 allows_incomplete: false,
             },
         ),
         (
             "Export, incomplete allowed",
-            Order::Export {
+            TransferRequest::Export {
                 from: next,
                 allows_incomplete: true,
             },
         ),
         (
             "Import",
-            Order::Import {
+            TransferRequest::Import {
                 servers: servers.clone(),
                 replaces: true,
             },
@@ -152,7 +157,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     let replies = [
         (
             "Exported",
-            Reply::Exported {
+            TransferReply::Exported {
                 servers,
                 next,
                 missing: Vec::new(),
@@ -160,7 +165,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ),
         (
             "Exported, incomplete",
-            Reply::Exported {
+            TransferReply::Exported {
                 servers: Vec::new(),
                 next,
                 missing: vec!["a@h".to_owned()],
@@ -168,20 +173,20 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         ),
         (
             "Imported",
-            Reply::Imported(vec![
+            TransferReply::Imported(vec![
                 Imported::New,
                 Imported::Existed,
                 Imported::Later(why()),
                 Imported::Refused(why()),
             ]),
         ),
-        ("Later", Reply::Later(why())),
+        ("Later", TransferReply::Later(why())),
     ];
     let words = [
-        ("ORDER", transfer::ORDER.to_owned()),
+        ("ORDER", transfer::REQUEST_PREFIX.to_owned()),
         ("FOR_THE_SHELL", transfer::FOR_THE_SHELL.to_owned()),
     ];
-    check_growing("transfer_orders", &orders);
-    check_growing("transfer_replies", &replies);
-    check_growing("transfer_words", &words);
+    check_codec("transfer_orders", &orders);
+    check_codec("transfer_replies", &replies);
+    check_codec("transfer_words", &words);
 }

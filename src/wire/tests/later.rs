@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 use super::super::*;
 use crate::protocol::blob::Blob;
 use crate::protocol::disks::StoreInfo;
-use crate::protocol::engine::{Answer, Request};
-use crate::protocol::growing::{Later, is_default};
+use crate::protocol::engine::{CallAnswer, Request};
+use crate::protocol::growing::{UnknownFields, is_default};
 use crate::protocol::members::{ClusterConfig, Hello, Role};
-use crate::protocol::part::{Arrived, Leased, OpenLinks, Settings, Shard};
+use crate::protocol::part::{Leased, OpenLinks, Settings, Shard, ShardFrame};
 use crate::protocol::ring::DedupWindow;
 use crate::protocol::site::Site;
-use crate::protocol::snapshot::{self, Content, Snapshot, Timer};
+use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{
-    Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
+    ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
 };
 use crate::protocol::view::{Recovery, View};
 
@@ -54,7 +54,7 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     store: Option<StoreId>,
     #[serde(default, skip_serializing_if = "is_default")]
-    off_disk: Vec<Kind>,
+    off_disk: Vec<ActorKind>,
     #[serde(default, skip_serializing_if = "is_default")]
     knows_outages: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -203,7 +203,7 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
         store: None,
         unawaited: Vec::new(),
         serial: 5,
-        role: Role::Follows(id("a@h")),
+        role: Role::Following(id("a@h")),
         view: None,
         latest: None,
         leads: false,
@@ -299,7 +299,7 @@ enum NewAnswer {
 
 #[test]
 fn a_call_may_wait_for_the_disks() {
-    let key = Key::new(Kind::of("player"), "a");
+    let key = Key::new(ActorKind::of("player"), "a");
     let old = Msg::Forward {
         key: key.clone(),
         token: 9,
@@ -340,9 +340,9 @@ fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
     for (sent, heard) in [
         (
             NewAnswer::Reply(Blob::from(b"5")),
-            Answer::Reply(Blob::from(b"5")),
+            CallAnswer::Reply(Blob::from(b"5")),
         ),
-        (NewAnswer::DiskFull(7), Answer::Unknown),
+        (NewAnswer::DiskFull(7), CallAnswer::Unknown),
     ] {
         let (token, answer) = (9, heard);
         assert_eq!(read::<_, Msg>(&reply(sent)), Msg::Reply { token, answer });
@@ -352,25 +352,25 @@ fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
 /// A backup, as release 0.2.2 knows it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 struct OneTimer {
-    content: Content<Blob>,
+    content: SnapshotContent<Blob>,
     dedup: DedupWindow,
     #[serde(default)]
-    later: Later,
+    later: UnknownFields,
 }
 
 #[test]
 fn an_old_node_keeps_the_named_timers_when_it_sets_its_own() {
-    let timer = |due, name: &str| Timer {
+    let timer = |due, name: &str| StoredTimer {
         name: name.into(),
-        ..Timer::new(due, 50, Blob::from(b"ring"))
+        ..StoredTimer::new(due, 50, Blob::from(b"ring"))
     };
     let backup = Snapshot {
-        content: Content::State(Blob::from(b"state")),
+        content: SnapshotContent::State(Blob::from(b"state")),
         named: vec![timer(400, "first"), timer(500, "second")],
         ..Snapshot::default()
     };
     let mut heard: OneTimer = read(&backup);
-    heard.content = Content::Timed(timer(450, ""), Blob::from(b"another state"));
+    heard.content = SnapshotContent::Timed(timer(450, ""), Blob::from(b"another state"));
     assert_eq!(snapshot::due(&written(&heard)), Some(400));
     assert_eq!(read::<_, Snapshot>(&heard).named, backup.named);
 }
@@ -384,9 +384,9 @@ fn of_a_frame_with_new_messages_all_others_count() {
         ..View::alone(ClusterId(1), member("a@h"))
     };
     let mut shard = Shard::new(keeper, view, Settings::default());
-    let key = |name: &str| Key::new(Kind::of("player"), name);
-    let mut frame = Frame::default();
-    let put = |frame: &mut Frame, name: &str| {
+    let key = |name: &str| Key::new(ActorKind::of("player"), name);
+    let mut frame = FrameBuffer::default();
+    let put = |frame: &mut FrameBuffer, name: &str| {
         let copied = Copied {
             is_hold: false,
             gen_: Epoch(1),
@@ -395,7 +395,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
         };
         frame.copy(&key(name), copied);
     };
-    let strange = |frame: &mut Frame, bytes: &[u8]| {
+    let strange = |frame: &mut FrameBuffer, bytes: &[u8]| {
         let written = growing::with_length(&mut frame.body, 0, |to| {
             to.extend_from_slice(bytes);
             Ok(())
@@ -406,17 +406,17 @@ fn of_a_frame_with_new_messages_all_others_count() {
     put(&mut frame, "one");
     strange(&mut frame, &[COPY, 61, 8]);
     put(&mut frame, "two");
-    let head = Head {
+    let head = FrameHead {
         epoch: Epoch(1),
         number: 5,
-        taken: None,
+        ack: None,
     };
     let bytes = frame.finish(ClusterId(1), head);
 
     let (cluster, head, messages) = read_frame(&bytes).expect("a frame");
-    let read = shard.take_in(
+    let read = shard.receive_frame(
         Leased::NO,
-        Arrived {
+        ShardFrame {
             from: &owner,
             cluster,
             head,
@@ -434,7 +434,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
     assert!(refused.eq([(60, 7), (61, 8)]));
     let answer = shard.next_frame(&mut OpenLinks, &mut frame);
     let taken = answer
-        .and_then(|(_, head)| head.taken)
+        .and_then(|(_, head)| head.ack)
         .expect("an acknowledgement");
-    assert_eq!(taken.copies, Copies::Kept { except: vec![1] });
+    assert_eq!(taken.copies, KeptCopies::Kept { except: vec![1] });
 }

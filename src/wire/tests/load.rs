@@ -34,7 +34,7 @@ fn load() -> NodeLoad {
             reserves_for_failover: false,
         },
         actors: Activity {
-            busy: vec![(Kind::of("room"), 8)],
+            busy: vec![(ActorKind::of("room"), 8)],
             is_available: true,
             is_stable: false,
             release: 9,

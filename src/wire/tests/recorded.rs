@@ -143,7 +143,7 @@ pub(crate) fn check<T: PartialEq + Debug>(
 
 /// Like [`check`], for messages in the extensible codec.
 #[track_caller]
-pub(crate) fn check_growing<T: Serialize + DeserializeOwned + PartialEq + Debug>(
+pub(crate) fn check_codec<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     file: &str,
     samples: &[(&str, T)],
 ) {
@@ -158,7 +158,7 @@ fn written<T: Serialize>(value: &T) -> Vec<u8> {
 
 /// Checks that there is a sample of each variant.
 #[track_caller]
-pub(crate) fn check_whole<T: Serialize + DeserializeOwned>(samples: &[(&str, T)]) {
+pub(crate) fn check_all_variants<T: Serialize + DeserializeOwned>(samples: &[(&str, T)]) {
     let is_known = |kind: &u8| growing::read::<T>(&[*kind]).err() != Some(growing::Error::NotKnown);
     for kind in (0..).take_while(is_known) {
         let has = |(_, sample): &(&str, T)| written(sample).first() == Some(&kind);
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broken_promise_is_told_in_words() {
+    fn a_compatibility_break_is_explained() {
         let text = text_of(&[("seven", vec![7])]);
         let judge = |release, text: &str, samples: &[_], write: fn(&u8) -> Vec<u8>| {
             let read = |bytes: &[u8]| growing::read(bytes).ok();
@@ -220,8 +220,8 @@ mod tests {
                 "'eight' is missing. If you mean this change",
             ),
         ] {
-            let told = judge(release, text, samples, write);
-            assert!(told.contains(words), "{told}");
+            let reported = judge(release, text, samples, write);
+            assert!(reported.contains(words), "{reported}");
         }
     }
 

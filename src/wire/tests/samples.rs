@@ -1,18 +1,18 @@
 //! A sample of each kind of message and record, for `recorded.rs`.
 
 use super::super::*;
-use super::recorded::{check, check_growing, check_whole};
+use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
-use crate::protocol::delta::{Delta, Piece};
-use crate::protocol::disks::{Found, Manifest, Progress, StoreInfo};
+use crate::protocol::delta::{Delta, DeltaPiece};
+use crate::protocol::disks::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
-    Answer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
+    CallAnswer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
-use crate::protocol::members::{ClusterConfig, Hello, OnPossibleLoss, Refusal, Role};
+use crate::protocol::members::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    Hosts, Kind, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
+    ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
 };
 use crate::protocol::view::{Restored, View};
 
@@ -59,7 +59,7 @@ fn view() -> View {
 pub(super) fn restored_view() -> View {
     let member = Member {
         store: Some(StoreId(u64::MAX)),
-        off_disk: vec![Kind::of("room")],
+        off_disk: vec![ActorKind::of("room")],
         ..somewhere("a@h")
     };
     View::alone(ClusterId(1), member).with_restored(Restored {
@@ -77,12 +77,12 @@ pub(super) fn restored_view() -> View {
 pub(super) fn store_info() -> StoreInfo {
     let mut manifest = Manifest::default().emptied_in(&restored_view());
     (manifest.base, manifest.gc_epoch, manifest.changes) = (Epoch(3), Epoch(2), 70_000);
-    let found = Found {
+    let found = StoreSummary {
         manifest,
         generation: Epoch(5),
         has_records: true,
         has_refused: true,
-        ..Found::default()
+        ..StoreSummary::default()
     };
     StoreInfo {
         is_read: Some(true),
@@ -90,27 +90,27 @@ pub(super) fn store_info() -> StoreInfo {
     }
 }
 
-fn progress() -> Progress {
-    Progress {
+fn progress() -> DiskProgress {
+    DiskProgress {
         serial: 1,
         behind: Millis(400),
         changes: 70_000,
-        noted: Epoch(5),
+        manifest_epoch: Epoch(5),
         base: Epoch(4),
         purged: Epoch(3),
         gc_epoch: Epoch(2),
         is_given_up: true,
         asks: 9,
-        hurries: 8,
+        urgent: 8,
         answers: 7,
         is_stopping: false,
-        stops_all: true,
+        is_full_shutdown: true,
         drain_phase: 0,
     }
 }
 
 fn key(name: &str) -> Key {
-    Key::new(Kind::of("player"), name)
+    Key::new(ActorKind::of("player"), name)
 }
 
 fn request() -> Request {
@@ -215,17 +215,17 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 request: request(),
             },
         ),
-        ("Reply", reply(Answer::Reply(Blob::from(b"a reply")))),
-        ("Reply: overloaded", reply(Answer::Overloaded)),
-        ("Reply: leaving", reply(Answer::Leaving)),
-        ("Reply: not serving", reply(Answer::NotServing)),
-        ("Reply: unknown", reply(Answer::Unknown)),
-        ("Reply: full", reply(Answer::Full)),
-        ("Reply: not hosted", reply(Answer::NotHosted)),
-        ("Reply: elsewhere", reply(Answer::Elsewhere(id("a@h")))),
+        ("Reply", reply(CallAnswer::Reply(Blob::from(b"a reply")))),
+        ("Reply: overloaded", reply(CallAnswer::Overloaded)),
+        ("Reply: leaving", reply(CallAnswer::Leaving)),
+        ("Reply: not serving", reply(CallAnswer::NotServing)),
+        ("Reply: unknown", reply(CallAnswer::Unknown)),
+        ("Reply: full", reply(CallAnswer::Full)),
+        ("Reply: not hosted", reply(CallAnswer::NotHosted)),
+        ("Reply: elsewhere", reply(CallAnswer::Elsewhere(id("a@h")))),
         (
             "Reply: condemned",
-            reply(Answer::Quarantined(Box::new((key("a"), request())))),
+            reply(CallAnswer::Quarantined(Box::new((key("a"), request())))),
         ),
         (
             "Locate",
@@ -246,7 +246,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 }),
             },
         ),
-        ("Inquire", Msg::Inquire { key: key("a") }),
+        ("Inquire", Msg::RecoverKey { key: key("a") }),
         ("Report: owner", report(Report::Owner)),
         ("Report: copy", report(Report::Copy { gen_, ver, data })),
         ("Report: nothing", report(Report::Nothing)),
@@ -259,13 +259,13 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 to: id("b@h"),
             },
         ),
-        ("Reply: unavailable", reply(Answer::Unavailable)),
+        ("Reply: unavailable", reply(CallAnswer::Unavailable)),
         ("Changed", Msg::Changed { key: key("a") }),
         (
             "ListKeys",
             Msg::ListKeys {
                 token,
-                kind: Kind::of("player"),
+                kind: ActorKind::of("player"),
                 from: 1 << 60,
                 to: None,
                 selection: None,
@@ -275,7 +275,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             "ListKeys with a selection",
             Msg::ListKeys {
                 token,
-                kind: Kind::of("player"),
+                kind: ActorKind::of("player"),
                 from: 1 << 60,
                 to: Some(1 << 61),
                 selection: Some(Box::new(Selection {
@@ -290,7 +290,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             "ListKeys for backups",
             Msg::ListKeys {
                 token,
-                kind: Kind(0),
+                kind: ActorKind(0),
                 from: 1 << 60,
                 to: Some(1 << 61),
                 selection: Some(Box::new(Selection::backups())),
@@ -348,11 +348,11 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 ver,
                 base: ver - 1,
                 delta: Delta(vec![
-                    Piece::Old {
+                    DeltaPiece::Old {
                         from: 7,
                         len: 1 << 40,
                     },
-                    Piece::New(Blob::from(b"new")),
+                    DeltaPiece::New(Blob::from(b"new")),
                 ]),
                 hash: u64::MAX,
             }),
@@ -372,13 +372,13 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
 #[test]
 fn the_messages_of_the_shards_are_read_and_written_as_recorded() {
     let samples = of_shards();
-    check_growing("parts", &samples);
-    check_whole(&samples);
+    check_codec("parts", &samples);
+    check_all_variants(&samples);
     let answers = samples.into_iter().filter_map(|(name, msg)| match msg {
         Msg::Reply { answer, .. } => Some((name, answer)),
         _ => None,
     });
-    check_whole(&answers.collect::<Vec<_>>());
+    check_all_variants(&answers.collect::<Vec<_>>());
 }
 
 #[test]
@@ -415,18 +415,18 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             wants: vec![NodeName::new("d@h")],
         }))
     };
-    let mut lists = hello(Role::Looks, None);
+    let mut lists = hello(Role::Looking, None);
     if let members::Msg::Hello(hello) = &mut lists {
         hello.listed = Some(vec![NodeName::new("e@h")]);
     }
-    let mut shows = hello(Role::Looks, None);
+    let mut shows = hello(Role::Looking, None);
     if let members::Msg::Hello(hello) = &mut shows {
         (hello.store, hello.unawaited) = (Some(Box::new(store_info())), vec![id("b@h")]);
     }
     let mut has_lost = shows.clone();
     if let members::Msg::Hello(hello) = &mut has_lost {
         let mut store_info = store_info();
-        store_info.found.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
+        store_info.summary.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
         hello.store = Some(Box::new(store_info));
     }
     let accepted = Some((ballot.clone(), view()));
@@ -507,8 +507,8 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             },
         ),
         ("ViewWanted", members::Msg::ViewWanted { epoch }),
-        ("Greeting: looks", hello(Role::Looks, None)),
-        ("Greeting: follows", hello(Role::Follows(node), None)),
+        ("Greeting: looks", hello(Role::Looking, None)),
+        ("Greeting: follows", hello(Role::Following(node), None)),
         ("Greeting: member", hello(Role::Member, Some(view()))),
         ("Greeting: lists", lists),
         ("Greeting: folder", shows),
@@ -521,11 +521,11 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         ),
         (
             "Refused: name in use",
-            members::Msg::Refused(Refusal::NameInUse),
+            members::Msg::Refused(JoinRefusal::NameInUse),
         ),
         (
             "Refused: evicted",
-            members::Msg::Refused(Refusal::Evicted { known: 1 << 40 }),
+            members::Msg::Refused(JoinRefusal::Evicted { known: 1 << 40 }),
         ),
         ("LossAccepted", members::Msg::LossAccepted { epoch }),
         (
@@ -541,28 +541,28 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
             members::Msg::NotKnown(NotKnown { kind: 99, token: 9 }),
         ),
     ];
-    check_growing("members", &samples);
-    check_whole(&samples);
+    check_codec("members", &samples);
+    check_all_variants(&samples);
 }
 
 /// The header of a frame, and its number of messages.
-type Summary = (ClusterId, Head, usize);
+type Summary = (ClusterId, FrameHead, usize);
 
 #[test]
 fn whole_frames_are_read_and_written_as_recorded() {
-    let head = |number, copies: Option<Copies>| Head {
+    let head = |number, copies: Option<KeptCopies>| FrameHead {
         epoch: Epoch(300),
         number,
-        taken: copies.map(|copies| Taken { number: 6, copies }),
+        ack: copies.map(|copies| FrameAck { number: 6, copies }),
     };
-    let kept = Copies::Kept {
+    let kept = KeptCopies::Kept {
         except: vec![3, 300],
     };
     let samples = [
         ("nothing new", (ClusterId(u64::MAX), head(0, None), 0)),
         (
             "all copies are void",
-            (ClusterId(1), head(0, Some(Copies::Void)), 0),
+            (ClusterId(1), head(0, Some(KeptCopies::Void)), 0),
         ),
         (
             "a Put, a Patch, and an acknowledgement",
@@ -570,7 +570,7 @@ fn whole_frames_are_read_and_written_as_recorded() {
         ),
     ];
     let write = |(cluster, head, messages): &Summary| {
-        let mut frame = Frame::default();
+        let mut frame = FrameBuffer::default();
         if *messages > 0 {
             let copied = Copied {
                 is_hold: false,

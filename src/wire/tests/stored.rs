@@ -1,12 +1,12 @@
 //! A sample of each kind of backup, and of what views and stores record about losses, for
 //! `recorded.rs`.
 
-use super::recorded::check_growing;
+use super::recorded::check_codec;
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
-use crate::protocol::snapshot::{Content, Snapshot, Timer};
+use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{Epoch, RequestId, StoreId};
 
 #[test]
@@ -20,38 +20,41 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         };
         dedup.remember(ids, &[n as u8], 3);
     }
-    dedup.pass(1_700_000_000_000);
+    dedup.advance_clock(1_700_000_000_000);
     let backup = |content, dedup: &DedupWindow| Snapshot {
         content,
         dedup: dedup.clone(),
         ..Snapshot::default()
     };
     let (state, none) = (Blob::from(b"state"), DedupWindow::default());
-    let timer = Timer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
+    let timer = StoredTimer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
     let named = Snapshot {
-        named: vec![Timer {
+        named: vec![StoredTimer {
             name: "rounds".into(),
             every: 60_000,
             late: 1_000,
             first_since: 1_700_000_002_000,
             ..timer.clone()
         }],
-        ..backup(Content::State(state.clone()), &dedup)
+        ..backup(SnapshotContent::State(state.clone()), &dedup)
     };
     let samples = [
-        ("deleted", backup(Content::Nothing, &none)),
-        ("a state", backup(Content::State(state.clone()), &none)),
+        ("deleted", backup(SnapshotContent::Nothing, &none)),
+        (
+            "a state",
+            backup(SnapshotContent::State(state.clone()), &none),
+        ),
         (
             "a state and a timer",
-            backup(Content::Timed(timer, state.clone()), &none),
+            backup(SnapshotContent::Timed(timer, state.clone()), &none),
         ),
         (
             "a state and what clients asked",
-            backup(Content::State(state), &dedup),
+            backup(SnapshotContent::State(state), &dedup),
         ),
         ("a timer with a name", named),
     ];
-    check_growing("backups", &samples);
+    check_codec("backups", &samples);
 }
 
 #[test]
@@ -78,7 +81,7 @@ fn losses_and_outages_are_read_and_written_as_recorded() {
     if let Some(restored) = view.recovery.as_mut().and_then(|it| it.restored.as_mut()) {
         (restored.previous, restored.changes) = (vec![id("a@h")], vec![(StoreId(8), 9)]);
     }
-    store.found.manifest.enter(&view);
-    (store.found.is_damaged, store.found.previous) = (true, Some(Epoch(4)));
-    check_growing("outages", &[("a view and a store", (view, store))]);
+    store.summary.manifest.enter(&view);
+    (store.summary.is_damaged, store.summary.previous) = (true, Some(Epoch(4)));
+    check_codec("outages", &[("a view and a store", (view, store))]);
 }

@@ -41,7 +41,7 @@ fn a_disk_that_was_given_up_counts_again_when_it_has_caught_up() {
     stage.break_disk("a", "slow");
     stage.wait_logged("b", "has taken nothing for 10 s");
     stage.work();
-    stage.mend_disk("a");
+    stage.fix_disk("a");
     stage.wait_logged("b", "counts again");
     stage.wait_safe("a");
     stage.lose_power();
@@ -91,7 +91,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
     stage.wait_on_disks_of(&stage.others("a"));
     stage.lose_power_now();
 
-    stage.mend_disk("a");
+    stage.fix_disk("a");
     stage.start(&["a", "b"]);
     stage.forget("c");
     stage.wait_logged("b", "possible loss");
@@ -108,7 +108,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     let a = stage.cluster.take("a");
     a.signal(Signal::SIGTERM);
     stage.cluster.wait_serving();
-    stage.mend_disk("a");
+    stage.fix_disk("a");
     a.wait_for_end();
     stage.lose_power_now();
 
@@ -134,8 +134,8 @@ fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_with
     for name in ABC {
         stage.terminate(&[name]);
     }
-    stage.mend_disk("a");
-    stage.mend_disk("b");
+    stage.fix_disk("a");
+    stage.fix_disk("b");
     let copy_of = |name| stage.cluster.sandbox.path(&format!("copy-{name}"));
     ABC.iter()
         .for_each(|name| copy(&stage.data(name), &copy_of(name)));

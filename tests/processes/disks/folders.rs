@@ -55,9 +55,9 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
     wait_until("c waits for both old copies", || {
         assert_ne!(c.view().state, "serving");
         let lines = c.lines("view");
-        let is_told =
+        let is_reported =
             |line: &String| line.contains(", b@") && line.contains("older than the others");
-        lines.iter().any(is_told)
+        lines.iter().any(is_reported)
     });
     stage.wait_logged("c", "a backup must replace the folders of all nodes");
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 use crate::support::load::{Outcome, outcome_of};
 use crate::support::node::Node;
 
@@ -80,17 +80,17 @@ impl Ledger {
     }
 
     /// Asks a node to create, reward or delete a player.
-    pub(super) fn request(&mut self, node: &Node, dice: &mut Dice) {
+    pub(super) fn request(&mut self, node: &Node, rng: &mut Rng) {
         let count = self.players.len();
-        let picked = dice.between(0, count as u64) as usize;
+        let picked = rng.between(0, count as u64) as usize;
         let is_open = |it: &Player| it.deletion.is_none() && it.rewards.len() < REWARDS_MAX;
-        if dice.percent(10) || !self.players.get(picked).is_some_and(is_open) {
+        if rng.percent(10) || !self.players.get(picked).is_some_and(is_open) {
             self.players.push(Player {
                 name: format!("player{count}"),
                 ..Player::default()
             });
             self.reward(node, count);
-        } else if dice.percent(15) && !self.players[picked].has_stray {
+        } else if rng.percent(15) && !self.players[picked].has_stray {
             self.delete(node, picked);
         } else {
             self.reward(node, picked);
@@ -122,8 +122,8 @@ impl Ledger {
                 faults.push(format!("{fault}: {found:?} for {player:?}"));
             }
         }
-        let strangers = export.into_keys();
-        faults.extend(strangers.map(|name| format!("nobody has created {name}")));
+        let unexpected = export.into_keys();
+        faults.extend(unexpected.map(|name| format!("nobody has created {name}")));
         faults
     }
 

@@ -62,12 +62,13 @@ fn a_node_that_was_away_brings_no_old_state_and_no_deleted_player() {
 fn a_second_power_loss_right_after_the_first_answer_loses_nothing_older() {
     let stage = Stage::new();
     stage.lose_power();
-    for has_small_files in [true, false] {
+    for has_membership_records in [true, false] {
         stage.start(&ABC);
         stage.wait_acknowledged(1);
         stage.lose_power_now();
-        if !has_small_files {
-            ABC.iter().for_each(|name| stage.empty_small_file(name));
+        if !has_membership_records {
+            ABC.iter()
+                .for_each(|name| stage.empty_membership_record(name));
         }
     }
     stage.come_back(&ABC);
@@ -87,7 +88,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     stage.work();
     assert!(counter(&stage.cluster.node("d"), "players") > Some(0));
     stage.lose_power_now();
-    stage.mend_disk("d");
+    stage.fix_disk("d");
 
     // On a slow machine the disk of d may have been given up. Then d is the one node that may be missing.
     if ABC
@@ -188,7 +189,7 @@ fn a_database_that_takes_only_greater_versions_never_refuses_a_state_after_a_pow
         ABC.iter().for_each(|name| stage.break_disk(name, "slow"));
         (0..5).for_each(|_| row.follow(&stage));
         stage.kill(&ABC);
-        ABC.iter().for_each(|name| stage.mend_disk(name));
+        ABC.iter().for_each(|name| stage.fix_disk(name));
         for _ in 0..3 {
             stage.start(&ABC);
             row.follow(&stage);

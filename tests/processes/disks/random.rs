@@ -5,18 +5,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use super::stage::{ABC, Stage};
 use crate::support::depth::at_depth;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 
 /// Set this variable to the seed of a failed run to reproduce its faults.
 const SEED: &str = "STATEKEEPER_TEST_SEED";
 
 /// An RNG whose seed a failed test prints.
-pub(super) fn dice() -> Dice {
+pub(super) fn seeded_rng() -> Rng {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.expect("a clock after 1970").subsec_nanos();
     let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
     eprintln!("to have these faults again: {SEED}={seed}");
-    Dice::new(seed)
+    Rng::new(seed)
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -29,16 +29,16 @@ enum Stop {
 
 #[test]
 fn whatever_stops_and_whichever_disk_fails_nothing_is_lost_that_the_disks_had() {
-    let (stage, mut dice) = (Stage::new(), dice());
+    let (stage, mut rng) = (Stage::new(), seeded_rng());
     let end = Instant::now() + Duration::from_secs(at_depth(6, 50, 900));
     while Instant::now() < end {
-        round(&stage, &mut dice);
+        round(&stage, &mut rng);
         stage.check_all();
     }
 }
 
 /// Stops some nodes, perhaps while one disk takes nothing, and starts them again.
-fn round(stage: &Stage, dice: &mut Dice) {
+fn round(stage: &Stage, rng: &mut Rng) {
     let stops = [
         Stop::Kill,
         Stop::Kill,
@@ -47,22 +47,22 @@ fn round(stage: &Stage, dice: &mut Dice) {
         Stop::Terminate,
         Stop::Command,
     ];
-    let stop = dice.pick(&stops).expect("a stop");
-    let mut names = shuffled(dice);
-    let fault = dice.pick(&["full", "slow"]).zip(dice.pick(&ABC));
-    let fault = fault.filter(|_| dice.percent(40) && !matches!(stop, Stop::Command));
+    let stop = rng.pick(&stops).expect("a stop");
+    let mut names = shuffled(rng);
+    let fault = rng.pick(&["full", "slow"]).zip(rng.pick(&ABC));
+    let fault = fault.filter(|_| rng.percent(40) && !matches!(stop, Stop::Command));
     if !matches!(stop, Stop::Command) {
-        names.truncate(dice.between(1, 4) as usize);
+        names.truncate(rng.between(1, 4) as usize);
     }
     eprintln!("{stop:?} of {names:?}, fault: {fault:?}");
 
-    if dice.percent(70) {
+    if rng.percent(70) {
         stage.wait_on_disk();
     }
     if let Some((fault, name)) = fault {
         stage.break_disk(name, fault);
     }
-    stage.wait_acknowledged(dice.between(0, 60) as usize);
+    stage.wait_acknowledged(rng.between(0, 60) as usize);
     match stop {
         Stop::Kill if names.len() == 1 => stage.kill(&names),
         Stop::Kill => stage.lose_power_of(&names),
@@ -70,19 +70,19 @@ fn round(stage: &Stage, dice: &mut Dice) {
         Stop::Command => stage.stop_all(),
     }
     if let Some((_, name)) = fault {
-        stage.mend_disk(name);
+        stage.fix_disk(name);
     }
     for name in names {
-        if matches!(stop, Stop::Kill) && dice.percent(30) {
+        if matches!(stop, Stop::Kill) && rng.percent(30) {
             eprintln!("the small file of {name} is empty");
-            stage.empty_small_file(name);
+            stage.empty_membership_record(name);
         }
         stage.start(&[name]);
     }
 }
 
-fn shuffled(dice: &mut Dice) -> Vec<&'static str> {
+fn shuffled(rng: &mut Rng) -> Vec<&'static str> {
     let mut left = ABC.to_vec();
-    let take = |_| left.remove(dice.between(0, left.len() as u64) as usize);
+    let take = |_| left.remove(rng.between(0, left.len() as u64) as usize);
     ABC.map(take).into()
 }

@@ -11,7 +11,7 @@ use crate::support::{wait_for, wait_until};
 const COUNT: usize = 120;
 
 /// Imports players that never change, and runs the scenario while the client is paused.
-fn with_players(stage: Stage, scene: impl FnOnce(&Stage)) {
+fn with_players(stage: Stage, scenario: impl FnOnce(&Stage)) {
     stage.without_client(|| {
         let line =
             |key| format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":7}}}}\n");
@@ -30,7 +30,7 @@ fn with_players(stage: Stage, scene: impl FnOnce(&Stage)) {
                 .starts_with("imported ")
         });
         stage.wait_safe("a");
-        scene(&stage);
+        scenario(&stage);
     });
 }
 
@@ -154,7 +154,7 @@ fn a_node_that_joins_keeps_its_records_until_the_new_ones_are_durable() {
         restart(stage, "b", || stage.break_disk("b", "full"));
         stage.kill(&["a", "b"]);
         fs::remove_dir_all(stage.data("a")).expect("its data");
-        stage.mend_disk("b");
+        stage.fix_disk("b");
         stage.start(&["a", "b"]);
         stage.forget("a");
         assert_eq!(kept(stage), COUNT);
@@ -172,7 +172,7 @@ fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
         stage.start(&["b"]);
         let previous = stage.store_dir("b").join("previous-1");
         wait_until("b keeps its old records", || previous.exists());
-        stage.mend_disk("a");
+        stage.fix_disk("a");
         wait_until("b deletes them", || !previous.exists());
         assert!(!stage.store_dir("b").join("aside-1").exists());
     });
@@ -193,7 +193,7 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
             stage.cluster.wait_serving();
         }
         stage.kill(&ABC);
-        ABC.iter().for_each(|name| stage.mend_disk(name));
+        ABC.iter().for_each(|name| stage.fix_disk(name));
         stage.start(&ABC);
         assert_eq!(kept(stage), COUNT);
         assert!(stage.cluster.node("a").view().possible_loss);
@@ -208,7 +208,7 @@ fn changes_that_are_lost_behind_hanging_disks_are_reported() {
         wait_until("the stores are marked", || ABC.iter().all(is_marked));
         assert_eq!(stage.cluster.node("a").reward("late", 1), "1");
         stage.kill(&ABC);
-        ABC.iter().for_each(|name| stage.mend_disk(name));
+        ABC.iter().for_each(|name| stage.fix_disk(name));
         stage.start(&ABC);
         assert_eq!(kept(stage), COUNT);
         assert!(

@@ -15,7 +15,7 @@ use nix::sys::signal::Signal;
 
 use super::ledger::{Export, Ledger, export_of};
 use crate::support::cluster::Cluster;
-use crate::support::dice::Dice;
+use crate::support::dice::Rng;
 use crate::support::load::players;
 use crate::support::node::{Node, Spec, lock, short};
 use crate::support::sandbox::Sandbox;
@@ -215,13 +215,13 @@ impl Stage {
         fs::write(store_dir.join("fault"), fault).expect("a file");
     }
 
-    pub(super) fn mend_disk(&self, name: &str) {
+    pub(super) fn fix_disk(&self, name: &str) {
         fs::remove_file(self.store_dir(name).join("fault")).expect("a fault");
     }
 
     /// Empties the membership record beside the store, as a power loss may: that file is never
     /// fsynced.
-    pub(super) fn empty_small_file(&self, name: &str) {
+    pub(super) fn empty_membership_record(&self, name: &str) {
         for file in fs::read_dir(self.data(name)).expect("the data").flatten() {
             if file.path().extension().is_some_and(|it| it == "node") {
                 fs::write(file.path(), "").expect("a file");
@@ -452,10 +452,10 @@ fn value(node: &Node, command: &str, key: &str) -> Option<String> {
 
 /// Sends one request after the other, each to a random running node.
 fn client(cluster: &Cluster, ledger: &Mutex<Ledger>, is_over: &AtomicBool) {
-    let mut dice = Dice::new(1);
+    let mut rng = Rng::new(1);
     while !is_over.load(Relaxed) {
-        if let Some(node) = dice.pick(&cluster.nodes()) {
-            lock(ledger).request(&node, &mut dice);
+        if let Some(node) = rng.pick(&cluster.nodes()) {
+            lock(ledger).request(&node, &mut rng);
         }
         thread::sleep(PAUSE);
     }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::random::dice;
+use super::random::seeded_rng;
 use super::stage::{ABC, Stage, files};
 use crate::releases::BEFORE;
 use crate::support::sandbox::PROGRAM;
@@ -81,12 +81,12 @@ fn stop_all_loses_nothing_and_moves_nothing() {
 
 #[test]
 fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays_away() {
-    let (stage, mut dice) = (Stage::new(), dice());
+    let (stage, mut rng) = (Stage::new(), seeded_rng());
     stage.wait_safe("a");
     let steps = ABC
         .iter()
         .flat_map(|name| [0, 1, 2, 3].map(|step| (*name, step)));
-    for (name, step) in steps.take(dice.between(1, 13) as usize) {
+    for (name, step) in steps.take(rng.between(1, 13) as usize) {
         eprintln!("step {step} of {name}");
         match step {
             0 => {
@@ -98,11 +98,11 @@ fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays
             _ => stage.wait_safe(name),
         }
     }
-    stage.wait_acknowledged(dice.between(0, 10) as usize);
+    stage.wait_acknowledged(rng.between(0, 10) as usize);
     stage.lose_power_now();
 
     let mut back = ABC.to_vec();
-    let away = back.remove(dice.between(0, 3) as usize);
+    let away = back.remove(rng.between(0, 3) as usize);
     eprintln!("{away} stays away");
     stage.start(&back);
     stage.go_on_without(away);
@@ -114,7 +114,7 @@ fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() 
     let stage = Stage::new();
     stage.wait_on_disk();
     let c = stage.cluster.take("c");
-    assert_eq!(c.last_words("leave"), "left");
+    assert_eq!(c.ask_to_exit("leave"), "left");
     assert!(c.wait_for_end().success());
     assert!(!stage.store_dir("c").join("records").exists());
     assert!(!files(&stage.store_dir("c").join("aside-1")).is_empty());

@@ -36,7 +36,7 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
     assert!(kept.remove(std::path::Path::new("refused")).is_some());
     assert!(kept == old, "{:?}", kept.keys());
 
-    stage.mend_disk("a");
+    stage.fix_disk("a");
     stage.wait_logged("a", "has caught up");
     wait_until("the previous store is deleted", || {
         !stage.store_dir("a").join("previous-1").exists()

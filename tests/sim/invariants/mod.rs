@@ -47,7 +47,7 @@ pub enum End {
     /// The operation was answered, with the count after it.
     Acked(u64),
     /// A retry learned that the operation was executed, and that its reply is evicted.
-    CarriedOut,
+    Executed,
     /// Every attempt was refused as not executed.
     Refused,
     /// The client gave up. The operation may have been executed.
@@ -108,8 +108,8 @@ impl Invariants {
     }
 
     /// A node bootstraps that cluster anew, since none of its members is left.
-    pub fn founded(&mut self, line: ClusterId) {
-        self.one_view.founded(line);
+    pub fn bootstrapped(&mut self, line: ClusterId) {
+        self.one_view.bootstrapped(line);
     }
 
     /// The latest view of that cluster that any node has installed.
@@ -237,7 +237,7 @@ impl Invariants {
             .is_some_and(|it| self.restored.insert(it.epoch))
         {
             self.on_disk.restores(view.epoch);
-            self.one_view.founded(view.cluster);
+            self.one_view.bootstrapped(view.cluster);
         }
         let verdict = self.one_view.installed(node, view);
         self.judge(verdict);
@@ -252,8 +252,8 @@ impl Invariants {
     }
 
     /// A node reports a possible loss.
-    pub fn tells_loss(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) {
-        let verdict = self.losses.told(node, view, gone);
+    pub fn reports_loss(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) {
+        let verdict = self.losses.reported(node, view, gone);
         self.judge(verdict);
     }
 

@@ -6,7 +6,7 @@ use super::{End, OpId, Verdict};
 /// The acknowledged operations that are not in the log of their key.
 pub fn missing(ops: &[(OpId, End)], log: &[OpId]) -> Vec<OpId> {
     ops.iter()
-        .filter(|(id, end)| matches!(end, End::Acked(_) | End::CarriedOut) && !log.contains(id))
+        .filter(|(id, end)| matches!(end, End::Acked(_) | End::Executed) && !log.contains(id))
         .map(|(id, _)| *id)
         .collect()
 }

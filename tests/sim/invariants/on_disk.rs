@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::outage::Loss;
+use statekeeper::protocol::outage::ReportedLoss;
 use statekeeper::protocol::types::Epoch;
 
 use super::{OpId, Verdict};
@@ -44,7 +44,7 @@ pub struct OnDisk {
     /// Violations, each of which is excused if a loss is reported after its time.
     wrong: Vec<(u64, String)>,
     /// When a loss was last reported.
-    pub told_at: Option<u64>,
+    pub reported_at: Option<u64>,
     /// When an operator last accepted a loss.
     pub accepted_at: Option<u64>,
 }
@@ -125,7 +125,7 @@ impl OnDisk {
 
     /// Checks the `reports` of all members after healing. `may_lose`: whether the stores may lack
     /// data.
-    pub fn verdict(&self, reports: &[&[Loss]], may_lose: bool) -> Verdict {
+    pub fn verdict(&self, reports: &[&[ReportedLoss]], may_lose: bool) -> Verdict {
         let is_reported = reports.iter().any(|it| !it.is_empty());
         if reports.windows(2).any(|two| two[0] != two[1]) {
             return Err(format!(
@@ -139,7 +139,7 @@ impl OnDisk {
             ));
         }
         for (at, what) in &self.wrong {
-            if self.told_at < Some(*at) || !may_lose {
+            if self.reported_at < Some(*at) || !may_lose {
                 return Err(format!("disks: {what}, and no node has reported a loss"));
             }
             if !is_reported && self.accepted_at < Some(*at) {

@@ -33,7 +33,7 @@ impl OneView {
     }
 
     /// A node bootstraps that cluster anew.
-    pub fn founded(&mut self, line: ClusterId) {
+    pub fn bootstrapped(&mut self, line: ClusterId) {
         let views = self.views.keys().filter(|(of, _)| *of == line);
         self.over.extend(views);
     }

@@ -27,9 +27,9 @@ pub struct PossibleLoss {
     /// Whether more nodes were lost than the cluster must survive.
     pub allowed: bool,
     /// Whether a node has reported a possible loss.
-    pub is_told: bool,
+    pub is_reported: bool,
     /// The nodes that reported one.
-    pub tellers: BTreeSet<NodeId>,
+    pub reporters: BTreeSet<NodeId>,
     /// Whether nodes refuse to answer until an operator has accepted the loss. `is_accepted`:
     /// whether one has.
     refuses: bool,
@@ -157,9 +157,9 @@ impl PossibleLoss {
     }
 
     /// A node reports a possible loss with the members in `gone`.
-    pub fn told(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) -> Verdict {
-        self.is_told = true;
-        self.tellers.insert(node.clone());
+    pub fn reported(&mut self, node: &NodeId, view: &View, gone: &[NodeId]) -> Verdict {
+        self.is_reported = true;
+        self.reporters.insert(node.clone());
         let witnessed = self.witnessed.entry(node.clone()).or_default();
         if let Some(here) = gone.iter().find(|id| view.contains(id)) {
             return Err(format!(
@@ -187,7 +187,7 @@ impl PossibleLoss {
     /// After healing: checks that a loss was reported, if acknowledged operations of a key are
     /// `missing`.
     pub fn lost(&self, key: usize, missing: &[OpId]) -> Verdict {
-        if missing.is_empty() || self.is_told {
+        if missing.is_empty() || self.is_reported {
             return Ok(());
         }
         Err(format!(

@@ -33,12 +33,12 @@ impl ReadsLinearizable {
                 "linearizability: operation {id} of key {key} sees {count}, after {floor} was seen"
             ));
         }
-        let told = if op.is_read {
+        let reported = if op.is_read {
             (1..).zip(counted.log.iter().copied()).collect()
         } else {
             vec![(count, id)]
         };
-        for (place, other) in told {
+        for (place, other) in reported {
             let first = *self.places.entry((key, place)).or_insert(other);
             if first != other {
                 return Err(format!(

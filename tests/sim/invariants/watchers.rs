@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Verdict;
 
 /// How much later than a client the watcher may learn of a change. The owner notifies both at once.
-const TOLD_WITHIN_MS: u64 = 100;
+const NOTIFIED_WITHIN_MS: u64 = 100;
 
 /// The nodes that have not been notified of a change since they last asked, by process.
 #[derive(Debug, Default)]
@@ -52,7 +52,7 @@ impl Watchers {
     }
 
     /// A process is notified of a change. Returns when it asked, unless it was already notified.
-    pub fn told(&mut self, process: u64) -> Option<u64> {
+    pub fn notified(&mut self, process: u64) -> Option<u64> {
         self.0.remove(&process).map(|watch| watch.asked_at)
     }
 
@@ -68,7 +68,8 @@ impl Watchers {
             },
         ) in &self.0
         {
-            if let Some(at) = changed_at.filter(|at| *asked_at > since && now > at + TOLD_WITHIN_MS)
+            if let Some(at) =
+                changed_at.filter(|at| *asked_at > since && now > at + NOTIFIED_WITHIN_MS)
             {
                 return Err(format!(
                     "watchers: process {process} asked for key {key} at {asked_at}, and is not notified of the change at {at}"

@@ -1,7 +1,7 @@
 //! Regression tests for bugs in the outage rules, each as an explicit scenario.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Found, Manifest, RecoveryPlan, StoreInfo};
+use statekeeper::protocol::disks::{Manifest, RecoveryPlan, StoreInfo, StoreSummary};
 use statekeeper::protocol::members::OnPossibleLoss;
 use statekeeper::protocol::outage::{Absent, Outage};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, StoreId};
@@ -10,7 +10,7 @@ use statekeeper::protocol::view::View;
 use super::KEYS;
 use crate::sim::cluster::Cluster;
 use crate::sim::ledger::Run;
-use crate::sim::network::{Place, Weather};
+use crate::sim::network::{Conditions, Place};
 
 /// Both nodes are paused in the middle of a checkpoint, for longer than a disk may take. They must still write their last changes.
 #[test]
@@ -88,7 +88,7 @@ fn five_nodes() -> Result<Run, String> {
     let mut cluster = Cluster::new(1, Planted::NONE, false);
     let plan = &mut cluster.plan;
     (plan.nodes, plan.backups, plan.shares_machines) = (5, 1, false);
-    (plan.weather, plan.on_possible_loss) = (Weather::RELIABLE, OnPossibleLoss::Continue);
+    (plan.conditions, plan.on_possible_loss) = (Conditions::RELIABLE, OnPossibleLoss::Continue);
     let mut run = Run::new(cluster, KEYS);
     run.form()?;
     run.pass(3_000)?;
@@ -131,9 +131,9 @@ fn returns(changes: u64, its_manifest: Manifest) -> Absent {
         ..manifest(9, 8)
     };
     let store = |id, manifest| {
-        let found = Found {
+        let found = StoreSummary {
             manifest,
-            ..Found::default()
+            ..StoreSummary::default()
         };
         StoreInfo::new(StoreId(id), found)
     };

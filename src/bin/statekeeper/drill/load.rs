@@ -23,7 +23,7 @@ const RETRIES: Duration = Duration::from_secs(60);
 
 /// The observations of all players together.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub(super) struct Counts {
+pub(super) struct DrillCounts {
     /// How many players ran on the victim.
     pub(super) moved: usize,
     pub(super) rewards: u64,
@@ -35,7 +35,7 @@ pub(super) struct Counts {
     pub(super) longest: Duration,
 }
 
-impl Counts {
+impl DrillCounts {
     /// Records the reply to a one-point reward, for a player that had `before` points.
     fn record(&mut self, before: i64, total: i64, waited: Duration) {
         self.rewards += 1;
@@ -46,15 +46,15 @@ impl Counts {
 }
 
 /// A running load.
-pub(super) struct Load {
+pub(super) struct DrillLoad {
     node: Node,
     names: Vec<String>,
     moved: usize,
     is_over: watch::Sender<bool>,
-    clients: Vec<JoinHandle<Result<Counts, String>>>,
+    clients: Vec<JoinHandle<Result<DrillCounts, String>>>,
 }
 
-impl Load {
+impl DrillLoad {
     /// Creates the players through the victim, and starts rewarding them through `node`.
     pub(super) async fn begin(node: &Node, victim: &Victim) -> Result<Self, String> {
         let drill = rand::random::<u32>();
@@ -93,14 +93,14 @@ impl Load {
     }
 
     /// Stops the load, and deletes its players.
-    pub(super) async fn end(self) -> Result<Counts, String> {
+    pub(super) async fn end(self) -> Result<DrillCounts, String> {
         sleep(STEADY_PERIOD).await;
         self.is_over.send_replace(true);
         let ended = try_join_all(self.clients).await;
         delete(&self.node, &self.names).await;
-        let mut all = Counts {
+        let mut all = DrillCounts {
             moved: self.moved,
-            ..Counts::default()
+            ..DrillCounts::default()
         };
         for counts in ended.map_err(|error| error.to_string())? {
             let counts = counts?;
@@ -126,8 +126,8 @@ async fn client(
     node: Node,
     name: String,
     is_over: watch::Receiver<bool>,
-) -> Result<Counts, String> {
-    let (mut counts, mut before) = (Counts::default(), 0);
+) -> Result<DrillCounts, String> {
+    let (mut counts, mut before) = (DrillCounts::default(), 0);
     while !*is_over.borrow() {
         let asked = Instant::now();
         let total = reward(&node, &name).await?;
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn an_answer_must_have_one_point_more_than_the_one_before() {
-        let mut counts = Counts::default();
+        let mut counts = DrillCounts::default();
         for (before, total) in [(0, 1), (1, 2), (2, 1), (1, 3)] {
             counts.record(before, total, Duration::ZERO);
         }

@@ -13,14 +13,14 @@ use crate::syntax::for_sh;
 use crate::{cluster, usage};
 
 /// The first word of a drill's commands.
-pub(crate) const ORDER: &str = "statekeeper:drill";
+pub(crate) const COMMAND_PREFIX: &str = "statekeeper:drill";
 
 /// How this process's node is restarted.
-static RESTART: OnceLock<Restart> = OnceLock::new();
+static RESTART: OnceLock<RestartMethod> = OnceLock::new();
 
 /// How a killed node is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Restart {
+pub(super) enum RestartMethod {
     /// It cannot be: it is the first node of `--cluster`, and all others exit with it.
     Never,
     /// By the first node of `--cluster`.
@@ -30,7 +30,7 @@ pub(super) enum Restart {
     ByHand,
 }
 
-impl Restart {
+impl RestartMethod {
     const ALL: [Self; 4] = [Self::Never, Self::ByParent, Self::ByService, Self::ByHand];
 
     fn word(self) -> &'static str {
@@ -45,8 +45,8 @@ impl Restart {
 
 /// A member that may be killed.
 pub(super) struct Victim {
-    door: Attached,
-    pub(super) restart: Restart,
+    admin: Attached,
+    pub(super) restart: RestartMethod,
     /// The command line that started the node.
     line: String,
 }
@@ -69,40 +69,45 @@ impl Victim {
     }
 
     async fn of(node: &Node, name: &NodeName) -> Result<Self, String> {
-        let door = Attached::find(name.as_str(), node.data()).await;
+        let admin = Attached::find(name.as_str(), node.data()).await;
         let mut victim = Self {
-            door: door.map_err(|why| why.to_string())?,
-            restart: Restart::Never,
+            admin: admin.map_err(|why| why.to_string())?,
+            restart: RestartMethod::Never,
             line: String::new(),
         };
         let unknown = || {
             format!("{name} takes part in no drill: it runs another program; name another member")
         };
-        let answer = victim.ask(ORDER.to_owned()).await.map_err(|_| unknown())?;
+        let answer = victim
+            .ask(COMMAND_PREFIX.to_owned())
+            .await
+            .map_err(|_| unknown())?;
         let [word, line] = <[String; 2]>::try_from(answer).map_err(|_| unknown())?;
-        let restart = Restart::ALL.into_iter().find(|it| it.word() == word);
+        let restart = RestartMethod::ALL.into_iter().find(|it| it.word() == word);
         (victim.restart, victim.line) = (restart.ok_or_else(unknown)?, line);
-        let is_ours = cluster::switchboard()
-            .is_some_and(|board| board.nodes().iter().any(|(it, _)| it == name));
+        let is_ours = cluster::child_control()
+            .is_some_and(|control| control.nodes().iter().any(|(it, _)| it == name));
         match victim.restart {
-            Restart::Never => Err(format!(
+            RestartMethod::Never => Err(format!(
                 "the other nodes of --cluster end with {name}; run the drill there"
             )),
-            Restart::ByParent if !is_ours => Err(format!(
+            RestartMethod::ByParent if !is_ours => Err(format!(
                 "only the first node of --cluster can start {name} again; run the drill there"
             )),
-            Restart::ByParent | Restart::ByService | Restart::ByHand => Ok(victim),
+            RestartMethod::ByParent | RestartMethod::ByService | RestartMethod::ByHand => {
+                Ok(victim)
+            }
         }
     }
 
     pub(super) fn name(&self) -> &NodeName {
-        self.door.name()
+        self.admin.name()
     }
 
     /// Runs a shell command on the node.
     pub(super) async fn ask(&self, line: String) -> Answer {
         let answer = self
-            .door
+            .admin
             .ask(&Question::Run {
                 line,
                 person: false,
@@ -114,26 +119,26 @@ impl Victim {
 
     /// Kills the node if its view still has that epoch.
     pub(super) async fn kill(&self, epoch: u64) -> Result<(), String> {
-        let expect_end = |is_expected| {
-            if let Some(board) = cluster::switchboard() {
-                board.expect_end(self.name(), is_expected);
+        let expect_exit = |is_expected| {
+            if let Some(control) = cluster::child_control() {
+                control.expect_exit(self.name(), is_expected);
             }
         };
-        expect_end(true);
+        expect_exit(true);
         // A killed node does not reply.
-        let Ok(refusal) = self.ask(format!("{ORDER} {epoch}")).await else {
+        let Ok(refusal) = self.ask(format!("{COMMAND_PREFIX} {epoch}")).await else {
             return Ok(());
         };
-        expect_end(false);
+        expect_exit(false);
         Err(refusal.concat())
     }
 
     pub(super) fn how_to_start(&self) -> String {
         match self.restart {
-            Restart::ByService => {
+            RestartMethod::ByService => {
                 "its service or container has not started it again; start that".to_owned()
             }
-            Restart::Never | Restart::ByParent | Restart::ByHand => {
+            RestartMethod::Never | RestartMethod::ByParent | RestartMethod::ByHand => {
                 format!(
                     "on its machine, with its environment, this starts it: {}",
                     self.line
@@ -147,14 +152,14 @@ impl Victim {
 pub(crate) fn record_start(args: &Args) {
     let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || std::process::id() == 1;
     let _ = RESTART.set(match () {
-        () if args.cluster.is_some() => Restart::Never,
-        () if args.tied => Restart::ByParent,
-        () if is_service => Restart::ByService,
-        () => Restart::ByHand,
+        () if args.cluster.is_some() => RestartMethod::Never,
+        () if args.tied => RestartMethod::ByParent,
+        () if is_service => RestartMethod::ByService,
+        () => RestartMethod::ByHand,
     });
 }
 
-/// Handles what follows [`ORDER`] in a line. Without an epoch, reports how this node is restarted.
+/// Handles what follows [`COMMAND_PREFIX`] in a line. Without an epoch, reports how this node is restarted.
 /// With an epoch, kills the process if that epoch is current.
 pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
     if epoch.is_empty() {
@@ -172,7 +177,7 @@ pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
     if epoch.trim().parse() != Ok(node.view().epoch.0) {
         return Ok(vec!["the view has changed meanwhile; try again".to_owned()]);
     }
-    if RESTART.get() != Some(&Restart::ByParent) {
+    if RESTART.get() != Some(&RestartMethod::ByParent) {
         tracing::warn!(node = %node.name(), "a drill kills this node");
     }
     // PID 1 of a container ignores the signal.

@@ -16,16 +16,16 @@ use tracing_subscriber::registry::LookupSpan;
 pub(super) struct Json;
 
 #[derive(Default)]
-struct Fields(Map<String, Value>);
+struct JsonFields(Map<String, Value>);
 
 /// A line that has only a message.
 pub(super) fn line(level: Level, message: &str) -> String {
-    let mut fields = Fields::default();
+    let mut fields = JsonFields::default();
     fields.0.insert("message".to_owned(), message.into());
     fields.into_line(level, "statekeeper")
 }
 
-impl Fields {
+impl JsonFields {
     fn add(&mut self, field: &Field, value: impl Into<Value>) {
         self.0.insert(field.name().to_owned(), value.into());
     }
@@ -46,7 +46,7 @@ impl Fields {
     }
 }
 
-impl Visit for Fields {
+impl Visit for JsonFields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.add(field, format!("{value:?}"));
     }
@@ -79,7 +79,7 @@ where
         mut to: Writer<'_>,
         event: &Event<'_>,
     ) -> fmt::Result {
-        let mut fields = Fields::default();
+        let mut fields = JsonFields::default();
         event.record(&mut fields);
         if let Some(scope) = cx.event_scope() {
             let spans = scope.from_root().map(|span| {

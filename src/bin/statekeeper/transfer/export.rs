@@ -8,25 +8,25 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use statekeeper::door::Answer;
-use statekeeper::transfer::{Order, Reply};
+use statekeeper::transfer::{TransferReply, TransferRequest};
 use tempfile::NamedTempFile;
 
-use super::files::{STANDARD, aside, path};
-use super::marks::End;
-use super::orders::{Orders, unexpected};
+use super::files::{STANDARD, path, run_blocking};
+use super::marks::EndMark;
+use super::orders::{TransferClient, unexpected};
 use super::output::Output;
-use crate::place::Place;
+use crate::place::ShellTarget;
 use crate::syntax::quoted;
 use crate::{render, usage};
 
 /// A temporary file beside the target. It is removed on drop.
-struct Begun {
+struct PendingFile {
     file: NamedTempFile,
-    wanted: PathBuf,
+    target: PathBuf,
 }
 
 /// Runs the command.
-pub(crate) async fn export(place: &Place, file: &str) -> Answer {
+pub(crate) async fn export(place: &ShellTarget, file: &str) -> Answer {
     let (end, to) = if file == STANDARD {
         let end = write_all(place, io::stdout()).await;
         let end = end.map_err(|reason| format!("the export is not whole: {reason}"));
@@ -48,33 +48,36 @@ pub(crate) async fn export(place: &Place, file: &str) -> Answer {
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(place: &Place, wanted: PathBuf) -> Result<End, String> {
+async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<EndMark, String> {
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
-    let begun = Begun::new(wanted)?;
-    let file = begun
+    let pending = PendingFile::new(target)?;
+    let file = pending
         .file
         .as_file()
         .try_clone()
         .map_err(|error| error.to_string())?;
     let end = write_all(place, file).await?;
-    aside(|| begun.finish())
+    run_blocking(|| pending.finish())
         .await
         .map_err(|error| error.to_string())?;
     Ok(end)
 }
 
 /// Writes all actors, and returns the end mark.
-async fn write_all<W: Write + Send + 'static>(place: &Place, to: W) -> Result<End, String> {
-    let (mut orders, mut output) = (Orders::new(place), Output::new(to));
+async fn write_all<W: Write + Send + 'static>(
+    place: &ShellTarget,
+    to: W,
+) -> Result<EndMark, String> {
+    let (mut client, mut output) = (TransferClient::new(place), Output::new(to));
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
-        let order = Order::Export {
+        let request = TransferRequest::Export {
             from,
             allows_incomplete: true,
         };
-        let (servers, next) = match orders.give(&order).await? {
-            Reply::Exported {
+        let (servers, next) = match client.send(&request).await? {
+            TransferReply::Exported {
                 servers,
                 next,
                 missing,
@@ -82,28 +85,28 @@ async fn write_all<W: Write + Send + 'static>(place: &Place, to: W) -> Result<En
                 all_missing.extend(missing);
                 (servers, next)
             }
-            Reply::Later(reason) => {
-                orders.pause(reason).await?;
+            TransferReply::Later(reason) => {
+                client.pause(reason).await?;
                 continue;
             }
-            Reply::Imported(_) => return Err(unexpected()),
+            TransferReply::Imported(_) => return Err(unexpected()),
         };
-        orders.went_on();
-        output = aside(move || {
+        client.record_progress();
+        output = run_blocking(move || {
             servers.into_iter().try_for_each(|it| output.push(it))?;
             output.flush().map(|()| output)
         })
         .await?;
         from = next;
         if from.is_none() {
-            return aside(move || output.finish(all_missing)).await;
+            return run_blocking(move || output.finish(all_missing)).await;
         }
     }
 }
 
-impl Begun {
-    fn new(wanted: PathBuf) -> Result<Self, String> {
-        if wanted.symlink_metadata().is_ok() {
+impl PendingFile {
+    fn new(target: PathBuf) -> Result<Self, String> {
+        if target.symlink_metadata().is_ok() {
             return Err(
                 "it exists already; name another file, or '-' for standard output".to_owned(),
             );
@@ -112,19 +115,19 @@ impl Begun {
         let file = tempfile::Builder::new()
             .prefix("export.")
             .suffix(".part")
-            .tempfile_in(parent_dir(&wanted));
+            .tempfile_in(parent_dir(&target));
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => "its directory does not exist".to_owned(),
             kind => format!("no file can be created in its directory: {kind}"),
         })?;
-        Ok(Self { file, wanted })
+        Ok(Self { file, target })
     }
 
     fn finish(self) -> io::Result<()> {
         self.file.as_file().sync_all()?;
-        self.file.persist_noclobber(&self.wanted)?;
+        self.file.persist_noclobber(&self.target)?;
         // Some file systems cannot fsync a directory. The file is complete there, too.
-        let _ = File::open(parent_dir(&self.wanted)).and_then(|parent_dir| parent_dir.sync_all());
+        let _ = File::open(parent_dir(&self.target)).and_then(|parent_dir| parent_dir.sync_all());
         Ok(())
     }
 }

@@ -24,7 +24,9 @@ pub(super) fn warn(text: &str) {
 }
 
 /// Runs blocking work on another thread.
-pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|ended| std::panic::resume_unwind(ended.into_panic()))
 }

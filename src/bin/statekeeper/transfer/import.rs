@@ -9,21 +9,23 @@ use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::path::PathBuf;
 
 use statekeeper::door::Answer;
-use statekeeper::transfer::{CONTENT_BYTES_MAX, Imported, Order, Reply, SERVERS_MAX, Saved};
+use statekeeper::transfer::{
+    CONTENT_BYTES_MAX, Imported, SERVERS_MAX, Saved, TransferReply, TransferRequest,
+};
 
-use super::files::{STANDARD, aside, path, warn};
+use super::files::{STANDARD, path, run_blocking, warn};
 use super::line;
-use super::marks::Check;
-use super::orders::{Orders, unexpected};
+use super::marks::CompletenessCheck;
+use super::orders::{TransferClient, unexpected};
 use crate::command::ALLOW_INCOMPLETE;
-use crate::place::Place;
+use crate::place::ShellTarget;
 use crate::render;
 
 /// Standard input, as a file.
 const INPUT: &str = "/dev/stdin";
 
 /// Batch size: a request ends with the actor that brings it to this many bytes.
-const ORDER_BYTES: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// The longest line. JSON escapes a control character in six bytes.
 const LINE_BYTES_MAX: u64 = 8 * CONTENT_BYTES_MAX as u64;
@@ -35,11 +37,11 @@ const NAMED_MAX: usize = 3;
 type Number = u64;
 
 /// A line number, with the parsed actor or the reason why the line is invalid.
-type Line = (Number, Result<Saved, String>);
+type ParsedLine = (Number, Result<Saved, String>);
 
 /// The outcomes of the lines so far.
 #[derive(Default)]
-struct Tally {
+struct ImportTally {
     new: u64,
     existed: u64,
     refused: u64,
@@ -48,15 +50,15 @@ struct Tally {
 }
 
 /// Reads a file line by line.
-struct Lines {
+struct LineReader {
     file: BufReader<File>,
     last: Number,
-    check: Check,
+    check: CompletenessCheck,
 }
 
 /// Runs the command. `is_input_free`: the shell reads no commands from standard input.
 pub(crate) async fn import(
-    place: &Place,
+    place: &ShellTarget,
     file: &str,
     replaces: bool,
     allows_incomplete: bool,
@@ -71,8 +73,8 @@ pub(crate) async fn import(
         }
         name => path(name),
     };
-    let opened = aside(move || {
-        let mut lines = Lines::open(path)?;
+    let opened = run_blocking(move || {
+        let mut lines = LineReader::open(path)?;
         let gap = if allows_incomplete {
             None
         } else {
@@ -95,8 +97,8 @@ pub(crate) async fn import(
             "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
         )));
     }
-    let mut tally = Tally::default();
-    let ended = take_all(Orders::new(place), lines, replaces, &mut tally).await;
+    let mut tally = ImportTally::default();
+    let ended = import_all(TransferClient::new(place), lines, replaces, &mut tally).await;
     let done = tally.done(replaces);
     let check = ended.map_err(|reason| {
         render::error(&format!(
@@ -120,15 +122,15 @@ pub(crate) async fn import(
     }
 }
 
-async fn take_all(
-    mut orders: Orders<'_>,
-    mut lines: Lines,
+async fn import_all(
+    mut client: TransferClient<'_>,
+    mut lines: LineReader,
     replaces: bool,
-    tally: &mut Tally,
-) -> Result<Check, String> {
+    tally: &mut ImportTally,
+) -> Result<CompletenessCheck, String> {
     loop {
         let read;
-        (read, lines) = aside(move || (lines.next_ones(), lines)).await;
+        (read, lines) = run_blocking(move || (lines.next_batch(), lines)).await;
         let read = read?;
         if read.is_empty() {
             return Ok(lines.check);
@@ -142,12 +144,12 @@ async fn take_all(
         }
         while !open.is_empty() {
             let before = open.len();
-            let later = give(&orders, &mut open, replaces, tally).await?;
+            let later = send_batch(&client, &mut open, replaces, tally).await?;
             if open.len() < before {
-                orders.went_on();
+                client.record_progress();
             }
             if let Some(reason) = later {
-                orders.pause(reason).await?;
+                client.pause(reason).await?;
             }
         }
     }
@@ -155,17 +157,20 @@ async fn take_all(
 
 /// Sends actors to the node. Those that need a retry stay in `open`, and the reason for one of them
 /// is returned.
-async fn give(
-    orders: &Orders<'_>,
+async fn send_batch(
+    client: &TransferClient<'_>,
     open: &mut Vec<(Number, Saved)>,
     replaces: bool,
-    tally: &mut Tally,
+    tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
     let servers = open.iter().map(|(_, server)| server.clone()).collect();
-    let outcomes = match orders.give(&Order::Import { servers, replaces }).await? {
-        Reply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
-        Reply::Later(reason) => return Ok(Some(reason)),
-        Reply::Imported(_) | Reply::Exported { .. } => return Err(unexpected()),
+    let outcomes = match client
+        .send(&TransferRequest::Import { servers, replaces })
+        .await?
+    {
+        TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
+        TransferReply::Later(reason) => return Ok(Some(reason)),
+        TransferReply::Imported(_) | TransferReply::Exported { .. } => return Err(unexpected()),
     };
     let mut later = None;
     for ((number, server), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
@@ -182,7 +187,7 @@ async fn give(
     Ok(later)
 }
 
-impl Lines {
+impl LineReader {
     fn open(path: PathBuf) -> io::Result<Self> {
         let mut file = BufReader::new(File::open(path)?);
         // A directory can be opened, but not read.
@@ -190,7 +195,7 @@ impl Lines {
         Ok(Self {
             file,
             last: 0,
-            check: Check::default(),
+            check: CompletenessCheck::default(),
         })
     }
 
@@ -209,7 +214,7 @@ impl Lines {
             }
         };
         self.file.seek(io::SeekFrom::Start(start))?;
-        (self.last, self.check) = (0, Check::default());
+        (self.last, self.check) = (0, CompletenessCheck::default());
         Ok(gap)
     }
 
@@ -238,11 +243,11 @@ impl Lines {
     }
 
     /// Reads the lines for one request. Empty at the end of the file.
-    fn next_ones(&mut self) -> Result<Vec<Line>, String> {
+    fn next_batch(&mut self) -> Result<Vec<ParsedLine>, String> {
         let (mut read, mut bytes, mut text) = (Vec::new(), 0, Vec::new());
-        while read.len() < SERVERS_MAX && bytes < ORDER_BYTES && self.next_line(&mut text)? {
+        while read.len() < SERVERS_MAX && bytes < BATCH_BYTES && self.next_line(&mut text)? {
             if let Some(server) = line::read(&text).transpose() {
-                bytes += server.as_ref().map_or(0, |it| it.content.weight());
+                bytes += server.as_ref().map_or(0, |it| it.content.approx_bytes());
                 read.push((self.last, server));
             }
         }
@@ -250,7 +255,7 @@ impl Lines {
     }
 }
 
-impl Tally {
+impl ImportTally {
     fn refuse(&mut self, line: Number, reason: String) {
         self.refused += 1;
         self.named.push((line, reason));

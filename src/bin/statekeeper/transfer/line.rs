@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
 use statekeeper::Version;
-use statekeeper::transfer::{CONTENT_BYTES_MAX, Content, Saved, SavedTimer};
+use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedTimer};
 
 use super::marks::Marks;
 use crate::http::json;
@@ -24,14 +24,14 @@ const REASON_MAX: usize = 200;
 /// not be lost.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Line<V> {
+struct ExportLine<V> {
     #[serde(rename = "type")]
     server: String,
     key: String,
     #[serde(default)]
     version: V,
     #[serde(default)]
-    timers: Vec<Timer>,
+    timers: Vec<ExportTimer>,
     #[serde(default, skip_serializing_if = "is_zero")]
     state_version: u32,
     state: Value,
@@ -39,7 +39,7 @@ struct Line<V> {
 
 /// The field `version` as an export writes it.
 #[derive(Serialize)]
-struct Marked {
+struct MarkedVersion {
     #[serde(flatten)]
     version: Version,
     #[serde(flatten)]
@@ -51,7 +51,7 @@ struct Marked {
     deny_unknown_fields,
     expecting = "an object with name, due_ms and call"
 )]
-struct Timer {
+struct ExportTimer {
     #[serde(default)]
     name: String,
     due_ms: u64,
@@ -78,14 +78,14 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
                      every_ms,
                      call,
                  }| {
-        Ok(Timer {
+        Ok(ExportTimer {
             name,
             due_ms,
             every_ms,
             call: value(&call)?,
         })
     };
-    let line = Line {
+    let line = ExportLine {
         timers: content
             .timers
             .into_iter()
@@ -95,7 +95,7 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
         state: value(&content.state)?,
         server,
         key,
-        version: Marked { version, marks },
+        version: MarkedVersion { version, marks },
     };
     serde_json::to_writer(&mut *to, &line).map_err(|error| error.to_string())?;
     to.push(b'\n');
@@ -123,7 +123,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
                 .to_owned(),
         );
     }
-    let Line {
+    let ExportLine {
         server,
         key,
         version,
@@ -140,7 +140,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
     {
         return Err("two timers have one name, or none; give each its own".to_owned());
     }
-    let timer = |Timer {
+    let timer = |ExportTimer {
                      name,
                      due_ms,
                      every_ms,
@@ -153,7 +153,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
             call: json::packed(call)?.into(),
         })
     };
-    let content = Content {
+    let content = SavedContent {
         state_version,
         state: json::packed(state)?.into(),
         timers: timers
@@ -162,7 +162,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
             .collect::<Result<_, String>>()?,
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
-    if content.weight() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
+    if content.approx_bytes() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
         return Err("its name, its state or its timers are longer than any actor's".to_owned());
     }
     Ok(Some(Saved {

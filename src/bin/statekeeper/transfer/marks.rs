@@ -18,12 +18,12 @@ pub(super) struct Marks {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) export_start: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) export_end: Option<End>,
+    pub(super) export_end: Option<EndMark>,
 }
 
 /// The mark of the last line.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct End {
+pub(super) struct EndMark {
     /// How many lines the export has.
     pub(super) count: u64,
     /// The nodes whose actors the export may lack.
@@ -33,15 +33,15 @@ pub(super) struct End {
 
 /// Counts the lines and the marks of a file.
 #[derive(Default)]
-pub(super) struct Check {
+pub(super) struct CompletenessCheck {
     lines: u64,
     starts: u64,
     ends: u64,
     /// The sum of all end marks.
-    expected: End,
+    expected: EndMark,
 }
 
-impl Check {
+impl CompletenessCheck {
     /// Counts a line that is not blank. It need not be a valid actor.
     pub(super) fn add(&mut self, line: &[u8]) {
         self.lines += 1;
@@ -75,7 +75,7 @@ impl Check {
     }
 }
 
-impl End {
+impl EndMark {
     /// The missing nodes, for a message.
     pub(super) fn names(&self) -> String {
         Vec::from_iter(self.missing.iter().map(String::as_str)).join(", ")
@@ -84,13 +84,13 @@ impl End {
 
 fn marks_of(line: &[u8]) -> Option<Marks> {
     #[derive(Deserialize)]
-    struct Line {
+    struct MarkedLine {
         version: Marks,
     }
     // The substring search saves almost all lines a second parse.
     let line = str::from_utf8(line).ok();
     let line = line.filter(|line| line.contains("\"export_"))?;
-    Some(serde_json::from_str::<Line>(line).ok()?.version)
+    Some(serde_json::from_str::<MarkedLine>(line).ok()?.version)
 }
 
 #[cfg(test)]
@@ -102,7 +102,7 @@ mod tests {
     const LAST: &str = r#"{"version":{"number":1,"export_end":{"count":3}}}"#;
 
     fn gap(lines: &[&str]) -> Option<String> {
-        let mut check = Check::default();
+        let mut check = CompletenessCheck::default();
         lines.iter().for_each(|line| check.add(line.as_bytes()));
         check.gap()
     }

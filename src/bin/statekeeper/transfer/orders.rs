@@ -4,41 +4,41 @@
 use std::time::Duration;
 
 use statekeeper::door::Question;
-use statekeeper::transfer::{self, Order, Reply};
+use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::place::Place;
+use crate::place::ShellTarget;
 
 /// The retry timeouts of the first request and of later ones. A transfer that has begun outlasts
 /// the loss of a node.
-const FIRST_MAX: Duration = Duration::from_secs(5);
-const LATER_MAX: Duration = Duration::from_secs(60);
+const FIRST_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+const LATER_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for the node's reply to one request.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(100);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Sends transfer requests to one node.
-pub(super) struct Orders<'a> {
-    place: &'a Place,
-    patience: Duration,
+pub(super) struct TransferClient<'a> {
+    place: &'a ShellTarget,
+    retry_timeout: Duration,
     /// Since when the cluster has been refusing requests.
     refused: Option<Instant>,
 }
 
-impl<'a> Orders<'a> {
-    pub(super) fn new(place: &'a Place) -> Self {
+impl<'a> TransferClient<'a> {
+    pub(super) fn new(place: &'a ShellTarget) -> Self {
         Self {
             place,
-            patience: FIRST_MAX,
+            retry_timeout: FIRST_RETRY_TIMEOUT,
             refused: None,
         }
     }
 
     /// Sends one request. An error is a text for the user.
-    pub(super) async fn give(&self, order: &Order) -> Result<Reply, String> {
-        let line = format!("{} {}", transfer::ORDER, transfer::word(order));
+    pub(super) async fn send(&self, request: &TransferRequest) -> Result<TransferReply, String> {
+        let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
         let answer = timeout(
-            SILENCE_MAX,
+            REPLY_TIMEOUT,
             self.place.ask(Question::Run {
                 line,
                 person: false,
@@ -52,21 +52,21 @@ impl<'a> Orders<'a> {
             )
         })?;
         let lines = answer.map_err(|error| error.trim_start_matches("error: ").to_owned())?;
-        transfer::of_word(lines.first().map_or("", String::as_str))
+        transfer::decode(lines.first().map_or("", String::as_str))
     }
 
     /// Records that a request has succeeded, which resets the retry timeout.
-    pub(super) fn went_on(&mut self) {
-        (self.patience, self.refused) = (LATER_MAX, None);
+    pub(super) fn record_progress(&mut self) {
+        (self.retry_timeout, self.refused) = (LATER_RETRY_TIMEOUT, None);
     }
 
     /// Sleeps before the next retry. Returns `reason` as an error if the cluster has refused for
     /// too long.
     pub(super) async fn pause(&mut self, reason: String) -> Result<(), String> {
-        if self.refused.get_or_insert_with(Instant::now).elapsed() > self.patience {
+        if self.refused.get_or_insert_with(Instant::now).elapsed() > self.retry_timeout {
             return Err(reason);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_PAUSE).await;
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::io::{BufWriter, Write};
 use statekeeper::transfer::Saved;
 
 use super::line;
-use super::marks::{End, Marks};
+use super::marks::{EndMark, Marks};
 
 /// An export that is being written. Without [`finish`](Self::finish) it has no end mark.
 pub(super) struct Output<W: Write> {
@@ -37,14 +37,14 @@ impl<W: Write> Output<W> {
     }
 
     /// Writes the last line, and returns its mark. An export without actors stays empty.
-    pub(super) fn finish(mut self, missing: BTreeSet<String>) -> Result<End, String> {
+    pub(super) fn finish(mut self, missing: BTreeSet<String>) -> Result<EndMark, String> {
         let count = self.count;
-        let end = End { count, missing };
+        let end = EndMark { count, missing };
         self.write_held(Some(end.clone()))?;
         self.flush().map(|()| end)
     }
 
-    fn write_held(&mut self, export_end: Option<End>) -> Result<(), String> {
+    fn write_held(&mut self, export_end: Option<EndMark>) -> Result<(), String> {
         let Some(actor) = self.held.take() else {
             return Ok(());
         };

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use statekeeper::transfer::stores::{Merge, Store};
+use statekeeper::transfer::stores::{Merge, StoppedStore};
 
 use super::files::warn;
 use super::output::Output;
@@ -50,7 +50,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
     Ok(())
 }
 
-fn describe(store: &Store) -> String {
+fn describe(store: &StoppedStore) -> String {
     let age = |ms| (UNIX_EPOCH + Duration::from_millis(ms)).elapsed();
     let written = match store.written_ms.map(age) {
         None => "no time of a write".to_owned(),

@@ -37,14 +37,14 @@ const HEAD_MAX: usize = 32 << 10;
 /// The write timeout: how long a client may read nothing while output is pending.
 const STALL_MAX: Duration = Duration::from_secs(30);
 /// The backoff after a failed accept, for example without file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The evictable connections, oldest first: mostly those that have not presented the token. Each
 /// has a sender that closes it.
 #[derive(Clone, Default)]
-struct Strangers(Arc<Mutex<BTreeMap<u64, oneshot::Sender<()>>>>);
+struct EvictableConnections(Arc<Mutex<BTreeMap<u64, oneshot::Sender<()>>>>);
 
-impl Strangers {
+impl EvictableConnections {
     fn list(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<()>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -59,7 +59,7 @@ impl Strangers {
     }
 
     /// Evicts the oldest connection. False if there is none.
-    fn make_room(&self) -> bool {
+    fn evict_oldest(&self) -> bool {
         let oldest = self.list().pop_first();
         // If this fails, the connection is already closing.
         oldest.map(|(_, end)| end.send(())).is_some()
@@ -70,29 +70,29 @@ impl Strangers {
 pub(super) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, service: Service) {
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(u64::MAX, |(soft, _)| soft);
     let most = CONNECTIONS_MAX.min(files / 2) as usize;
-    let places = Arc::new(Semaphore::new(most));
-    let strangers = Strangers::default();
+    let permits = Arc::new(Semaphore::new(most));
+    let evictable = EvictableConnections::default();
     for number in 0_u64.. {
         let Ok((stream, _)) = listener.accept().await else {
-            sleep(ACCEPT_PAUSE).await;
+            sleep(ACCEPT_BACKOFF).await;
             continue;
         };
-        if places.available_permits() == 0 && !strangers.make_room() {
+        if permits.available_permits() == 0 && !evictable.evict_oldest() {
             // The limit on open files is extremely low. Close the connection.
             continue;
         }
-        let place = Arc::clone(&places).acquire_owned().await;
+        let permit = Arc::clone(&permits).acquire_owned().await;
         let (end, ended) = oneshot::channel();
-        strangers.list().insert(number, end);
-        let (strangers, tls, service) = (strangers.clone(), tls.clone(), service.clone());
-        let places = Arc::clone(&places);
+        evictable.list().insert(number, end);
+        let (evictable, tls, service) = (evictable.clone(), tls.clone(), service.clone());
+        let permits = Arc::clone(&permits);
         tokio::spawn(async move {
-            let trust = || strangers.trust(number, places.available_permits(), most / 8);
+            let trust = || evictable.trust(number, permits.available_permits(), most / 8);
             tokio::select! {
-                () = Box::pin(connection(stream, tls, service, &trust)) => drop(strangers.list().remove(&number)),
+                () = Box::pin(connection(stream, tls, service, &trust)) => drop(evictable.list().remove(&number)),
                 Ok(()) = ended => {}
             }
-            drop(place);
+            drop(permit);
         });
     }
 }

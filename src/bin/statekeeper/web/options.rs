@@ -81,8 +81,8 @@ impl Options {
     /// How long the node keeps serving after it is asked to shut down.
     pub(crate) fn drain(&self, is_cluster: bool) -> Duration {
         let usual = if is_cluster { 0 } else { DRAIN_MS };
-        let has_door = !self.is_off && (is_cluster || self.addr.is_some());
-        Duration::from_millis(if has_door {
+        let has_http = !self.is_off && (is_cluster || self.addr.is_some());
+        Duration::from_millis(if has_http {
             self.drain_ms.unwrap_or(usual)
         } else {
             0

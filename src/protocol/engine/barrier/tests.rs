@@ -1,13 +1,13 @@
 //! Tests when the barrier completes, and which actions wait for it.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Effect, Input, Msg, Progress};
+use crate::protocol::engine::{BarrierProgress, Effect, Input, Msg};
 
 #[test]
 fn a_node_without_peers_answers_nobody_and_its_barrier_completes() {
     let mut shard = Fixture::owner_of_an_unacked_version();
     let effects = shard.step(Input::Install(view(2, &["a@h"])));
-    assert!(has_progress(&effects, Progress::Complete));
+    assert!(has_progress(&effects, BarrierProgress::Complete));
     assert_eq!(answers(&shard.step(Input::Tick)), []);
     // A new node must get a copy before the client gets the answer.
     assert_eq!(
@@ -39,7 +39,7 @@ fn a_sync_waits_for_the_version_at_install_and_no_later_one() {
     shard.ran("two", Some("2"));
     assert!(!shard.engine.done_sent());
     let effects = shard.acked("c@h", 1);
-    assert!(has_progress(&effects, Progress::Sent));
+    assert!(has_progress(&effects, BarrierProgress::Sent));
     assert_eq!(answers(&effects), [reply(1, "one")]);
 }
 

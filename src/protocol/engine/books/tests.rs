@@ -1,7 +1,7 @@
 //! Tests how requests end, and which answers their clients get.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg};
 
 #[test]
 fn a_request_that_may_have_run_is_never_called_refused() {
@@ -19,10 +19,10 @@ fn a_request_that_may_have_run_is_never_called_refused() {
     shard.step(Input::Install(view(2, &["a@h", "c@h"])));
     shard.ask(8, request(2));
     let refused = answers(&shard.step(Input::Refuse));
-    assert_eq!(refused, [(8, Answer::NotServing)]);
+    assert_eq!(refused, [(8, CallAnswer::NotServing)]);
     shard.step(Input::Install(view(3, &["c@h"])));
     let alone = answers(&shard.step(Input::Refuse));
-    assert_eq!(alone, [(7, Answer::Unknown)]);
+    assert_eq!(alone, [(7, CallAnswer::Unknown)]);
 }
 
 #[test]
@@ -44,11 +44,11 @@ fn a_request_that_was_sent_twice_is_not_called_overloaded() {
     ));
     let overloaded = Msg::Reply {
         token: 1,
-        answer: Answer::Overloaded,
+        answer: CallAnswer::Overloaded,
     };
     assert_eq!(
         answers(&shard.hear("b@h", overloaded)),
-        [(7, Answer::Unknown)]
+        [(7, CallAnswer::Unknown)]
     );
 }
 
@@ -66,11 +66,11 @@ fn a_request_that_was_sent_once_may_be_called_overloaded() {
     );
     let overloaded = Msg::Reply {
         token: 1,
-        answer: Answer::Overloaded,
+        answer: CallAnswer::Overloaded,
     };
     assert_eq!(
         answers(&shard.hear("b@h", overloaded)),
-        [(7, Answer::Overloaded)]
+        [(7, CallAnswer::Overloaded)]
     );
 }
 

@@ -2,7 +2,7 @@
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg, Page, Selection};
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 const TOKEN: u64 = 7;
 const END: u64 = u64::MAX;
@@ -10,7 +10,7 @@ const END: u64 = u64::MAX;
 fn list(selection: &Selection) -> Input {
     Input::List {
         token: TOKEN,
-        kind: Kind(1),
+        kind: ActorKind(1),
         from: 0,
         selection: Box::new(selection.clone()),
     }
@@ -19,7 +19,7 @@ fn list(selection: &Selection) -> Input {
 fn question(to: u64, selection: &Selection) -> Msg {
     Msg::ListKeys {
         token: TOKEN,
-        kind: Kind(1),
+        kind: ActorKind(1),
         from: 0,
         to: Some(to),
         selection: Some(Box::new(selection.clone())),
@@ -27,7 +27,10 @@ fn question(to: u64, selection: &Selection) -> Msg {
 }
 
 fn page(to: u64, names: &[&str], count: Option<u64>) -> Page {
-    let keys = names.iter().map(|name| Key::new(Kind(1), *name)).collect();
+    let keys = names
+        .iter()
+        .map(|name| Key::new(ActorKind(1), *name))
+        .collect();
     Page {
         is_incomplete: false,
         to,
@@ -146,7 +149,7 @@ fn backups_are_listed_only_if_each_member_sends_them() {
 
 #[test]
 fn large_backups_shorten_their_range_but_never_to_nothing() {
-    let mut keys = ["a", "b", "c"].map(|name| Key::new(Kind(1), name));
+    let mut keys = ["a", "b", "c"].map(|name| Key::new(ActorKind(1), name));
     keys.sort_by_key(Key::hash);
     for (len, count, to) in [
         (100, 3, END),

@@ -2,7 +2,7 @@
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg, Request};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -34,13 +34,13 @@ fn a_node_that_does_not_host_the_type_is_sent_to_the_first_that_does() {
 fn a_type_that_nobody_hosts_is_refused_until_somebody_does() {
     let key = ranked(&["a@h", "b@h", "c@h"]);
     let mut b = Fixture::in_view("b@h", hosted_by(&[]), key);
-    assert_eq!(answers(&b.ask(1, request(1))), [(1, Answer::NotHosted)]);
+    assert_eq!(answers(&b.ask(1, request(1))), [(1, CallAnswer::NotHosted)]);
     // The request may have been executed before.
     let again = Request {
         again: true,
         ..request(2)
     };
-    assert_eq!(answers(&b.ask(2, again)), [(2, Answer::Unknown)]);
+    assert_eq!(answers(&b.ask(2, again)), [(2, CallAnswer::Unknown)]);
     let mut next = hosted_by(&["c@h"]);
     next.epoch = Epoch(2);
     b.step(Input::Install(next));
@@ -107,7 +107,7 @@ fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
     let mut home = full("a@h");
     let refused = Effect::Answer {
         token: 1,
-        answer: Answer::Full,
+        answer: CallAnswer::Full,
     };
     assert!(home.ask(1, request(1)).contains(&refused));
     let key = home.key.clone();

@@ -2,7 +2,7 @@
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg, Request};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg, Request};
 use crate::protocol::types::RequestId;
 
 #[test]
@@ -89,7 +89,7 @@ fn a_node_says_how_far_back_what_it_forwarded_is_not_over() {
     let mut shard = Fixture::of("c@h");
     let answer = |token| Msg::Reply {
         token,
-        answer: Answer::Reply(data("x")),
+        answer: CallAnswer::Reply(data("x")),
     };
     assert_eq!(forwarded_span(&mut shard, 11), 1);
     assert_eq!(forwarded_span(&mut shard, 12), 2);
@@ -148,7 +148,7 @@ fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
     assert_eq!(of_client.hear("c@h", elsewhere(1, "b@h")), []);
     let answer = Msg::Reply {
         token: 1,
-        answer: Answer::Reply(data("five")),
+        answer: CallAnswer::Reply(data("five")),
     };
     assert_eq!(answers(&of_client.hear("b@h", answer)), [reply(7, "five")]);
 }
@@ -167,7 +167,7 @@ fn only_the_node_that_was_asked_answers_a_forwarded_request() {
     );
     let answer = |text| Msg::Reply {
         token: 1,
-        answer: Answer::Reply(data(text)),
+        answer: CallAnswer::Reply(data(text)),
     };
     assert_eq!(shard.hear("a@h", answer("forged")), []);
     assert_eq!(
@@ -216,7 +216,7 @@ fn redirected(owner: &str) -> Fixture {
 }
 
 fn elsewhere(token: u64, owner: &str) -> Msg {
-    let answer = Answer::Elsewhere(id(owner));
+    let answer = CallAnswer::Elsewhere(id(owner));
     Msg::Reply { token, answer }
 }
 
@@ -226,7 +226,7 @@ fn requests_go_to_a_new_owner_in_their_order_when_none_is_in_flight() {
     let effects = redirected("b@h").hear("a@h", elsewhere(2, "b@h"));
     assert_eq!(forwarded_to("b@h", &effects), [1, 2, 3]);
 
-    let (token, answer) = (2, Answer::Reply(data("x")));
+    let (token, answer) = (2, CallAnswer::Reply(data("x")));
     let effects = redirected("b@h").hear("a@h", Msg::Reply { token, answer });
     assert_eq!(forwarded_to("b@h", &effects), [1, 3]);
 

@@ -26,7 +26,7 @@ fn copy(gen_: u64, ver: u64, state: &'static str) -> Report {
 
 fn report_requests(effects: &[Effect]) -> usize {
     let sent = ["b@h", "c@h", "d@h"].map(|to| sent_to(to, effects));
-    let asked = |msg: &&&Msg| matches!(msg, Msg::Inquire { .. });
+    let asked = |msg: &&&Msg| matches!(msg, Msg::RecoverKey { .. });
     sent.iter().flatten().filter(asked).count()
 }
 
@@ -99,7 +99,7 @@ fn a_member_reports_what_it_has_unless_a_live_owner_does() {
     let all = ["a@h", "b@h", "c@h", "d@h"];
     let report = |shard: &mut Fixture| {
         let key = shard.key.clone();
-        let effects = shard.hear("a@h", Msg::Inquire { key });
+        let effects = shard.hear("a@h", Msg::RecoverKey { key });
         match &sent_to("a@h", &effects)[..] {
             [Msg::Report { report, .. }] => report.clone(),
             other => panic!("{other:?}"),

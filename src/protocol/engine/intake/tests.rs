@@ -1,7 +1,7 @@
 //! Tests which requests a shard accepts.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Engine, Input, Msg, Request};
+use crate::protocol::engine::{CallAnswer, Engine, Input, Msg, Request};
 
 #[test]
 fn requests_beyond_the_bound_are_refused_as_overloaded() {
@@ -12,7 +12,7 @@ fn requests_beyond_the_bound_are_refused_as_overloaded() {
     }
     assert_eq!(
         answers(&shard.ask(99, request(99))),
-        [(99, Answer::Overloaded)]
+        [(99, CallAnswer::Overloaded)]
     );
     // Each request that ends makes room for another one.
     shard.step(Input::Cancel {
@@ -37,7 +37,7 @@ fn a_retry_of_what_is_still_in_hand_takes_its_place() {
     assert_eq!(answers(&effects), []);
     let answer = Msg::Reply {
         token: 5,
-        answer: Answer::Reply(data("one")),
+        answer: CallAnswer::Reply(data("one")),
     };
     assert_eq!(sent_to("c@h", &effects), [&answer]);
 }
@@ -52,7 +52,7 @@ fn a_forwarded_request_that_comes_again_is_not_run_again_while_it_waits() {
     assert_eq!(shard.hear("c@h", forward.clone()), []);
     let answer = Msg::Reply {
         token: 5,
-        answer: Answer::Reply(data("five")),
+        answer: CallAnswer::Reply(data("five")),
     };
     assert_eq!(sent_to("c@h", &shard.acked("b@h", 1)), [&answer]);
     // The answer may have been lost. So the actor gets the duplicate, and recognises it.
@@ -86,7 +86,7 @@ fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
         "it waits for the keeper"
     );
     let effects = shard.acked("b@h", 2);
-    let answer = Answer::Reply(data("seven"));
+    let answer = CallAnswer::Reply(data("seven"));
     assert_eq!(sent_to("c@h", &effects), [&Msg::Reply { token: 3, answer }]);
 }
 
@@ -111,7 +111,7 @@ fn two_peers_may_have_the_same_name_for_a_request() {
     );
     let effects = shard.acked("b@h", 3);
     for (to, reply) in [("b@h", "seven"), ("c@h", "eight")] {
-        let answer = Answer::Reply(data(reply));
+        let answer = CallAnswer::Reply(data(reply));
         assert_eq!(sent_to(to, &effects), [&Msg::Reply { token: 1, answer }]);
     }
     assert_eq!(runs(&shard.hear("b@h", forward(9))), 1, "it was answered");

@@ -1,7 +1,7 @@
 //! Tests which views are installed, and when a home keeps its authority.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Input, Msg, Progress};
+use crate::protocol::engine::{BarrierProgress, Input, Msg};
 use crate::protocol::types::{ClusterId, Epoch};
 use crate::protocol::view::View;
 
@@ -43,7 +43,7 @@ fn a_joiner_has_no_authority_before_its_first_barrier() {
         },
     );
     let effects = shard.done_by(&["b@h", "c@h"]);
-    assert!(has_progress(&effects, Progress::Complete));
+    assert!(has_progress(&effects, BarrierProgress::Complete));
     let granted = starts(&effects) == [&data("7")]
         || sent_to("c@h", &effects)
             .iter()

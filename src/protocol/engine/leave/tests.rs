@@ -2,7 +2,7 @@
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Input, Msg, Request};
+use crate::protocol::engine::{CallAnswer, Input, Msg, Request};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -20,14 +20,17 @@ fn what_a_leaver_applied_without_an_id_is_unknown() {
     );
     shard.ran("one", Some("1"));
     let effects = shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
-    assert_eq!(answers(&effects), [(1, Answer::Unknown)]);
+    assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
 }
 
 #[test]
 fn a_node_that_quiesces_refuses_its_clients_and_becomes_quiet() {
     let mut shard = Fixture::owner_of_an_unacked_version();
     assert_eq!(shard.step(Input::Quiesce), []);
-    assert_eq!(answers(&shard.ask(2, request(2))), [(2, Answer::Leaving)]);
+    assert_eq!(
+        answers(&shard.ask(2, request(2))),
+        [(2, CallAnswer::Leaving)]
+    );
     assert!(!shard.engine.is_quiet());
     let effects = shard.acked("b@h", 1);
     assert_eq!(answers(&effects), [reply(1, "one")]);
@@ -88,5 +91,8 @@ fn what_a_leaver_has_not_answered_is_not_lost() {
     shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
     let mut answers = answers(&shard.step(Input::Refuse));
     answers.sort();
-    assert_eq!(answers, [(1, Answer::Unknown), (2, Answer::NotServing)]);
+    assert_eq!(
+        answers,
+        [(1, CallAnswer::Unknown), (2, CallAnswer::NotServing)]
+    );
 }

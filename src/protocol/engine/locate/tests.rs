@@ -1,7 +1,7 @@
 //! Tests the queries for the location of an actor.
 
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg, Report, Room};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg, Report, Room};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -100,7 +100,7 @@ fn a_question_is_answered_once() {
     other.step(Input::Locate { token: 1, key });
     assert_eq!(
         answers(&other.step(Input::Refuse)),
-        [(1, Answer::NotServing)]
+        [(1, CallAnswer::NotServing)]
     );
     assert_eq!(answers(&other.step(Input::Refuse)), []);
 }
@@ -154,14 +154,14 @@ fn degrade(shard: &mut Fixture) {
 }
 
 #[test]
-fn the_new_home_of_a_degraded_cluster_inquires_before_it_answers() {
+fn the_new_home_of_a_degraded_cluster_recovers_the_key_before_it_answers() {
     let mut home = Fixture::of("b@h");
     degrade(&mut home);
     let (token, key) = (9, home.key.clone());
     let effects = home.hear("c@h", Msg::Locate { key, token });
     assert!(matches!(
         sent_to("c@h", &effects)[..],
-        [Msg::Inquire { .. }]
+        [Msg::RecoverKey { .. }]
     ));
     let effects = home.reported("c@h", Report::Nothing);
     let nowhere = Msg::Located { token, found: None };

@@ -2,15 +2,17 @@
 
 use super::Engine;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::slots::{CheckpointEnd, Records, RecoveredRecords, Walk};
-use crate::protocol::types::{Epoch, Kind};
+use crate::protocol::engine::slots::{
+    CheckpointEnd, CompactionShare, RecordSink, RecoveredRecords,
+};
+use crate::protocol::types::{ActorKind, Epoch};
 use crate::protocol::view::View;
 
 impl Engine {
     /// Makes this shard track its dirty records.
     #[must_use]
     pub fn with_disk(mut self) -> Self {
-        self.slots.follow_changes();
+        self.slots.track_dirty();
         self
     }
 
@@ -24,15 +26,15 @@ impl Engine {
     pub(crate) fn begin_checkpoint(
         &mut self,
         numbers: (u64, u64),
-        walk: Option<Walk>,
-        off_disk: &[Kind],
+        walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
     ) {
         self.slots.begin_checkpoint(numbers, walk, off_disk);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
-    pub(crate) fn copy_next(&mut self, to: &mut impl Records) -> Option<CheckpointEnd> {
+    pub(crate) fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
         self.slots.copy_next(to)
     }
 

@@ -3,7 +3,7 @@
 
 use super::Engine;
 use crate::protocol::defect::Planted;
-use crate::protocol::engine::books::{Handled, Pending};
+use crate::protocol::engine::books::{HeldReply, PendingRequest};
 use crate::protocol::engine::patch::Patches;
 use crate::protocol::engine::slots::Slot;
 #[cfg(test)]
@@ -24,8 +24,8 @@ impl Engine {
 
     /// Sets how many buckets one step of a sweep visits.
     #[doc(hidden)]
-    pub fn sweep_at_once(&mut self, places: usize) {
-        self.slots.set_swept_at_once(places);
+    pub fn sweep_at_once(&mut self, buckets: usize) {
+        self.slots.set_swept_at_once(buckets);
     }
 
     /// Sets the size in bytes from which a state counts as large.
@@ -75,17 +75,17 @@ impl Engine {
     /// Names the count that is wrong, or the limit that is exceeded.
     #[doc(hidden)]
     pub fn audit(&self) -> Result<(), String> {
-        let mut all: Vec<&Pending> = Vec::new();
+        let mut all: Vec<&PendingRequest> = Vec::new();
         let mut reply_bytes = 0;
         for own in self.slots.unswept().values().filter_map(Slot::as_own) {
             all.extend(own.running.iter());
-            all.extend(own.waiting.iter().map(Handled::pending));
+            all.extend(own.waiting.iter().map(HeldReply::pending));
             reply_bytes += own.waiting.iter().map(|h| h.reply().len()).sum::<usize>();
         }
-        all.extend(self.wanted.requests());
+        all.extend(self.unrouted.requests());
         all.extend(self.forwards.requests());
         all.extend(self.probation.requests());
-        let questions = self.questions.tokens().len();
+        let queries = self.queries.tokens().len();
         let bytes_max = self
             .pending_requests
             .bytes_max()
@@ -105,7 +105,7 @@ impl Engine {
         ];
         let request_checks = self
             .pending_requests
-            .audit(&all, reply_bytes, questions)
+            .audit(&all, reply_bytes, queries)
             .into_iter();
         let mut checks = request_checks
             .chain(self.slots.audit(&self.cx))

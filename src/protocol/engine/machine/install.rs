@@ -53,7 +53,7 @@ impl Engine {
         let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
             leave::give_up(
                 &mut self.pending_requests,
-                &mut self.wanted,
+                &mut self.unrouted,
                 passivations,
                 key,
                 own,
@@ -92,7 +92,7 @@ impl Engine {
     /// `slots/blanks.rs`. `follows_barrier`: whether it has completed the barrier of the
     /// immediately preceding epoch.
     fn is_clean(&self, follows_barrier: bool) -> bool {
-        let mut requests = self.wanted.requests().chain(self.forwards.requests());
+        let mut requests = self.unrouted.requests().chain(self.forwards.requests());
         (follows_barrier || self.slots.unswept().is_empty()) && !requests.any(|p| p.request().again)
     }
 }

@@ -7,7 +7,7 @@ use crate::protocol::engine::messages::{Copied, Patch, Record};
 use crate::protocol::engine::slots::{Holdings, Own};
 use crate::protocol::engine::store::bases::Bases;
 use crate::protocol::engine::{directory, leave, owner, rest, timers};
-use crate::protocol::types::{Epoch, Key, KeyRef, Kind, NodeId};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 
 impl Engine {
@@ -39,12 +39,12 @@ impl Engine {
 
     /// Whether requests wait on probation, or the last one sent may still crash its node.
     pub fn has_requests_on_probation(&self) -> bool {
-        self.probation.is_busy(&self.forwards, self.cx.tick)
+        self.probation.is_in_progress(&self.forwards, self.cx.tick)
     }
 
     /// Whether the only requests left are those of peers that this node has not started. A leaving node never starts them.
     pub fn is_quiet(&self) -> bool {
-        leave::is_quiet(&self.pending_requests, &self.wanted)
+        leave::is_quiet(&self.pending_requests, &self.unrouted)
     }
 
     /// The bytes of all pending requests, replies and parked messages.
@@ -110,8 +110,8 @@ impl Engine {
     /// The version of `key` from which its actor may answer reads by itself. This is the latest
     /// version, if this node owns the key, all keepers have that version, and no reply waits for
     /// them.
-    pub fn settled_at(&self, key: &Key) -> Option<u64> {
-        owner::settled_at(&self.cx, self.own(key)?)
+    pub fn readable_version(&self, key: &Key) -> Option<u64> {
+        owner::readable_version(&self.cx, self.own(key)?)
     }
 
     /// The version of an actor that all its keepers have. None if this node does not own the actor
@@ -156,13 +156,13 @@ impl Engine {
     }
 
     /// The number of buckets in the slot table.
-    pub fn places(&self) -> usize {
-        self.slots.unswept().places()
+    pub fn buckets(&self) -> usize {
+        self.slots.unswept().buckets()
     }
 
     /// The actor type and the serialized snapshot in this bucket of the table.
-    pub fn snapshot_at(&self, place: usize) -> Option<(Kind, &[u8])> {
-        let (key, slot) = self.slots.unswept().content_at(place)?;
+    pub fn snapshot_at(&self, bucket: usize) -> Option<(ActorKind, &[u8])> {
+        let (key, slot) = self.slots.unswept().content_at(bucket)?;
         Some((key.kind(), slot.data()))
     }
 

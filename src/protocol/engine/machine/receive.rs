@@ -2,10 +2,10 @@
 
 use super::Engine;
 use crate::protocol::engine::books::Origin;
-use crate::protocol::engine::checks::{self, Objection};
+use crate::protocol::engine::checks::{self, RejectReason};
 use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::inquiry;
-use crate::protocol::engine::messages::{Answer, Copied, Msg, Patch};
+use crate::protocol::engine::messages::{CallAnswer, Copied, Msg, Patch};
 use crate::protocol::engine::slots::{PREFETCHED, Slot};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
@@ -103,12 +103,12 @@ impl Engine {
     ) {
         match checks::message(&self.cx, from, epoch, &msg) {
             Ok(()) => self.dispatch(leased, from, epoch, msg, out),
-            Err(Objection::Early) => {
+            Err(RejectReason::Early) => {
                 out.push(Effect::WantView(from.clone()));
                 self.parked.park(from, epoch, msg);
             }
-            Err(Objection::Late) => out.push(Effect::ShowView(from.clone())),
-            Err(Objection::Forged(reason)) => out.refuse(from, reason),
+            Err(RejectReason::Late) => out.push(Effect::ShowView(from.clone())),
+            Err(RejectReason::Forged(reason)) => out.refuse(from, reason),
         }
     }
 
@@ -132,12 +132,12 @@ impl Engine {
             }
             Msg::Full { key } => {
                 let key = self.touch(&key, out);
-                self.router().turn_away(&key, &Answer::Full, out);
+                self.router().reject(&key, &CallAnswer::Full, out);
             }
             Msg::Unavailable { key } => {
                 let key = self.touch(&key, out);
-                self.router().turn_away(&key, &Answer::Unavailable, out);
-                self.locator().turn_away(&key, out);
+                self.router().reject(&key, &CallAnswer::Unavailable, out);
+                self.locator().reject_unavailable(&key, out);
             }
             Msg::Grant {
                 key,
@@ -199,10 +199,10 @@ impl Engine {
             Msg::Reply { token, answer } => self.reply(from, token, answer, out),
             Msg::Locate { key, token } => {
                 let key = self.touch(&key, out);
-                self.locator().tell(leased, from, token, key, out);
+                self.locator().answer(leased, from, token, key, out);
             }
             Msg::Located { token, found } => self.locator().found(token, found, out),
-            Msg::Inquire { key } => {
+            Msg::RecoverKey { key } => {
                 let swept = self.touch(&key, out);
                 let report = inquiry::report_of(&self.cx, self.slots.get(swept));
                 out.send(from, Msg::Report { key, report });
@@ -210,7 +210,7 @@ impl Engine {
             Msg::Report { key, report } => {
                 let key = self.touch(&key, out);
                 if self.router().reported(from, key, report, out) {
-                    self.locator().tell_askers(leased, key, out);
+                    self.locator().answer_askers(leased, key, out);
                     self.key_recoveries.end(&key);
                 }
             }
@@ -253,9 +253,9 @@ impl Engine {
     }
 
     /// Handles the answer to a request that we forwarded, and passes it on to the client.
-    fn reply(&mut self, from: &NodeId, token: u64, answer: Answer, out: &mut dyn Effects) {
+    fn reply(&mut self, from: &NodeId, token: u64, answer: CallAnswer, out: &mut dyn Effects) {
         let (cx, forwards) = (&self.cx, &mut self.forwards);
-        if let Answer::Elsewhere(owner) = answer {
+        if let CallAnswer::Elsewhere(owner) = answer {
             let returned = forwards.redirect(cx, from, token, owner, out);
             return self.trials().take_back(returned, out);
         }

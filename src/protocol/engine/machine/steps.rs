@@ -3,9 +3,9 @@
 use super::Engine;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::books::{Origin, Pending};
+use crate::protocol::engine::books::{Origin, PendingRequest};
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::messages::{Answer, Input, Ran, Request};
+use crate::protocol::engine::messages::{CallAnswer, Input, Ran, Request};
 use crate::protocol::engine::room::Room;
 use crate::protocol::engine::slots::{Slot, Swept};
 use crate::protocol::engine::timers::{self, Due};
@@ -213,17 +213,18 @@ impl Engine {
     /// Consumes the engine. Returns the tokens of all local requests, each with whether the request
     /// may have been executed.
     pub fn into_pending_tokens(self) -> Vec<(u64, bool)> {
-        let unstarted = |pending: &Pending| Some((pending.token()?, pending.request().again));
-        let started = |pending: &Pending| Some((pending.token()?, true));
+        let unstarted =
+            |pending: &PendingRequest| Some((pending.token()?, pending.request().again));
+        let started = |pending: &PendingRequest| Some((pending.token()?, true));
         let mut tokens = Vec::new();
         for own in self.slots.unswept().values().filter_map(Slot::as_own) {
             tokens.extend(own.running.iter().filter_map(unstarted));
             tokens.extend(own.waiting.iter().filter_map(|it| started(it.pending())));
         }
-        tokens.extend(self.wanted.requests().filter_map(unstarted));
+        tokens.extend(self.unrouted.requests().filter_map(unstarted));
         tokens.extend(self.forwards.requests().filter_map(started));
         tokens.extend(self.probation.requests().filter_map(started));
-        let asked = [self.questions.tokens(), self.scans.tokens()].concat();
+        let asked = [self.queries.tokens(), self.scans.tokens()].concat();
         tokens.extend(asked.into_iter().map(|token| (token, false)));
         tokens
     }
@@ -239,7 +240,7 @@ impl Engine {
     ) {
         if self.leave.is_quiescing() {
             self.touch(&key, out);
-            return out.answer(token, Answer::Leaving);
+            return out.answer(token, CallAnswer::Leaving);
         }
         self.accept(key, Origin::Local(token), request, hint, out);
     }
@@ -278,7 +279,7 @@ impl Engine {
         let (forwarded, returned) = self.forwards.withdraw(&self.cx, token, out).unzip();
         let pending = forwarded
             .or_else(|| self.probation.withdraw(token))
-            .or_else(|| self.wanted.withdraw(&key, token))
+            .or_else(|| self.unrouted.withdraw(&key, token))
             .or_else(|| server::withdraw(&mut self.slots.owned(key)?, token));
         if let Some(pending) = pending {
             self.pending_requests.discard(pending);
@@ -291,10 +292,11 @@ impl Engine {
     fn refuse(&mut self, out: &mut dyn Effects) {
         self.trials().refuse(out);
         self.router().drop_requests_of_peers();
-        for key in self.wanted.keys() {
-            for pending in self.wanted.take(&key) {
-                let last_word = suspects::last_word(&self.cx, &self.slots, &key, pending.request());
-                let answer = last_word.unwrap_or(Answer::NotServing);
+        for key in self.unrouted.keys() {
+            for pending in self.unrouted.take(&key) {
+                let final_answer =
+                    suspects::final_answer(&self.cx, &self.slots, &key, pending.request());
+                let answer = final_answer.unwrap_or(CallAnswer::NotServing);
                 self.pending_requests.finish(pending, answer, out);
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg, REQUEST_BYTES, Ran, Request};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg, REQUEST_BYTES, Ran, Request};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -141,7 +141,7 @@ fn a_retry_that_nobody_remembers_is_unknown() {
         gen_: Epoch(1),
         ran,
     });
-    assert_eq!(answers(&effects), [(1, Answer::Unknown)]);
+    assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
 }
 
 #[test]
@@ -162,7 +162,10 @@ fn a_server_can_answer_a_request_before_its_turn() {
             .answered_early(server, &request, no, &mut answered);
     }
     // The outcome of the last request's first attempt is unknown.
-    assert_eq!(answers(&answered), [reply(2, "no"), (3, Answer::Unknown)]);
+    assert_eq!(
+        answers(&answered),
+        [reply(2, "no"), (3, CallAnswer::Unknown)]
+    );
     shard.ran("one", None);
     assert_eq!(answers(&shard.acked("b@h", 0)), [reply(1, "one")]);
 }
@@ -220,5 +223,5 @@ fn a_reply_that_finds_no_room_is_dropped_and_its_outcome_unknown() {
     let data = Some(data("1"));
     let ran = Ran::Done { reply, data };
     let effects = shard.step(Input::Ran { key, gen_, ran });
-    assert_eq!(answers(&effects), [(1, Answer::Unknown)]);
+    assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
 }

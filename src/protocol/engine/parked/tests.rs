@@ -29,7 +29,7 @@ fn a_message_of_a_later_epoch_waits_for_its_view() {
 }
 
 #[test]
-fn what_waits_for_a_view_of_another_line_is_void() {
+fn a_view_of_another_cluster_voids_the_parked_messages() {
     let mut shard = Fixture::of("b@h");
     let msg = Msg::Put {
         key: shard.key.clone(),

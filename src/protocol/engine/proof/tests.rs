@@ -3,7 +3,7 @@
 use super::Proof;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Msg};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Msg};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
@@ -88,8 +88,8 @@ fn ask_in_outage(mut shard: Fixture) -> Vec<Effect> {
     shard.ask(1, request(1))
 }
 
-fn is_turned_away(effects: &[Effect]) -> bool {
-    answers(effects) == [(1, Answer::Unavailable)] && starts(effects).is_empty()
+fn is_rejected(effects: &[Effect]) -> bool {
+    answers(effects) == [(1, CallAnswer::Unavailable)] && starts(effects).is_empty()
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_key_without_a_witness_is_turned_away_and_init_does_not_run() {
         shard.engine.plant(planted);
         ask_in_outage(shard)
     };
-    assert!(is_turned_away(&ask(Planted::NONE)));
+    assert!(is_rejected(&ask(Planted::NONE)));
     #[cfg(debug_assertions)]
     assert_eq!(starts(&ask(Defect::OutageIgnored.into())), [&data("")]);
 }
@@ -113,7 +113,7 @@ fn a_copy_from_before_the_outage_proves_nothing() {
         shard.hear("d@h", shard.hold(1, 2, "old"));
         ask_in_outage(shard)
     };
-    assert!(is_turned_away(&ask(Planted::NONE)));
+    assert!(is_rejected(&ask(Planted::NONE)));
     #[cfg(debug_assertions)]
     assert_eq!(starts(&ask(Defect::AnyCopyProves.into())), [&data("old")]);
 }

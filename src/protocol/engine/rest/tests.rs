@@ -3,7 +3,7 @@
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{Effect, Input, Msg};
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 #[test]
 fn an_actor_is_passivated_only_when_it_owes_nothing() {
@@ -83,13 +83,13 @@ fn a_grant_from_before_the_passivation_is_void() {
 #[test]
 fn the_passivation_of_another_actor_does_not_void_the_grant_for_a_waiting_request() {
     let mut shard = Fixture::idle_owner();
-    let resting = shard.key.clone();
-    let others = (0..).map(|n| Key::new(Kind(2), format!("other{n}")));
+    let passivating = shard.key.clone();
+    let others = (0..).map(|n| Key::new(ActorKind(2), format!("other{n}")));
     let of_a =
         |key: &Key| Placement::of(&view(1, &["a@h", "b@h", "c@h"])).home(key) == Some(&id("a@h"));
     shard.key = others.into_iter().find(of_a).expect("some key");
     shard.ask(2, request(2));
-    let other = std::mem::replace(&mut shard.key, resting);
+    let other = std::mem::replace(&mut shard.key, passivating);
     assert_ne!(shard.passivate(), []);
     shard.key = other;
     assert_eq!(starts(&shard.granted(4, "4", 0)), [&data("4")]);

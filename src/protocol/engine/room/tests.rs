@@ -2,8 +2,8 @@
 
 use super::Room;
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Answer, Effect, Input, Ran, Request};
-use crate::protocol::part::{Backup, Change};
+use crate::protocol::engine::{CallAnswer, Effect, Input, Ran, Request};
+use crate::protocol::part::{Backup, StateChange};
 use crate::protocol::types::Epoch;
 use crate::protocol::view::View;
 
@@ -38,7 +38,7 @@ fn answers_a_read(shard: &mut Fixture) -> bool {
 fn a_home_refuses_a_new_key_that_a_full_member_would_store() {
     let mut shard = Fixture::of("a@h");
     refuse(&mut shard, &["b@h"]);
-    assert_eq!(answers(&shard.ask(1, request(1))), [(1, Answer::Full)]);
+    assert_eq!(answers(&shard.ask(1, request(1))), [(1, CallAnswer::Full)]);
     assert_eq!(shard.engine.stored_bytes(), 0);
 }
 
@@ -69,7 +69,7 @@ fn the_barrier_waits_for_the_version_that_a_degraded_read_has_seen() {
 fn a_read_does_not_wait_for_the_version_that_has_its_id() {
     let mut shard = degraded(&[view(2, &["a@h", "c@h"])]);
     shard.ask(2, request(2));
-    let ran = Ran::Read {
+    let ran = Ran::Unchanged {
         reply: data("two"),
         data: Some(data("1")),
     };
@@ -88,7 +88,7 @@ fn the_retry_of_a_write_waits_for_the_keeper_and_that_of_a_read_does_not() {
     let written = backup.write(
         &request(1),
         b"one",
-        Change::State(data("1")),
+        StateChange::State(data("1")),
         Vec::new(),
         || 0,
     );

@@ -33,10 +33,10 @@ use std::collections::BTreeMap;
 use super::inventory::Inventory;
 use super::slot::Slot;
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::context::Context;
+use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::Msg;
-use crate::protocol::engine::store::table::{Role, Tagged};
+use crate::protocol::engine::store::table::{SlotRole, Tagged};
 use crate::protocol::types::{Epoch, Key};
 
 /// The most tombstones that a shard drops in one view, to bound the pause. Later views drop the
@@ -47,15 +47,15 @@ const DROPPED_MAX: usize = 131_072;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Tombstones {
     /// The tombstones that were here when this view was installed.
-    noted_now: BTreeMap<Key, TombstoneMark>,
+    marked_now: BTreeMap<Key, TombstoneMark>,
     /// The tombstones that were here when the previous view was installed, if this node completed
     /// its barrier.
-    noted_before: BTreeMap<Key, TombstoneMark>,
+    marked_before: BTreeMap<Key, TombstoneMark>,
     /// The tick at which this view was installed. 0 if there is no grace period.
     since: u64,
     /// The grace period of a tombstone, in ticks: as long as clients may retry their requests to
     /// the deleted actor.
-    stay_ticks: u64,
+    grace_ticks: u64,
     /// The highest version of the tombstones that this node dropped while it served alone. The
     /// epoch of such a node never ends, and a new actor must not reuse the versions of an earlier
     /// one.
@@ -72,12 +72,12 @@ struct TombstoneMark {
 }
 
 impl Tombstones {
-    pub(super) fn set_stay(&mut self, ticks: u64) {
-        self.stay_ticks = ticks;
+    pub(super) fn set_grace_ticks(&mut self, ticks: u64) {
+        self.grace_ticks = ticks;
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.noted_now.is_empty() && self.noted_before.is_empty()
+        self.marked_now.is_empty() && self.marked_before.is_empty()
     }
 
     /// The initial version of a new actor.
@@ -88,61 +88,61 @@ impl Tombstones {
     /// Records an install. `follows_barrier`: whether this node has completed the barrier of the
     /// immediately preceding epoch.
     pub(super) fn age(&mut self, tick: u64, follows_barrier: bool) {
-        self.noted_before = std::mem::take(&mut self.noted_now);
+        self.marked_before = std::mem::take(&mut self.marked_now);
         if !follows_barrier {
-            self.noted_before.clear();
+            self.marked_before.clear();
         }
-        self.since = if self.stay_ticks > 0 { tick } else { 0 };
+        self.since = if self.grace_ticks > 0 { tick } else { 0 };
     }
 
     /// Marks a slot that the sweep has visited, if it is a tombstone.
     pub(super) fn mark(&mut self, key: &Key, slot: &Slot) {
         if let Some(mark) = self.mark_of(slot)
-            && self.noted_now.len() < DROPPED_MAX
-            && !self.noted_before.contains_key(key)
+            && self.marked_now.len() < DROPPED_MAX
+            && !self.marked_before.contains_key(key)
         {
-            self.noted_now.insert(key.clone(), mark);
+            self.marked_now.insert(key.clone(), mark);
         }
     }
 
     /// Whether this shard wants a new view with the same members, so that it can drop tombstones.
-    pub(super) fn wants_view(&self, cx: &Context, inventory: &Inventory) -> bool {
+    pub(super) fn wants_view(&self, cx: &StepContext, inventory: &Inventory) -> bool {
         cx.barrier.is_complete() && self.is_time(cx.tick) && self.all(inventory).next().is_some()
     }
 
     /// Drops the old tombstones of a node that serves alone. This needs no views: no other node has
     /// copies or requests.
-    pub(super) fn drop_alone(&mut self, cx: &Context, inventory: &mut Inventory) {
+    pub(super) fn drop_alone(&mut self, cx: &StepContext, inventory: &mut Inventory) {
         if cx.layout.backups() > 0 || cx.layout.view().members.len() > 1 || !self.is_time(cx.tick) {
             return;
         }
-        for (key, mark) in std::mem::take(&mut self.noted_now) {
+        for (key, mark) in std::mem::take(&mut self.marked_now) {
             if erase(inventory, &key, mark.gen_, mark.ver) {
                 self.dropped_at = self.dropped_at.max(mark.ver);
             }
         }
-        self.noted_now = self.all(inventory).take(DROPPED_MAX).collect();
+        self.marked_now = self.all(inventory).take(DROPPED_MAX).collect();
     }
 
     /// Drops the tombstones that were marked in the previous view, if every member is clean. Runs
     /// when the barrier is complete.
     pub(super) fn drop_old(
         &mut self,
-        cx: &Context,
+        cx: &StepContext,
         inventory: &mut Inventory,
         out: &mut dyn Effects,
     ) {
-        let mut noted = std::mem::take(&mut self.noted_before);
+        let mut marked = std::mem::take(&mut self.marked_before);
         if cx.planted.has(Defect::TombstoneDroppedEarly) {
-            noted.append(&mut self.noted_now);
+            marked.append(&mut self.marked_now);
         } else if !cx.barrier.is_clean() {
             return;
         }
-        for (key, mark) in noted {
+        for (key, mark) in marked {
             let TombstoneMark { gen_, ver, since } = mark;
-            let is_young = cx.tick - since < self.stay_ticks;
+            let is_young = cx.tick - since < self.grace_ticks;
             if is_young && !cx.planted.has(Defect::TombstoneForgotten) {
-                self.noted_now.insert(key, mark);
+                self.marked_now.insert(key, mark);
             } else if erase(inventory, &key, gen_, ver) {
                 for to in cx.layout.top(&key).filter(|to| *to != cx.layout.me()) {
                     let key = key.clone();
@@ -165,25 +165,29 @@ impl Tombstones {
         let (gen_, ver, since) = (rec.gen_, rec.ver, self.since);
         // Version 0: the actor never existed, there was only a claim whose sender was lost. These
         // few records stay.
-        (slot.role() == Role::Tombstone && ver > 0).then_some(TombstoneMark { gen_, ver, since })
+        (slot.role() == SlotRole::Tombstone && ver > 0).then_some(TombstoneMark {
+            gen_,
+            ver,
+            since,
+        })
     }
 
     /// Whether a grace period has just elapsed, since the install or since this was last true.
     fn is_time(&self, tick: u64) -> bool {
         let age = tick - self.since;
-        age > 0 && self.stay_ticks > 0 && age.is_multiple_of(self.stay_ticks)
+        age > 0 && self.grace_ticks > 0 && age.is_multiple_of(self.grace_ticks)
     }
 
     /// The tombstones that may eventually be dropped.
     fn all(&self, inventory: &Inventory) -> impl Iterator<Item = (Key, TombstoneMark)> {
         let table = inventory.table();
         let is_tombstone =
-            |place: &usize| matches!(table.role_at(*place), Some((_, Role::Tombstone)));
-        (0..table.places())
+            |bucket: &usize| matches!(table.role_at(*bucket), Some((_, SlotRole::Tombstone)));
+        (0..table.buckets())
             .filter(is_tombstone)
-            .filter_map(|place| {
-                let mark = self.mark_of(table.at(place)?)?;
-                Some((table.key_at(place)?, mark))
+            .filter_map(|bucket| {
+                let mark = self.mark_of(table.at(bucket)?)?;
+                Some((table.key_at(bucket)?, mark))
             })
     }
 }
@@ -192,7 +196,7 @@ impl Tombstones {
 pub(super) fn erase(inventory: &mut Inventory, key: &Key, gen_: Epoch, ver: u64) -> bool {
     let is_it = |slot: &Slot| {
         let Slot::Rec(rec) = slot else { return false };
-        slot.role() == Role::Tombstone && (rec.gen_, rec.ver) == (gen_, ver)
+        slot.role() == SlotRole::Tombstone && (rec.gen_, rec.ver) == (gen_, ver)
     };
     inventory.table().get(key).is_some_and(is_it) && inventory.remove(key).is_some()
 }

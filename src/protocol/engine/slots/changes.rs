@@ -13,7 +13,7 @@
 //! than the table. A slot that is dropped while dirty leaves its final version behind, since the
 //! disk must keep the record for a while: see `disks/settling.rs`.
 //!
-//! [`Changes`] owns the lists. It reads the table, and clears the dirty flags of the slots that it
+//! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots that it
 //! has written.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -24,8 +24,8 @@ use super::prefetch::{PREFETCHED, prefetch_states};
 use super::retained::Retained;
 use super::slot::Slot;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::store::table::Table;
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::engine::store::table::SlotTable;
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 /// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
 /// steps.
@@ -39,12 +39,12 @@ const STEP_BYTES: usize = 128;
 const DROPPED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Receives the records of a checkpoint.
-pub trait Records {
+pub trait RecordSink {
     /// Adds the latest version of a record.
-    fn put(&mut self, kind: Kind, name: &str, gen_: Epoch, ver: u64, data: &[u8]);
+    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]);
 
     /// Records the removal of a key.
-    fn remove(&mut self, kind: Kind, name: &str);
+    fn remove(&mut self, kind: ActorKind, name: &str);
 
     /// Whether these records should be written before more are added.
     fn is_full(&self) -> bool;
@@ -52,7 +52,7 @@ pub trait Records {
 
 /// One checkpoint's share of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub struct Walk {
+pub struct CompactionShare {
     /// The checkpoint with which the compaction began. A shard restarts its walk through the table
     /// when this changes.
     pub since: u64,
@@ -74,11 +74,11 @@ pub struct CheckpointEnd {
 
 /// The changes of a shard that are not on disk yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct DirtyRecords {
     /// The hashes of the slots that became dirty since the last checkpoint began.
-    marked: Vec<u64>,
+    dirty: Vec<u64>,
     /// The final versions of the slots that were dropped while dirty.
-    last_words: VecDeque<(Key, Epoch, u64, Blob)>,
+    final_versions: VecDeque<(Key, Epoch, u64, Blob)>,
     /// The keys that were dropped since the last checkpoint began.
     dropped: Vec<Key>,
     /// The keys that were dropped before each checkpoint, and that no checkpoint has released yet.
@@ -87,7 +87,7 @@ pub(super) struct Changes {
     retained: Retained,
     has_lost_track: bool,
     checkpoint: OpenCheckpoint,
-    /// The compaction that the walk belongs to, the next bucket, and the table's `moves` at the
+    /// The compaction that the walk belongs to, the next bucket, and the table's `rehashes` at the
     /// first bucket.
     walked: (u64, Option<usize>, u32),
 }
@@ -96,29 +96,29 @@ pub(super) struct Changes {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct OpenCheckpoint {
     number: u64,
-    marked: Vec<u64>,
+    dirty: Vec<u64>,
     released: Vec<Key>,
     /// The keys that were dropped again, and are not released.
     dropped_again: BTreeSet<Key>,
     steps: usize,
-    off_disk: Vec<Kind>,
+    off_disk: Vec<ActorKind>,
 }
 
-impl Changes {
-    /// Marks the slot with this key hash as dirty. `is_marked` is its dirty flag.
+impl DirtyRecords {
+    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
     #[inline]
-    pub(super) fn mark(&mut self, hash: u64, is_marked: &mut bool) {
-        if !std::mem::replace(is_marked, true) {
-            self.marked.push(hash);
+    pub(super) fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
+        if !std::mem::replace(is_dirty, true) {
+            self.dirty.push(hash);
         }
     }
 
     /// Records that a slot was dropped.
     pub(super) fn drop_slot(&mut self, key: &Key, slot: &Slot) {
-        if slot.is_marked() {
+        if slot.is_dirty() {
             let (gen_, ver) = slot.version();
             self.dropped_bytes += size_of::<Key>() + slot.data().len();
-            self.last_words
+            self.final_versions
                 .push_back((key.clone(), gen_, ver, slot.data().into()));
         }
         if !self.checkpoint.released.is_empty() {
@@ -127,7 +127,7 @@ impl Changes {
         self.dropped.push(key.clone());
         self.dropped_bytes += size_of::<Key>();
         if self.dropped_bytes > DROPPED_BYTES_MAX {
-            (self.last_words, self.held, self.dropped) = Default::default();
+            (self.final_versions, self.held, self.dropped) = Default::default();
             (self.dropped_bytes, self.has_lost_track) = (0, true);
         }
     }
@@ -140,17 +140,17 @@ impl Changes {
     /// checkpoint.
     pub(super) fn begin(
         &mut self,
-        table: &Table<Slot>,
+        table: &SlotTable<Slot>,
         (number, released): (u64, u64),
-        walk: Option<Walk>,
-        off_disk: &[Kind],
+        walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
     ) {
         self.retained.begin_checkpoint((number, released));
         let checkpoint = &mut self.checkpoint;
-        checkpoint.marked.append(&mut self.marked);
-        if checkpoint.marked.len() > 2 * table.len() + AT_ONCE {
+        checkpoint.dirty.append(&mut self.dirty);
+        if checkpoint.dirty.len() > 2 * table.len() + AT_ONCE {
             // The disk is stalled, and slots have come and gone meanwhile.
-            checkpoint.marked = table.hashes_where(Slot::is_marked);
+            checkpoint.dirty = table.hashes_where(Slot::is_dirty);
         }
         if !self.dropped.is_empty() {
             self.held
@@ -171,7 +171,7 @@ impl Changes {
         (checkpoint.number, checkpoint.steps) = (number, walk.map_or(0, |walk| walk.steps));
         off_disk.clone_into(&mut checkpoint.off_disk);
         if let Some(walk) = walk.filter(|walk| walk.since != self.walked.0) {
-            self.walked = (walk.since, Some(0), table.moves());
+            self.walked = (walk.since, Some(0), table.rehashes());
         }
     }
 
@@ -184,22 +184,22 @@ impl Changes {
     /// finished.
     pub(super) fn copy_next(
         &mut self,
-        table: &mut Table<Slot>,
-        to: &mut impl Records,
+        table: &mut SlotTable<Slot>,
+        to: &mut impl RecordSink,
     ) -> Option<CheckpointEnd> {
         // Final versions go first: a key that has returned has a later version.
-        if !self.last_words.is_empty() {
-            self.copy_last_words(to);
-        } else if !self.checkpoint.marked.is_empty() {
-            self.copy_marked(table, to);
+        if !self.final_versions.is_empty() {
+            self.copy_final_versions(to);
+        } else if !self.checkpoint.dirty.is_empty() {
+            self.copy_dirty(table, to);
         } else if !self.checkpoint.released.is_empty() {
             self.remove_released(table, to);
         } else if self.checkpoint.steps > 0 && self.walked.1.is_some() {
             self.walk(table, to);
         } else {
             // A burst of changes must not keep its memory for ever.
-            self.checkpoint.marked.shrink_to(AT_ONCE);
-            self.marked.shrink_to(2 * self.marked.len() + AT_ONCE);
+            self.checkpoint.dirty.shrink_to(AT_ONCE);
+            self.dirty.shrink_to(2 * self.dirty.len() + AT_ONCE);
             self.checkpoint.released = Vec::new();
             let next = (!self.dropped.is_empty()).then_some(self.checkpoint.number + 1);
             return Some(CheckpointEnd {
@@ -215,9 +215,9 @@ impl Changes {
         None
     }
 
-    fn copy_last_words(&mut self, to: &mut impl Records) {
+    fn copy_final_versions(&mut self, to: &mut impl RecordSink) {
         for _ in 0..AT_ONCE {
-            let next = (!to.is_full()).then(|| self.last_words.pop_front());
+            let next = (!to.is_full()).then(|| self.final_versions.pop_front());
             let Some((key, gen_, ver, data)) = next.flatten() else {
                 return;
             };
@@ -228,28 +228,28 @@ impl Changes {
         }
     }
 
-    fn copy_marked(&mut self, table: &mut Table<Slot>, to: &mut impl Records) {
+    fn copy_dirty(&mut self, table: &mut SlotTable<Slot>, to: &mut impl RecordSink) {
         let OpenCheckpoint {
-            marked, off_disk, ..
+            dirty, off_disk, ..
         } = &mut self.checkpoint;
         for copied in 0..AT_ONCE {
             if copied % PREFETCHED == 0 {
-                let next = marked.iter().rev().take(PREFETCHED);
-                let places: SmallVec<[usize; PREFETCHED]> =
+                let next = dirty.iter().rev().take(PREFETCHED);
+                let buckets: SmallVec<[usize; PREFETCHED]> =
                     next.filter_map(|hash| table.guess_by_hash(*hash)).collect();
-                prefetch_states(table, &places);
+                prefetch_states(table, &buckets);
             }
-            let Some(hash) = marked.pop_if(|_| !to.is_full()) else {
+            let Some(hash) = dirty.pop_if(|_| !to.is_full()) else {
                 return;
             };
-            if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_marked) {
-                *slot.mark_mut() = false;
+            if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_dirty) {
+                *slot.dirty_mut() = false;
                 put(to, off_disk, (key.kind(), key.name()), slot);
             }
         }
     }
 
-    fn remove_released(&mut self, table: &Table<Slot>, to: &mut impl Records) {
+    fn remove_released(&mut self, table: &SlotTable<Slot>, to: &mut impl RecordSink) {
         for _ in 0..AT_ONCE {
             let Some(key) = self.checkpoint.released.pop_if(|_| !to.is_full()) else {
                 return;
@@ -260,24 +260,25 @@ impl Changes {
         }
     }
 
-    fn walk(&mut self, table: &Table<Slot>, to: &mut impl Records) {
-        let (_, next, moves) = &mut self.walked;
-        if std::mem::replace(moves, table.moves()) != table.moves() {
+    fn walk(&mut self, table: &SlotTable<Slot>, to: &mut impl RecordSink) {
+        let (_, next, rehashes) = &mut self.walked;
+        if std::mem::replace(rehashes, table.rehashes()) != table.rehashes() {
             // The table has rehashed, perhaps moving slots to buckets that we have passed.
             *next = Some(0);
         }
         let from = next.unwrap_or_default();
-        let mut place = from;
-        while place < table.places().min(from + AT_ONCE)
+        let mut bucket = from;
+        while bucket < table.buckets().min(from + AT_ONCE)
             && self.checkpoint.steps > 0
             && !to.is_full()
         {
-            if place % PREFETCHED == 0 {
-                let places: SmallVec<[usize; PREFETCHED]> = (place..place + PREFETCHED).collect();
-                prefetch_states(table, &places);
+            if bucket % PREFETCHED == 0 {
+                let buckets: SmallVec<[usize; PREFETCHED]> =
+                    (bucket..bucket + PREFETCHED).collect();
+                prefetch_states(table, &buckets);
             }
             let mut steps = 1;
-            if let Some((key, slot)) = table.content_at(place) {
+            if let Some((key, slot)) = table.content_at(bucket) {
                 put(
                     to,
                     &self.checkpoint.off_disk,
@@ -287,14 +288,19 @@ impl Changes {
                 steps += slot.data().len() / STEP_BYTES;
             }
             self.checkpoint.steps = self.checkpoint.steps.saturating_sub(steps);
-            place += 1;
+            bucket += 1;
         }
-        *next = (place < table.places()).then_some(place);
+        *next = (bucket < table.buckets()).then_some(bucket);
     }
 }
 
 #[inline]
-fn put(to: &mut impl Records, off_disk: &[Kind], (kind, name): (Kind, &str), slot: &Slot) {
+fn put(
+    to: &mut impl RecordSink,
+    off_disk: &[ActorKind],
+    (kind, name): (ActorKind, &str),
+    slot: &Slot,
+) {
     if !off_disk.contains(&kind) {
         let (gen_, ver) = slot.version();
         to.put(kind, name, gen_, ver, slot.data());

@@ -15,19 +15,19 @@
 
 use super::slot::{Own, Rec, Slot};
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::context::Context;
+use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::layout::Growth;
-use crate::protocol::engine::store::table::Role;
-use crate::protocol::placement::First;
+use crate::protocol::engine::store::table::SlotRole;
+use crate::protocol::placement::TopRanked;
 use crate::protocol::types::{Key, NodeId};
 
 /// The state of a key after it is reconciled with a new view.
 #[derive(Clone, Copy)]
 pub(super) enum Reconciled {
     /// Its copies are in place.
-    Settled,
+    Replicated,
     /// Some of its copies are missing, but no client waits for them.
-    Open,
+    UnderReplicated,
     /// The key needs immediate work.
     Urgent(Need),
 }
@@ -44,21 +44,21 @@ pub(super) enum Need {
 }
 
 /// Whether the hash and the role of a reconciled slot prove that `growth` does not affect it.
-pub(super) fn is_unaffected(cx: &Context, growth: &Growth, hash: u64, role: Role) -> bool {
+pub(super) fn is_unaffected(cx: &StepContext, growth: &Growth, hash: u64, role: SlotRole) -> bool {
     let (placement, backups) = (cx.layout.placement(), cx.layout.backups());
     let keeps = |new: &usize| placement.is_keeper(hash, growth.me, backups, *new);
     match role {
-        Role::Owned => !growth.new.iter().any(keeps),
-        Role::Kept => placement.is_among_first(hash, backups + 1, growth.me),
-        Role::Loose | Role::Tombstone => false,
+        SlotRole::Owned => !growth.new.iter().any(keeps),
+        SlotRole::Kept => placement.is_among_first(hash, backups + 1, growth.me),
+        SlotRole::Loose | SlotRole::Tombstone => false,
     }
 }
 
 /// Reconciles the slot of a key with the installed view. Also returns whether the slot is a surplus
 /// record, which no longer belongs here. `growth` has the new members, if the previous barrier was
 /// complete and no active member has left.
-pub(super) fn adapt(
-    cx: &Context,
+pub(super) fn reconcile(
+    cx: &StepContext,
     growth: Option<&Growth>,
     key: &Key,
     slot: &mut Slot,
@@ -66,16 +66,19 @@ pub(super) fn adapt(
     let layout = &cx.layout;
     let first = layout.placement().first(key.hash(), layout.backups() + 1);
     match slot {
-        Slot::Own(own) => (adapt_owned(cx, first, own), false),
+        Slot::Own(own) => (reconcile_owned(cx, first, own), false),
         Slot::Rec(rec) => {
             let is_surplus = !first.contains(&layout.me());
-            (adapt_record(cx, growth, key, rec, is_surplus), is_surplus)
+            (
+                reconcile_record(cx, growth, key, rec, is_surplus),
+                is_surplus,
+            )
         }
     }
 }
 
 /// The record that a leaving node keeps of a key that it gives up.
-pub(super) fn record_of_leaver(cx: &Context, own: &Own) -> Rec {
+pub(super) fn record_of_leaver(cx: &StepContext, own: &Own) -> Rec {
     let passes_it_on =
         |(id, acked): &(NodeId, Option<u64>)| *acked == Some(own.ver) && cx.layout.is_active(id);
     let mut rec = Rec::without_owner(own.gen_, own.ver, &own.data);
@@ -86,10 +89,10 @@ pub(super) fn record_of_leaver(cx: &Context, own: &Own) -> Rec {
 }
 
 /// `first`: the nodes that would hold an ownerless record of the key.
-fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Reconciled {
+fn reconcile_owned<'a>(cx: &'a StepContext, first: TopRanked<'a>, own: &mut Own) -> Reconciled {
     let (placement, me) = (cx.layout.placement(), cx.layout.me());
     if !placement.is_active(me) {
-        own.unsettled = false;
+        own.under_replicated = false;
         return Reconciled::Urgent(Need::HandOver);
     }
     let keepers = placement.keepers_among(first, me, cx.layout.backups());
@@ -107,18 +110,18 @@ fn adapt_owned<'a>(cx: &'a Context, first: First<'a>, own: &mut Own) -> Reconcil
     }
     own.sync_ver = own.ver;
     own.put_at = cx.tick;
-    own.unsettled = !own.is_synced();
+    own.under_replicated = !own.is_synced();
     if !own.waiting.is_empty() {
         Reconciled::Urgent(Need::Copies)
-    } else if own.unsettled {
-        Reconciled::Open
+    } else if own.under_replicated {
+        Reconciled::UnderReplicated
     } else {
-        Reconciled::Settled
+        Reconciled::Replicated
     }
 }
 
-fn adapt_record(
-    cx: &Context,
+fn reconcile_record(
+    cx: &StepContext,
     growth: Option<&Growth>,
     key: &Key,
     rec: &mut Rec,
@@ -132,17 +135,18 @@ fn adapt_record(
     }
     // If the members are those of a complete barrier, the copies of a passivated actor are in
     // place, or the member that passivated it is still sending them.
-    let adds_nobody = |growth: &Growth| growth.new.is_empty() || cx.planted.has(Defect::RestedKept);
+    let adds_nobody =
+        |growth: &Growth| growth.new.is_empty() || cx.planted.has(Defect::PassivatedKept);
     if rec.owner.is_none() && rec.acks.is_none() && growth.is_some_and(adds_nobody) {
-        return Reconciled::Settled;
+        return Reconciled::Replicated;
     }
     if cx.planted.has(Defect::DropAtInstall) && is_surplus {
         return Reconciled::Urgent(Need::Removal);
     }
     rec.acks = (!rec.has_confirmed_owner(cx)).then_some(0);
     match rec.acks {
-        Some(_) => Reconciled::Open,
-        None => Reconciled::Settled,
+        Some(_) => Reconciled::UnderReplicated,
+        None => Reconciled::Replicated,
     }
 }
 

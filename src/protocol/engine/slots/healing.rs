@@ -17,7 +17,7 @@
 //!
 //! Rule: **Repair** (views).
 //!
-//! [`Repair`] owns the two lists. [`Healer`] also stores acknowledgements in records, and drops a
+//! [`Repair`] owns the two lists. [`Repairer`] also stores acknowledgements in records, and drops a
 //! surplus record that has reached its holders.
 
 use std::collections::VecDeque;
@@ -26,7 +26,7 @@ use super::inventory::{Inventory, Stored};
 use super::prefetch::{PREFETCHED, prefetch_keys};
 use super::slot::{Acks, Own, Slot};
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::context::Context;
+use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::Copied;
 use crate::protocol::types::{Epoch, Key, NodeId};
@@ -59,7 +59,7 @@ pub(super) struct Repair {
     open: Vec<Key>,
     /// The keys whose copies were sent.
     sent: VecDeque<Key>,
-    /// The next bucket of the current walk, and the table's `moves` when the walk began.
+    /// The next bucket of the current walk, and the table's `rehashes` when the walk began.
     walk: Option<(usize, u32)>,
     /// The trickled bytes that still count against the rate limit of the next ticks.
     debt: usize,
@@ -91,29 +91,29 @@ impl Repair {
         *self = Self::default();
     }
 
-    /// Clears the state that no later step depends on, for the model checker. `unsettled` is the
+    /// Clears the state that no later step depends on, for the model checker. `under_replicated` is the
     /// only key, if it lacks copies.
-    pub(super) fn forget_history(&mut self, unsettled: Option<&Key>) {
-        let sent = unsettled.filter(|_| self.open.is_empty());
+    pub(super) fn forget_history(&mut self, under_replicated: Option<&Key>) {
+        let sent = under_replicated.filter(|_| self.open.is_empty());
         (self.sent, self.debt) = (sent.into_iter().cloned().collect(), 0);
     }
 
     /// Begins a walk if keys were left out of the lists.
     fn begin_walk(&mut self, inventory: &mut Inventory) {
         if std::mem::take(inventory.has_unlisted()) {
-            self.walk = Some((0, inventory.table().moves()));
+            self.walk = Some((0, inventory.table().rehashes()));
         }
     }
 }
 
 /// The repair rule, with everything that it may touch.
-pub(super) struct Healer<'a> {
-    pub(super) cx: &'a Context,
+pub(super) struct Repairer<'a> {
+    pub(super) cx: &'a StepContext,
     pub(super) repair: &'a mut Repair,
     pub(super) inventory: &'a mut Inventory,
 }
 
-impl Healer<'_> {
+impl Repairer<'_> {
     /// Sends the next copies for the first time.
     pub(super) fn send_next(&mut self, out: &mut dyn Effects) {
         if self.repair.wants_keys() {
@@ -162,7 +162,7 @@ impl Healer<'_> {
         };
         let mut missing = missing(self.cx, key, acks).peekable();
         if missing.peek().is_none() {
-            return self.settle_record(key);
+            return self.mark_replicated(key);
         }
         missing.for_each(|to| out.copy(to, key, false));
         self.list_as_sent(key);
@@ -185,13 +185,13 @@ impl Healer<'_> {
         }
         rec.set_acks(Some(acks));
         if all {
-            self.settle_record(key);
+            self.mark_replicated(key);
         }
     }
 
     /// Records that all copies of a record are in place, and drops the record if it does not belong
     /// here. Until the barrier is complete, no record is surplus.
-    pub(super) fn settle_record(&mut self, key: &Key) {
+    pub(super) fn mark_replicated(&mut self, key: &Key) {
         if let Some(Stored::Rec(mut rec)) = self.inventory.stored(key.borrowed())
             && rec.acks.is_some()
         {
@@ -209,7 +209,7 @@ impl Healer<'_> {
         let Some(mut own) = self.inventory.owned(key) else {
             return self.send_holds(key, out);
         };
-        if own.unsettled {
+        if own.under_replicated {
             if is_due(&own) {
                 own.send_puts(self.cx.tick, out);
             }
@@ -226,17 +226,22 @@ impl Healer<'_> {
 
     /// Lists the under-replicated keys in the next buckets of the walk.
     fn walk(&mut self) {
-        let Some((next, moves)) = self.repair.walk else {
+        let Some((next, rehashes)) = self.repair.walk else {
             return;
         };
         let table = self.inventory.table();
         // A rehash may have moved slots to buckets that the walk has passed.
-        let next = if moves == table.moves() { next } else { 0 };
-        let end = table.places().min(next + WALKED_AT_ONCE);
-        self.repair.walk = (end < table.places()).then_some((end, table.moves()));
-        let is_unsettled = |place: &usize| table.at(*place).is_some_and(Slot::is_unsettled);
+        let next = if rehashes == table.rehashes() {
+            next
+        } else {
+            0
+        };
+        let end = table.buckets().min(next + WALKED_AT_ONCE);
+        self.repair.walk = (end < table.buckets()).then_some((end, table.rehashes()));
+        let is_under_replicated =
+            |bucket: &usize| table.at(*bucket).is_some_and(Slot::is_under_replicated);
         let keys = (next..end)
-            .filter(is_unsettled)
+            .filter(is_under_replicated)
             .filter_map(|at| table.key_at(at));
         for key in keys.collect::<Vec<_>>() {
             match self.refused_bytes(&key) {
@@ -261,7 +266,7 @@ impl Healer<'_> {
 
 /// The copy of this slot that `to` lacks. None if `to` has it, or need not keep it.
 pub(super) fn copy_for<'a>(
-    cx: &Context,
+    cx: &StepContext,
     key: &Key,
     slot: &'a Slot,
     to: &NodeId,
@@ -279,14 +284,14 @@ pub(super) fn copy_for<'a>(
 }
 
 /// The holders of a record that have not acknowledged it.
-fn missing<'a>(cx: &'a Context, key: &Key, acks: Acks) -> impl Iterator<Item = &'a NodeId> {
+fn missing<'a>(cx: &'a StepContext, key: &Key, acks: Acks) -> impl Iterator<Item = &'a NodeId> {
     let ranked = holders(cx, key).enumerate();
     let missing = ranked.filter(move |(rank, id)| *id != cx.layout.me() && acks & 1 << rank == 0);
     missing.map(|(_, id)| id)
 }
 
 /// The nodes that should hold an ownerless record.
-fn holders<'a>(cx: &'a Context, key: &Key) -> impl Iterator<Item = &'a NodeId> {
+fn holders<'a>(cx: &'a StepContext, key: &Key) -> impl Iterator<Item = &'a NodeId> {
     let only_home = cx.planted.has(Defect::NoOrphanCopy);
     let backups = if only_home { 0 } else { cx.layout.backups() };
     cx.layout.placement().top(key, backups)

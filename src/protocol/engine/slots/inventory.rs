@@ -1,21 +1,21 @@
 //! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
 //! lagging keys, the timers, and the dirty records.
 //!
-//! A stored slot changes only through a method of [`Inventory`], [`Owned`] or [`Kept`], and each of
+//! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`], and each of
 //! these methods updates the derived data. So no rule has to count.
 
 use std::ops::Deref;
 
-use super::changes::Changes;
+use super::changes::DirtyRecords;
 use super::retained::Retained;
-use super::slot::{Acks, Own, Rec, Server, Slot, Stamp, State};
+use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::books::{Handled, Pending};
+use crate::protocol::engine::books::{HeldReply, PendingRequest};
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::store::lagging::Lagging;
 use crate::protocol::engine::store::queue::Queue;
-use crate::protocol::engine::store::table::Table;
-use crate::protocol::engine::store::timers::Timers;
+use crate::protocol::engine::store::table::SlotTable;
+use crate::protocol::engine::store::timers::TimerIndex;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The memory of a slot without its snapshot: its box, and its buckets in the table.
@@ -24,16 +24,16 @@ pub const SLOT_BYTES: usize = 128;
 /// The slots, and the data derived from them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Inventory {
-    table: Table<Slot>,
+    table: SlotTable<Slot>,
     derived: Derived,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Derived {
     /// The number of the latest install.
-    stamp: Stamp,
+    stamp: InstallStamp,
     /// How many slots with this stamp lack copies.
-    unsettled: usize,
+    under_replicated: usize,
     /// The memory of the slots, each counted with [`SLOT_BYTES`].
     bytes: usize,
     /// Whether an under-replicated slot may be missing from the lists. Repair then walks through
@@ -42,54 +42,59 @@ struct Derived {
     /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for
     /// the lease. A key that only this epoch's barrier waits for is listed only in `healing`.
     lagging: Lagging,
-    timers: Timers,
+    timers: TimerIndex,
     /// None on a node without a disk.
-    changes: Option<Box<Changes>>,
+    dirty: Option<Box<DirtyRecords>>,
 }
 
 impl Derived {
-    /// Marks the slot with this key hash as dirty. `is_marked` is its dirty flag.
+    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
     #[inline]
-    fn mark(&mut self, hash: u64, is_marked: &mut bool) {
-        if let Some(changes) = &mut self.changes {
-            changes.mark(hash, is_marked);
+    fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.mark_dirty(hash, is_dirty);
         }
     }
 
     /// Updates the count of under-replicated slots, after a slot with this stamp has changed.
-    fn recount(&mut self, stamp: Stamp, was_unsettled: bool, is_unsettled: bool) {
+    fn recount(
+        &mut self,
+        stamp: InstallStamp,
+        was_under_replicated: bool,
+        is_under_replicated: bool,
+    ) {
         if stamp == self.stamp {
-            self.unsettled += usize::from(is_unsettled);
-            self.unsettled -= usize::from(was_unsettled);
+            self.under_replicated += usize::from(is_under_replicated);
+            self.under_replicated -= usize::from(was_under_replicated);
         }
     }
 
     /// Stamps and counts a slot that is reconciled with the installed view.
     fn enter(&mut self, slot: &mut Slot) {
         slot.set_stamp(self.stamp);
-        self.recount(self.stamp, false, slot.is_unsettled());
+        self.recount(self.stamp, false, slot.is_under_replicated());
     }
 
     fn leave(&mut self, slot: &Slot) {
         self.bytes -= SLOT_BYTES + slot.data().len();
-        self.recount(slot.stamp(), slot.is_unsettled(), false);
+        self.recount(slot.stamp(), slot.is_under_replicated(), false);
     }
 }
 
 impl Inventory {
-    pub(super) fn table(&self) -> &Table<Slot> {
+    pub(super) fn table(&self) -> &SlotTable<Slot> {
         &self.table
     }
 
     /// The number of the latest install.
-    pub(super) fn stamp(&self) -> Stamp {
+    pub(super) fn stamp(&self) -> InstallStamp {
         self.derived.stamp
     }
 
     /// Records an install: no slot is reconciled with the new view yet.
     pub(super) fn next_stamp(&mut self) {
         self.derived.stamp = self.derived.stamp.wrapping_add(1);
-        (self.derived.unsettled, self.derived.has_unlisted) = (0, false);
+        (self.derived.under_replicated, self.derived.has_unlisted) = (0, false);
     }
 
     /// About how much memory the slots take.
@@ -103,8 +108,8 @@ impl Inventory {
     }
 
     /// How many keys are known to lack copies in this view.
-    pub(super) fn unsettled(&self) -> usize {
-        self.derived.unsettled
+    pub(super) fn under_replicated(&self) -> usize {
+        self.derived.under_replicated
     }
 
     pub(super) fn lagging(&self) -> &Lagging {
@@ -116,7 +121,7 @@ impl Inventory {
         self.derived.lagging.take(by)
     }
 
-    pub(super) fn timers(&mut self) -> &mut Timers {
+    pub(super) fn timers(&mut self) -> &mut TimerIndex {
         &mut self.derived.timers
     }
 
@@ -124,12 +129,12 @@ impl Inventory {
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
         self.derived.timers.update(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
-        if self.derived.changes.is_some() {
+        if self.derived.dirty.is_some() {
             let before = self.table.get(key);
-            *slot.mark_mut() = before.is_some_and(Slot::is_marked);
+            *slot.dirty_mut() = before.is_some_and(Slot::is_dirty);
             // A new view replaces many slots by others with the same state.
             if before.is_none_or(|it| it.version() != slot.version() || it.data() != slot.data()) {
-                self.derived.mark(key.hash(), slot.mark_mut());
+                self.derived.mark_dirty(key.hash(), slot.dirty_mut());
             }
         }
         self.derived.bytes += SLOT_BYTES + slot.data().len();
@@ -144,8 +149,8 @@ impl Inventory {
             self.derived.timers.set(key, None);
         }
         self.derived.leave(&slot);
-        if let Some(changes) = &mut self.derived.changes {
-            changes.drop_slot(key, &slot);
+        if let Some(dirty) = &mut self.derived.dirty {
+            dirty.drop_slot(key, &slot);
         }
         Some(slot)
     }
@@ -159,23 +164,26 @@ impl Inventory {
     }
 
     /// Starts to track dirty records. All current slots count as being on disk.
-    pub(super) fn follow_changes(&mut self) {
-        self.derived.changes.get_or_insert_default();
+    pub(super) fn track_dirty(&mut self) {
+        self.derived.dirty.get_or_insert_default();
     }
 
-    pub(super) fn changes(&self) -> Option<&Changes> {
-        self.derived.changes.as_deref()
+    pub(super) fn dirty(&self) -> Option<&DirtyRecords> {
+        self.derived.dirty.as_deref()
     }
 
     /// The dirty records, and the table from which a checkpoint copies them. None on a node without
     /// a disk.
-    pub(super) fn for_checkpoint(&mut self) -> Option<(&mut Changes, &mut Table<Slot>)> {
-        Some((self.derived.changes.as_deref_mut()?, &mut self.table))
+    pub(super) fn for_checkpoint(&mut self) -> Option<(&mut DirtyRecords, &mut SlotTable<Slot>)> {
+        Some((self.derived.dirty.as_deref_mut()?, &mut self.table))
     }
 
     /// The dropped records that other disks may lack. None on a node without a disk.
     pub(super) fn retained(&mut self) -> Option<&mut Retained> {
-        self.derived.changes.as_deref_mut().map(Changes::retained)
+        self.derived
+            .dirty
+            .as_deref_mut()
+            .map(DirtyRecords::retained)
     }
 
     /// Consumes the inventory, and returns its slots unordered.
@@ -183,27 +191,27 @@ impl Inventory {
         self.table.into_slots()
     }
 
-    /// Applies `adapt` to the slot in this bucket, once after each install. Returns None if that
+    /// Applies `reconcile` to the slot in this bucket, once after each install. Returns None if that
     /// was already done.
-    pub(super) fn adapt_once<T>(
+    pub(super) fn reconcile_once<T>(
         &mut self,
-        place: usize,
-        adapt: impl FnOnce(&Key, &mut Slot) -> T,
+        bucket: usize,
+        reconcile: impl FnOnce(&Key, &mut Slot) -> T,
     ) -> Option<T> {
-        self.table.change(place, |key, slot| {
+        self.table.change(bucket, |key, slot| {
             (slot.stamp() != self.derived.stamp).then(|| {
-                let adapted = adapt(key, slot);
+                let reconciled = reconcile(key, slot);
                 self.derived.enter(slot);
-                adapted
+                reconciled
             })
         })?
     }
 
     /// The slot of `key`, if this node owns the key.
-    pub(super) fn owned<'a>(&'a mut self, key: &'a Key) -> Option<Owned<'a>> {
+    pub(super) fn owned<'a>(&'a mut self, key: &'a Key) -> Option<OwnedSlot<'a>> {
         let derived = &mut self.derived;
         match self.table.get_mut(key)? {
-            Slot::Own(own) => Some(Owned { key, own, derived }),
+            Slot::Own(own) => Some(OwnedSlot { key, own, derived }),
             Slot::Rec(_) => None,
         }
     }
@@ -213,15 +221,15 @@ impl Inventory {
         let derived = &mut self.derived;
         Some(match self.table.find_mut(key)? {
             Slot::Own(own) => Stored::Own(own),
-            Slot::Rec(rec) => Stored::Rec(Kept { key, rec, derived }),
+            Slot::Rec(rec) => Stored::Rec(KeptRecord { key, rec, derived }),
         })
     }
 
     /// Whether the counts of bytes and of under-replicated keys are correct.
     pub(super) fn is_counted(&self) -> bool {
-        let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_unsettled();
+        let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_under_replicated();
         let bytes = self.table.values().map(|it| SLOT_BYTES + it.data().len());
-        self.unsettled() == self.table.values().filter(counts).count()
+        self.under_replicated() == self.table.values().filter(counts).count()
             && self.bytes() == bytes.sum::<usize>()
     }
 
@@ -237,7 +245,7 @@ impl Inventory {
         }
         if let Some(mut owned) = self.owned(key) {
             owned.own.may_lack_copies = false;
-            if !owned.unsettled {
+            if !owned.under_replicated {
                 owned.own.sync_ver = 0;
             }
             if std::mem::take(&mut owned.own.listed).lags {
@@ -247,38 +255,38 @@ impl Inventory {
     }
 
     #[cfg(test)]
-    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
+    pub(super) fn set_stamp(&mut self, stamp: InstallStamp) {
         self.derived.stamp = stamp;
     }
 }
 
 /// Mutable access to the slot of an owned key.
-pub(crate) struct Owned<'a> {
+pub(crate) struct OwnedSlot<'a> {
     key: &'a Key,
     own: &'a mut Own,
     derived: &'a mut Derived,
 }
 
-impl Owned<'_> {
+impl OwnedSlot<'_> {
     pub(crate) fn key(&self) -> &Key {
         self.key
     }
 
-    pub(crate) fn running_mut(&mut self) -> &mut Queue<Pending> {
+    pub(crate) fn running_mut(&mut self) -> &mut Queue<PendingRequest> {
         &mut self.own.running
     }
 
-    pub(crate) fn waiting_mut(&mut self) -> &mut Queue<Handled> {
+    pub(crate) fn waiting_mut(&mut self) -> &mut Queue<HeldReply> {
         &mut self.own.waiting
     }
 
     /// The requests that the actor has not handled yet, then those whose replies wait.
-    pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut Pending> {
-        let handled = self.own.waiting.iter_mut().map(Handled::pending_mut);
+    pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
+        let handled = self.own.waiting.iter_mut().map(HeldReply::pending_mut);
         self.own.running.iter_mut().chain(handled)
     }
 
-    pub(crate) fn set_server(&mut self, server: Server) {
+    pub(crate) fn set_server(&mut self, server: ServerStatus) {
         self.own.server = server;
     }
 
@@ -291,7 +299,8 @@ impl Owned<'_> {
 
     /// Replaces the snapshot by one that differs only by more requests in its dedup window.
     pub(super) fn remember(&mut self, data: Blob) {
-        self.derived.mark(self.key.hash(), &mut self.own.is_marked);
+        self.derived
+            .mark_dirty(self.key.hash(), &mut self.own.is_dirty);
         self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
         self.own.data = data;
     }
@@ -319,8 +328,8 @@ impl Owned<'_> {
             return false;
         };
         *acked = (*acked).max(Some(ver));
-        if own.unsettled && own.is_synced() {
-            own.unsettled = false;
+        if own.under_replicated && own.is_synced() {
+            own.under_replicated = false;
             self.derived.recount(own.stamp, true, false);
         }
         true
@@ -345,14 +354,14 @@ impl Owned<'_> {
 
     /// Takes the key off the lagging list if no reply waits, and the keepers have the latest
     /// version.
-    pub(crate) fn unlist_if_settled(&mut self) {
+    pub(crate) fn unlist_if_caught_up(&mut self) {
         if self.listed.lags && self.waiting.is_empty() && !self.lags() {
             self.derived.lagging.leave(&mut self.own.listed);
         }
     }
 }
 
-impl Deref for Owned<'_> {
+impl Deref for OwnedSlot<'_> {
     type Target = Own;
 
     fn deref(&self) -> &Own {
@@ -363,26 +372,27 @@ impl Deref for Owned<'_> {
 /// A slot as a keeper sees it. A keeper changes only records.
 pub(crate) enum Stored<'a> {
     Own(&'a Own),
-    Rec(Kept<'a>),
+    Rec(KeptRecord<'a>),
 }
 
 /// Mutable access to a record.
-pub(crate) struct Kept<'a> {
+pub(crate) struct KeptRecord<'a> {
     key: KeyRef<'a>,
     rec: &'a mut Rec,
     derived: &'a mut Derived,
 }
 
-impl Kept<'_> {
+impl KeptRecord<'_> {
     /// Stores a later version from the confirmed owner of the record.
     pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
         self.rec.ver = ver;
-        self.derived.mark(self.key.hash(), &mut self.rec.is_marked);
+        self.derived
+            .mark_dirty(self.key.hash(), &mut self.rec.is_dirty);
         if self.rec.data.len() == data.len() {
             self.rec.data.copy_from_slice(data);
         } else {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
-            self.rec.data = State::from_slice(data);
+            self.rec.data = RecordState::from_slice(data);
         }
         self.derived.timers.update(|| self.key.to_key(), data);
     }
@@ -395,7 +405,7 @@ impl Kept<'_> {
     }
 }
 
-impl Deref for Kept<'_> {
+impl Deref for KeptRecord<'_> {
     type Target = Rec;
 
     fn deref(&self) -> &Rec {

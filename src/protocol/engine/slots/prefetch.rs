@@ -10,7 +10,7 @@ use std::mem::discriminant;
 use smallvec::SmallVec;
 
 use super::slot::Slot;
-use crate::protocol::engine::store::table::{Content, Table};
+use crate::protocol::engine::store::table::{KeyedSlot, SlotTable};
 use crate::protocol::types::KeyRef;
 
 /// The prefetch batch size, in steps. With more, the memory of the first steps would be evicted
@@ -18,17 +18,17 @@ use crate::protocol::types::KeyRef;
 pub const PREFETCHED: usize = 64;
 
 /// Prefetches the memory that the next steps with these keys will need.
-pub(super) fn prefetch_keys<'a>(table: &Table<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
-    let mut places = SmallVec::<[usize; PREFETCHED]>::new();
-    places.extend(keys.filter_map(|key| table.guess(key)));
-    prefetch(table, &places);
+pub(super) fn prefetch_keys<'a>(table: &SlotTable<Slot>, keys: impl Iterator<Item = KeyRef<'a>>) {
+    let mut buckets = SmallVec::<[usize; PREFETCHED]>::new();
+    buckets.extend(keys.filter_map(|key| table.guess(key)));
+    prefetch(table, &buckets);
 }
 
 /// Touches every cache line of the slots in these buckets: first one line of each slot, then the
 /// next line of each. The fewer instructions there are between two loads, the more loads the
 /// processor has in flight.
-pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
-    for (_, slot) in &first_lines(table, places) {
+pub(super) fn prefetch(table: &SlotTable<Slot>, buckets: &[usize]) {
+    for (_, slot) in &first_lines(table, buckets) {
         match slot {
             Slot::Rec(rec) => {
                 black_box((rec.ver, rec.stamp, rec.data.first()));
@@ -51,8 +51,8 @@ pub(super) fn prefetch(table: &Table<Slot>, places: &[usize]) {
 }
 
 /// The same for a checkpoint, which needs only the versions and the states.
-pub(super) fn prefetch_states(table: &Table<Slot>, places: &[usize]) {
-    for (_, slot) in &first_lines(table, places) {
+pub(super) fn prefetch_states(table: &SlotTable<Slot>, buckets: &[usize]) {
+    for (_, slot) in &first_lines(table, buckets) {
         black_box((slot.version(), slot.data().first()));
     }
 }
@@ -60,11 +60,15 @@ pub(super) fn prefetch_states(table: &Table<Slot>, places: &[usize]) {
 /// Reads the first cache line of the slots in these buckets, and returns the slots.
 #[inline(always)]
 fn first_lines<'a>(
-    table: &'a Table<Slot>,
-    places: &[usize],
-) -> SmallVec<[&'a Content<Slot>; PREFETCHED]> {
-    let mut slots = SmallVec::<[&Content<Slot>; PREFETCHED]>::new();
-    slots.extend(places.iter().filter_map(|place| table.content_at(*place)));
+    table: &'a SlotTable<Slot>,
+    buckets: &[usize],
+) -> SmallVec<[&'a KeyedSlot<Slot>; PREFETCHED]> {
+    let mut slots = SmallVec::<[&KeyedSlot<Slot>; PREFETCHED]>::new();
+    slots.extend(
+        buckets
+            .iter()
+            .filter_map(|bucket| table.content_at(*bucket)),
+    );
     for (name, slot) in &slots {
         // Reads the variant without a branch, which the processor would mispredict half of the time.
         black_box((name.kind(), discriminant(slot)));

@@ -7,11 +7,11 @@ use smallvec::SmallVec;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::books::{Handled, Pending};
-use crate::protocol::engine::context::Context;
+use crate::protocol::engine::books::{HeldReply, PendingRequest};
+use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::store::lagging::Listed;
 use crate::protocol::engine::store::queue::Queue;
-use crate::protocol::engine::store::table::{Role, Tagged};
+use crate::protocol::engine::store::table::{SlotRole, Tagged};
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
@@ -19,7 +19,7 @@ use crate::protocol::types::{Epoch, Key, NodeId};
 pub(crate) type Acks = u16;
 
 /// The number of the install for which a slot was last reconciled. The numbers wrap around.
-pub(crate) type Stamp = u16;
+pub(crate) type InstallStamp = u16;
 
 /// The current keepers of a key, each with the highest version of this generation that it has
 /// acknowledged. Usually there is one keeper.
@@ -39,23 +39,23 @@ pub(crate) struct Own {
     /// The keepers must have this version before this node sends `Done`.
     pub(super) sync_ver: u64,
     /// Whether this epoch's barrier waits for the key.
-    pub(super) unsettled: bool,
-    pub(crate) server: Server,
-    pub(super) stamp: Stamp,
+    pub(super) under_replicated: bool,
+    pub(crate) server: ServerStatus,
+    pub(super) stamp: InstallStamp,
     /// Whether this version is not on disk yet: see `changes.rs`.
-    pub(super) is_marked: bool,
+    pub(super) is_dirty: bool,
     /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission control reads this.
     pub(crate) may_lack_copies: bool,
     pub(crate) keepers: Keepers,
     pub(crate) data: Blob,
     /// The handled requests. Their replies are sent as soon as the keepers have the version.
-    pub(crate) waiting: Queue<Handled>,
+    pub(crate) waiting: Queue<HeldReply>,
     /// The requests that the actor has not handled yet, in order.
-    pub(crate) running: Queue<Pending>,
+    pub(crate) running: Queue<PendingRequest>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum Server {
+pub(crate) enum ServerStatus {
     /// Started, as far as this shard knows.
     Up,
     /// Exited; the supervisor will restart the actor.
@@ -66,23 +66,23 @@ pub(crate) enum Server {
 
 /// The state in a record. A short state is stored inline. There are millions of records, and a
 /// [`Blob`] would be larger.
-pub(crate) type State = SmallVec<[u8; 16]>;
+pub(crate) type RecordState = SmallVec<[u8; 16]>;
 
 /// A copy of a key that another node owns, or that no node owns.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Rec {
     pub(crate) gen_: Epoch,
     pub(crate) ver: u64,
-    pub(crate) data: State,
+    pub(crate) data: RecordState,
     /// All records of one owner share this id, since there are millions of records.
     pub(crate) owner: Option<Arc<NodeId>>,
     /// Whether the owner has confirmed by a Put that it owns the key. A grant alone does not confirm that.
     pub(crate) confirmed: bool,
     /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
     pub(crate) acks: Option<Acks>,
-    pub(super) stamp: Stamp,
+    pub(super) stamp: InstallStamp,
     /// Whether this version is not on disk yet: see `changes.rs`.
-    pub(super) is_marked: bool,
+    pub(super) is_dirty: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -92,14 +92,14 @@ pub(crate) enum Slot {
 }
 
 impl Own {
-    /// A key whose actor has just been started. `unsettled`: whether this epoch's barrier waits for
+    /// A key whose actor has just been started. `under_replicated`: whether this epoch's barrier waits for
     /// the key.
     pub(crate) fn new(
         gen_: Epoch,
         ver: u64,
         data: Blob,
         keepers: Keepers,
-        unsettled: bool,
+        under_replicated: bool,
     ) -> Self {
         Self {
             gen_,
@@ -107,10 +107,10 @@ impl Own {
             put_at: 0,
             listed: Listed::default(),
             sync_ver: 0,
-            unsettled,
-            server: Server::Up,
+            under_replicated,
+            server: ServerStatus::Up,
             stamp: 0,
-            is_marked: false,
+            is_dirty: false,
             may_lack_copies: false,
             keepers,
             data,
@@ -135,8 +135,8 @@ impl Own {
     }
 
     /// Whether this epoch's barrier waits for the key.
-    pub(crate) fn is_unsettled(&self) -> bool {
-        self.unsettled
+    pub(crate) fn is_under_replicated(&self) -> bool {
+        self.under_replicated
     }
 
     /// Whether some keeper does not have the latest version.
@@ -157,12 +157,12 @@ impl Rec {
         Self {
             gen_,
             ver,
-            data: State::from_slice(data),
+            data: RecordState::from_slice(data),
             owner: None,
             confirmed: true,
             acks: Some(0),
             stamp: 0,
-            is_marked: false,
+            is_dirty: false,
         }
     }
 
@@ -190,7 +190,7 @@ impl Rec {
     }
 
     /// Whether the record has a live, confirmed owner, which sends the copies itself.
-    pub(crate) fn has_confirmed_owner(&self, cx: &Context) -> bool {
+    pub(crate) fn has_confirmed_owner(&self, cx: &StepContext) -> bool {
         let owner = self.owner.as_deref();
         (self.confirmed || cx.planted.has(Defect::OnlyDeadOwnersPushed))
             && owner.is_some_and(|owner| cx.layout.is_active(owner))
@@ -219,7 +219,7 @@ impl Slot {
     }
 
     /// Whether a member that is missing in an outage may have a later version than this slot of `key`.
-    pub(crate) fn lacks_proof(&self, cx: &Context, key: &Key) -> bool {
+    pub(crate) fn lacks_proof(&self, cx: &StepContext, key: &Key) -> bool {
         cx.proof.is_lacking(key, Some(self.version().0))
     }
 
@@ -239,36 +239,36 @@ impl Slot {
         }
     }
 
-    pub(super) fn is_marked(&self) -> bool {
+    pub(super) fn is_dirty(&self) -> bool {
         match self {
-            Self::Own(own) => own.is_marked,
-            Self::Rec(rec) => rec.is_marked,
+            Self::Own(own) => own.is_dirty,
+            Self::Rec(rec) => rec.is_dirty,
         }
     }
 
-    pub(super) fn mark_mut(&mut self) -> &mut bool {
+    pub(super) fn dirty_mut(&mut self) -> &mut bool {
         match self {
-            Self::Own(own) => &mut own.is_marked,
-            Self::Rec(rec) => &mut rec.is_marked,
+            Self::Own(own) => &mut own.is_dirty,
+            Self::Rec(rec) => &mut rec.is_dirty,
         }
     }
 
     /// Whether copies of the key are missing.
-    pub(crate) fn is_unsettled(&self) -> bool {
+    pub(crate) fn is_under_replicated(&self) -> bool {
         match self {
-            Self::Own(own) => own.unsettled,
+            Self::Own(own) => own.under_replicated,
             Self::Rec(rec) => rec.acks.is_some(),
         }
     }
 
-    pub(super) fn stamp(&self) -> Stamp {
+    pub(super) fn stamp(&self) -> InstallStamp {
         match self {
             Self::Own(own) => own.stamp,
             Self::Rec(rec) => rec.stamp,
         }
     }
 
-    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
+    pub(super) fn set_stamp(&mut self, stamp: InstallStamp) {
         match self {
             Self::Own(own) => own.stamp = stamp,
             Self::Rec(rec) => rec.stamp = stamp,
@@ -277,12 +277,12 @@ impl Slot {
 }
 
 impl Tagged for Slot {
-    fn role(&self) -> Role {
+    fn role(&self) -> SlotRole {
         match self {
-            Self::Own(_) => Role::Owned,
-            Self::Rec(rec) if rec.confirmed && rec.owner.is_some() => Role::Kept,
-            Self::Rec(rec) if rec.owner.is_none() && is_tombstone(&rec.data) => Role::Tombstone,
-            Self::Rec(_) => Role::Loose,
+            Self::Own(_) => SlotRole::Owned,
+            Self::Rec(rec) if rec.confirmed && rec.owner.is_some() => SlotRole::Kept,
+            Self::Rec(rec) if rec.owner.is_none() && is_tombstone(&rec.data) => SlotRole::Tombstone,
+            Self::Rec(_) => SlotRole::Loose,
         }
     }
 }
@@ -290,24 +290,24 @@ impl Tagged for Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::engine::store::table::Content;
+    use crate::protocol::engine::store::table::KeyedSlot;
 
     #[test]
     fn an_entry_of_the_table_takes_a_block_of_96_bytes() {
         // mimalloc has blocks of 80, 96 and 112 bytes, and adds 7 for the alignment where a size is no power of two.
-        assert_eq!(size_of::<Content<Slot>>(), 88);
+        assert_eq!(size_of::<KeyedSlot<Slot>>(), 88);
     }
 
     #[test]
     fn the_role_of_a_record_tells_whether_its_owner_is_known() {
         let role = |rec| Slot::Rec(rec).role();
         let loose = || Rec::without_owner(Epoch(1), 1, b"1");
-        assert_eq!(role(loose()), Role::Loose);
+        assert_eq!(role(loose()), SlotRole::Loose);
         let owner = Some(Arc::new(NodeId::new("a@h", 1)));
-        assert_eq!(role(Rec { owner, ..loose() }), Role::Kept);
+        assert_eq!(role(Rec { owner, ..loose() }), SlotRole::Kept);
         assert_eq!(
             role(Rec::without_owner(Epoch(1), 2, b"\0")),
-            Role::Tombstone
+            SlotRole::Tombstone
         );
     }
 }

@@ -8,7 +8,7 @@ use super::slot::{Rec, Slot};
 use super::sweep::GiveUp;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::snapshot::is_tombstone;
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 /// The ownerless records that a disk holds for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -33,7 +33,7 @@ impl RecoveredRecords {
     /// Merges the records of another store, keeping the later of two copies. The next checkpoint
     /// writes the records taken from `other`.
     pub fn merge(&mut self, other: Self) {
-        self.inventory.follow_changes();
+        self.inventory.track_dirty();
         for (key, slot) in other.inventory.into_slots() {
             let (gen_, ver) = slot.version();
             let own = self.inventory.table().get(&key);
@@ -55,7 +55,7 @@ impl RecoveredRecords {
     }
 
     /// Adds the number of recovered actors of each type to `counts`.
-    pub fn count(&self, counts: &mut BTreeMap<Kind, u64>) {
+    pub fn count(&self, counts: &mut BTreeMap<ActorKind, u64>) {
         for (key, slot) in self.inventory.table().contents() {
             *counts.entry(key.kind()).or_default() += u64::from(!is_tombstone(slot.data()));
         }
@@ -64,7 +64,7 @@ impl RecoveredRecords {
     /// Prepares the records for their shard: drops those of the `off_disk` types, and sets whether
     /// the shard's slots in memory are still valid.
     #[must_use]
-    pub fn for_shard(mut self, off_disk: &[Kind], has_memory: bool) -> Self {
+    pub fn for_shard(mut self, off_disk: &[ActorKind], has_memory: bool) -> Self {
         if !off_disk.is_empty() {
             let keys = self.inventory.table().unsorted().map(|(key, _)| key);
             let keys: Vec<Key> = keys.filter(|key| off_disk.contains(&key.kind())).collect();
@@ -83,7 +83,7 @@ impl RecoveredRecords {
         out: &mut dyn Effects,
     ) {
         let mut inventory = self.inventory;
-        inventory.follow_changes();
+        inventory.track_dirty();
         for (key, slot) in std::mem::replace(memory, inventory).into_slots() {
             let (gen_, ver) = slot.version();
             let is_later = |on_disk: &Slot| on_disk.version() > (gen_, ver);

@@ -29,9 +29,9 @@ use super::fit::{self, Need, Reconciled};
 use super::healing::Repair;
 use super::inventory::Inventory;
 use super::prefetch::{PREFETCHED, prefetch, prefetch_keys};
-use super::slot::{Own, Slot, Stamp};
+use super::slot::{InstallStamp, Own, Slot};
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::context::Context;
+use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::layout::Growth;
 use crate::protocol::types::{Key, KeyRef};
@@ -50,8 +50,8 @@ pub(super) type GiveUp<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
 pub(super) struct Sweep {
     /// The next bucket to visit; none after the last one.
     next: Option<usize>,
-    /// The table's `moves` when the first bucket was visited.
-    moves: u32,
+    /// The table's `rehashes` when the first bucket was visited.
+    rehashes: u32,
     /// The new members, if the barrier was complete and no active member left. Otherwise the sweep
     /// visits every slot.
     growth: Option<Growth>,
@@ -67,7 +67,7 @@ impl Sweep {
     pub(super) fn new() -> Self {
         Self {
             next: None,
-            moves: 0,
+            rehashes: 0,
             growth: None,
             at_once: SWEPT_AT_ONCE,
             surplus: VecDeque::new(),
@@ -75,8 +75,8 @@ impl Sweep {
         }
     }
 
-    pub(super) fn set_at_once(&mut self, places: usize) {
-        self.at_once = places;
+    pub(super) fn set_at_once(&mut self, buckets: usize) {
+        self.at_once = buckets;
     }
 
     /// Whether some slots may not have been visited since the latest install.
@@ -85,15 +85,20 @@ impl Sweep {
     }
 
     /// Whether the sweep still has to reconcile the slot in this bucket.
-    pub(super) fn is_stale(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
+    pub(super) fn is_stale(&self, cx: &StepContext, inventory: &Inventory, bucket: usize) -> bool {
         let is_old = |slot: &Slot| slot.stamp() != inventory.stamp();
         self.is_running()
-            && inventory.table().at(place).is_some_and(is_old)
-            && self.is_concerned(cx, inventory, place)
+            && inventory.table().at(bucket).is_some_and(is_old)
+            && self.is_concerned(cx, inventory, bucket)
     }
 
     /// Drops the records that do not belong here, since the barrier is complete.
-    pub(super) fn drop_surplus(&mut self, cx: &Context, inventory: &mut Inventory, retains: bool) {
+    pub(super) fn drop_surplus(
+        &mut self,
+        cx: &StepContext,
+        inventory: &mut Inventory,
+        retains: bool,
+    ) {
         let acknowledged = std::mem::take(&mut self.acknowledged);
         for key in std::mem::take(&mut self.surplus)
             .into_iter()
@@ -110,7 +115,7 @@ impl Sweep {
     }
 
     /// Drops the surplus records that were acknowledged at the last call, and finds the next ones.
-    pub(super) fn drop_surplus_early(&mut self, cx: &Context, inventory: &mut Inventory) {
+    pub(super) fn drop_surplus_early(&mut self, cx: &StepContext, inventory: &mut Inventory) {
         // A leaver counts on its keepers without acknowledgements.
         if !cx.layout.is_active(cx.layout.me()) {
             return;
@@ -140,13 +145,13 @@ impl Sweep {
         let surplus = surplus.filter(|_| self.acknowledged.is_empty());
         self.surplus = surplus.into_iter().cloned().collect();
         if !self.is_running() {
-            (self.moves, self.growth) = (0, None);
+            (self.rehashes, self.growth) = (0, None);
         }
     }
 
     /// Whether the view may affect the slot in this bucket, judging by its hash and its role.
-    fn is_concerned(&self, cx: &Context, inventory: &Inventory, place: usize) -> bool {
-        let Some((hash, role)) = inventory.table().role_at(place) else {
+    fn is_concerned(&self, cx: &StepContext, inventory: &Inventory, bucket: usize) -> bool {
+        let Some((hash, role)) = inventory.table().role_at(bucket) else {
             return false;
         };
         let growth = self.growth.as_ref();
@@ -156,7 +161,7 @@ impl Sweep {
 
 /// The sweep rule, with everything that it may touch.
 pub(super) struct Sweeper<'a> {
-    pub(super) cx: &'a Context,
+    pub(super) cx: &'a StepContext,
     pub(super) sweep: &'a mut Sweep,
     pub(super) inventory: &'a mut Inventory,
     pub(super) repair: &'a mut Repair,
@@ -172,7 +177,7 @@ impl Sweeper<'_> {
         give_up: GiveUp<'_>,
         out: &mut dyn Effects,
     ) {
-        if self.inventory.stamp() == Stamp::MAX {
+        if self.inventory.stamp() == InstallStamp::MAX {
             // The stamps wrap around now: no slot may keep an old one, which will be used again.
             self.finish(give_up, out);
         }
@@ -181,9 +186,9 @@ impl Sweeper<'_> {
         let table = self.inventory.table();
         *self.sweep = Sweep {
             next: (!table.is_empty()).then_some(0),
-            moves: table.moves(),
+            rehashes: table.rehashes(),
             // The stamps wrap around after the last one, so its sweep must replace the stamps of all slots.
-            growth: growth.filter(|_| self.inventory.stamp() != Stamp::MAX),
+            growth: growth.filter(|_| self.inventory.stamp() != InstallStamp::MAX),
             at_once: self.sweep.at_once,
             surplus: VecDeque::new(),
             acknowledged: Vec::new(),
@@ -197,8 +202,8 @@ impl Sweeper<'_> {
         for keys in self.inventory.lagging().names().chunks(PREFETCHED) {
             prefetch_keys(self.inventory.table(), keys.iter().map(Key::borrowed));
             for key in keys {
-                if let Some(place) = self.inventory.table().place_of(key.borrowed()) {
-                    self.look_now(place, out);
+                if let Some(bucket) = self.inventory.table().bucket_of(key.borrowed()) {
+                    self.visit_now(bucket, out);
                 }
             }
         }
@@ -206,24 +211,24 @@ impl Sweeper<'_> {
 
     /// Reconciles the next slots.
     pub(super) fn advance(&mut self, out: &mut dyn Effects) {
-        for (key, need) in self.look_at_next() {
+        for (key, need) in self.visit_next() {
             self.attend_to(&key, need, out);
         }
     }
 
     /// Reconciles the slot of `key` before its turn.
     pub(super) fn touch(&mut self, key: KeyRef<'_>, out: &mut dyn Effects) {
-        if let Some(place) = self.inventory.table().place_of(key)
-            && self.sweep.is_concerned(self.cx, self.inventory, place)
+        if let Some(bucket) = self.inventory.table().bucket_of(key)
+            && self.sweep.is_concerned(self.cx, self.inventory, bucket)
         {
-            self.look_now(place, out);
+            self.visit_now(bucket, out);
         }
     }
 
     /// Reconciles all remaining slots.
     fn finish(&mut self, give_up: GiveUp<'_>, out: &mut dyn Effects) {
         while self.sweep.is_running() {
-            for (key, need) in self.look_at_next() {
+            for (key, need) in self.visit_next() {
                 match need {
                     Need::HandOver => self.hand_over(&key, give_up, out),
                     Need::Copies | Need::Removal => self.attend_to(&key, need, out),
@@ -234,50 +239,50 @@ impl Sweeper<'_> {
 
     /// Reconciles the next slots. Returns the keys that need immediate work: that work may move
     /// slots, so it must run after the walk.
-    fn look_at_next(&mut self) -> Vec<(Key, Need)> {
+    fn visit_next(&mut self) -> Vec<(Key, Need)> {
         let mut urgent = Vec::new();
         let Some(mut next) = self.sweep.next else {
             return urgent;
         };
         let table = self.inventory.table();
-        let (places, moves) = (table.places(), table.moves());
-        if self.sweep.moves != moves {
+        let (buckets, rehashes) = (table.buckets(), table.rehashes());
+        if self.sweep.rehashes != rehashes {
             // The table has rehashed, perhaps moving slots to buckets that we have passed: we start
             // again.
-            (next, self.sweep.moves) = (0, moves);
+            (next, self.sweep.rehashes) = (0, rehashes);
         }
-        let end = places.min(next + self.sweep.at_once);
+        let end = buckets.min(next + self.sweep.at_once);
         while next < end {
             let to = end.min(next + PREFETCHED);
             let is_concerned = |at: &usize| self.sweep.is_concerned(self.cx, self.inventory, *at);
             let concerned: SmallVec<[_; PREFETCHED]> = (next..to).filter(is_concerned).collect();
             prefetch(self.inventory.table(), &concerned);
-            urgent.extend(concerned.into_iter().filter_map(|at| self.look_at(at)));
+            urgent.extend(concerned.into_iter().filter_map(|at| self.visit(at)));
             next = to;
         }
-        self.sweep.next = (next < places).then_some(next);
+        self.sweep.next = (next < buckets).then_some(next);
         urgent
     }
 
-    fn look_now(&mut self, place: usize, out: &mut dyn Effects) {
-        if let Some((key, need)) = self.look_at(place) {
+    fn visit_now(&mut self, bucket: usize, out: &mut dyn Effects) {
+        if let Some((key, need)) = self.visit(bucket) {
             self.attend_to(&key, need, out);
         }
     }
 
     /// Reconciles the slot in this bucket with the view, if that was not done yet. Returns the key
     /// if it needs immediate work.
-    fn look_at(&mut self, place: usize) -> Option<(Key, Need)> {
-        self.inventory.adapt_once(place, |key, slot| {
+    fn visit(&mut self, bucket: usize) -> Option<(Key, Need)> {
+        self.inventory.reconcile_once(bucket, |key, slot| {
             let (reconciled, is_surplus) =
-                fit::adapt(self.cx, self.sweep.growth.as_ref(), key, slot);
+                fit::reconcile(self.cx, self.sweep.growth.as_ref(), key, slot);
             self.tombstones.mark(key, slot);
             if is_surplus {
                 self.sweep.surplus.push_back(key.clone());
             }
             match reconciled {
-                Reconciled::Settled => {}
-                Reconciled::Open => self.repair.queue(key),
+                Reconciled::Replicated => {}
+                Reconciled::UnderReplicated => self.repair.queue(key),
                 Reconciled::Urgent(need) => return Some((key.clone(), need)),
             }
             None

@@ -10,7 +10,7 @@ use crate::protocol::types::{Epoch, Key};
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A state with its generation and version.
-type Version = (Epoch, u64, Blob);
+type VersionedState = (Epoch, u64, Blob);
 
 /// The large states that were sent to one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -22,9 +22,9 @@ pub(crate) struct Bases {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Base {
     /// The last version that the peer has acknowledged.
-    acked: Option<Version>,
+    acked: Option<VersionedState>,
     /// The last version that was sent.
-    sent: Option<Version>,
+    sent: Option<VersionedState>,
 }
 
 impl Bases {
@@ -62,7 +62,7 @@ impl Bases {
 
     /// Records that the peer has acknowledged this version.
     pub(crate) fn keep(&mut self, key: &Key, (gen_, ver): (Epoch, u64)) {
-        let is_it = |(of, sent, _): &mut Version| (*of, *sent) == (gen_, ver);
+        let is_it = |(of, sent, _): &mut VersionedState| (*of, *sent) == (gen_, ver);
         if let Some(base) = self.of.get_mut(key)
             && let Some(sent) = base.sent.take_if(is_it)
         {
@@ -75,11 +75,11 @@ impl Bases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::Kind;
+    use crate::protocol::types::ActorKind;
 
     #[test]
     fn a_version_counts_when_the_peer_keeps_it() {
-        let (key, gen_) = (Key::new(Kind(1), "a"), Epoch(1));
+        let (key, gen_) = (Key::new(ActorKind(1), "a"), Epoch(1));
         let mut bases = Bases::default();
         let state = |ver: u64| Blob::from(ver.to_string().as_bytes());
         bases.send(&key, (gen_, 1), state(1));
@@ -98,7 +98,7 @@ mod tests {
         let mut bases = Bases::default();
         let large = Blob::from(&vec![7; BYTES_MAX / 4][..]);
         for name in ["a", "b", "c", "d", "e"] {
-            bases.send(&Key::new(Kind(1), name), (Epoch(1), 1), large.clone());
+            bases.send(&Key::new(ActorKind(1), name), (Epoch(1), 1), large.clone());
         }
         assert_eq!((bases.of.len(), bases.bytes), (1, BYTES_MAX / 4));
     }

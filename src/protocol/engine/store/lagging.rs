@@ -11,14 +11,14 @@ use crate::protocol::types::Key;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Lagging {
     /// From the oldest to the latest.
-    lists: VecDeque<List>,
+    lists: VecDeque<TickList>,
     /// How many lists there have been. There is at most one for each tick, so this number does not
     /// overflow.
     count: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct List {
+struct TickList {
     number: u32,
     /// The tick at which its keys were put.
     tick: u64,
@@ -41,7 +41,7 @@ impl Lagging {
     pub(crate) fn add(&mut self, tick: u64, key: &Key, listed: &mut Listed) {
         if self.lists.back().is_none_or(|list| list.tick != tick) {
             self.count += 1;
-            self.lists.push_back(List {
+            self.lists.push_back(TickList {
                 number: self.count,
                 tick,
                 names: Vec::new(),

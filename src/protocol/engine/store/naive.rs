@@ -8,25 +8,25 @@ use proptest::prelude::*;
 use super::index::Index;
 use super::lagging::{Lagging, Listed};
 use super::queue::Queue;
-use super::table::{Role, Table, Tagged};
-use crate::protocol::types::{Key, Kind};
+use super::table::{SlotRole, SlotTable, Tagged};
+use crate::protocol::types::{ActorKind, Key};
 
 /// A slot that consists only of its role and a number.
 type Plain = (u8, u32);
 
 impl Tagged for Plain {
-    fn role(&self) -> Role {
+    fn role(&self) -> SlotRole {
         match self.0 % 4 {
-            0 => Role::Owned,
-            1 => Role::Kept,
-            2 => Role::Loose,
-            _ => Role::Tombstone,
+            0 => SlotRole::Owned,
+            1 => SlotRole::Kept,
+            2 => SlotRole::Loose,
+            _ => SlotRole::Tombstone,
         }
     }
 }
 
 fn key(n: u8) -> Key {
-    Key::new(Kind(u32::from(n) % 2), (n % 32).to_string())
+    Key::new(ActorKind(u32::from(n) % 2), (n % 32).to_string())
 }
 
 proptest! {
@@ -34,23 +34,23 @@ proptest! {
     fn a_table_is_a_map_that_knows_the_roles_of_its_slots(
         steps in proptest::collection::vec((0_u8..4, any::<u8>(), any::<Plain>()), 0..200),
     ) {
-        let (mut table, mut naive) = (Table::default(), BTreeMap::new());
+        let (mut table, mut naive) = (SlotTable::default(), BTreeMap::new());
         for (step, n, slot) in steps {
             let key = key(n);
             match step {
                 0 | 1 => prop_assert_eq!(table.insert(key.clone(), slot), naive.insert(key.clone(), slot)),
                 2 => prop_assert_eq!(table.remove(&key), naive.remove(&key)),
                 _ => {
-                    let place = table.place_of(key.borrowed());
-                    let changed = place.and_then(|at| table.change(at, |_, old| std::mem::replace(old, slot)));
+                    let bucket = table.bucket_of(key.borrowed());
+                    let changed = bucket.and_then(|at| table.change(at, |_, old| std::mem::replace(old, slot)));
                     prop_assert_eq!(changed, naive.get_mut(&key).map(|old| std::mem::replace(old, slot)));
                 }
             }
-            let place = table.place_of(key.borrowed());
-            let role = place.and_then(|at| table.role_at(at));
+            let bucket = table.bucket_of(key.borrowed());
+            let role = bucket.and_then(|at| table.role_at(at));
             prop_assert_eq!(role, naive.get(&key).map(|slot| (key.hash(), slot.role())));
             prop_assert_eq!(table.get(&key), naive.get(&key));
-            let tombstones = naive.values().filter(|slot| slot.role() == Role::Tombstone).count();
+            let tombstones = naive.values().filter(|slot| slot.role() == SlotRole::Tombstone).count();
             prop_assert_eq!((table.len(), table.tombstones()), (naive.len(), tombstones));
             prop_assert!(table.is_tagged());
         }
@@ -140,20 +140,22 @@ proptest! {
 /// A sweep visits the slots bucket by bucket. If a slot moved unnoticed to a bucket that the sweep
 /// has passed, the sweep would miss it, and its copies would never be made.
 #[test]
-fn slots_do_not_go_to_other_places_unnoticed() {
-    let keys: Vec<Key> = (0..100).map(|n| Key::new(Kind(1), n.to_string())).collect();
-    let mut table = Table::default();
+fn slots_do_not_move_to_other_buckets_unnoticed() {
+    let keys: Vec<Key> = (0..100)
+        .map(|n| Key::new(ActorKind(1), n.to_string()))
+        .collect();
+    let mut table = SlotTable::default();
     let mut moved = 0;
     for (n, key) in keys.iter().enumerate() {
         table.insert(key.clone(), (0, 0));
-        let places = |table: &Table<Plain>| -> Vec<_> {
+        let buckets = |table: &SlotTable<Plain>| -> Vec<_> {
             let keys = keys[..=n].iter();
-            keys.map(|key| table.place_of(key.borrowed())).collect()
+            keys.map(|key| table.bucket_of(key.borrowed())).collect()
         };
-        let before = (table.moves(), places(&table));
+        let before = (table.rehashes(), buckets(&table));
         table.insert(keys[0].clone(), (0, 0));
-        if before.1 != places(&table) {
-            assert_ne!(before.0, table.moves(), "{n}");
+        if before.1 != buckets(&table) {
+            assert_ne!(before.0, table.rehashes(), "{n}");
             moved += 1;
         }
     }

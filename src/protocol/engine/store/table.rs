@@ -14,17 +14,17 @@ use crate::protocol::types::{Key, KeyRef, Unhashed, spread};
 
 /// The slots of a shard, by key.
 #[derive(Clone)]
-pub(crate) struct Table<V> {
-    entries: HashTable<Entry<V>>,
+pub(crate) struct SlotTable<V> {
+    entries: HashTable<TableEntry<V>>,
     /// How often the table may have rehashed, which moves slots to other buckets.
-    moves: u32,
-    /// How many slots have each [`Role`].
+    rehashes: u32,
+    /// How many slots have each [`SlotRole`].
     counts: [usize; 4],
 }
 
 /// The kind of a slot. The table knows it without reading the slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Role {
+pub(crate) enum SlotRole {
     /// The key is owned here.
     Owned,
     /// A record of an owner that has confirmed it.
@@ -41,20 +41,20 @@ const ROLE_BIT: u32 = (!Key::HASH_BITS).trailing_zeros();
 /// A slot that reports its role, which the table caches.
 pub(crate) trait Tagged {
     /// The role of the slot now.
-    fn role(&self) -> Role;
+    fn role(&self) -> SlotRole;
 }
 
 /// The content of a box in the table.
-pub(crate) type Content<V> = (Unhashed, V);
+pub(crate) type KeyedSlot<V> = (Unhashed, V);
 
 #[derive(Clone)]
-struct Entry<V> {
+struct TableEntry<V> {
     /// The key's hash, and the role of its slot.
     tagged: u64,
-    content: Box<Content<V>>,
+    content: Box<KeyedSlot<V>>,
 }
 
-impl<V: Tagged> Entry<V> {
+impl<V: Tagged> TableEntry<V> {
     fn new(key: Key, slot: V) -> Self {
         Self {
             tagged: key.hash(),
@@ -66,12 +66,12 @@ impl<V: Tagged> Entry<V> {
         self.tagged & Key::HASH_BITS
     }
 
-    fn role(&self) -> Role {
+    fn role(&self) -> SlotRole {
         match (self.tagged & !Key::HASH_BITS) >> ROLE_BIT {
-            0 => Role::Owned,
-            1 => Role::Kept,
-            2 => Role::Loose,
-            _ => Role::Tombstone,
+            0 => SlotRole::Owned,
+            1 => SlotRole::Kept,
+            2 => SlotRole::Loose,
+            _ => SlotRole::Tombstone,
         }
     }
 
@@ -96,7 +96,7 @@ impl<V: Tagged> Entry<V> {
     }
 }
 
-impl<V: Tagged> Table<V> {
+impl<V: Tagged> SlotTable<V> {
     pub(crate) fn get(&self, key: &Key) -> Option<&V> {
         self.find(key.borrowed())
     }
@@ -126,7 +126,7 @@ impl<V: Tagged> Table<V> {
         hash: u64,
         is_wanted: impl Fn(&V) -> bool,
     ) -> Option<(&Unhashed, &mut V)> {
-        let is_it = |entry: &Entry<V>| entry.hash() == hash && is_wanted(&entry.content.1);
+        let is_it = |entry: &TableEntry<V>| entry.hash() == hash && is_wanted(&entry.content.1);
         let (key, slot) = &mut *self.entries.find_mut(spread(hash), is_it)?.content;
         Some((key, slot))
     }
@@ -134,11 +134,11 @@ impl<V: Tagged> Table<V> {
     /// The hashes of the keys for whose slots `is_wanted` holds, in no order.
     pub(crate) fn hashes_where(&self, is_wanted: impl Fn(&V) -> bool) -> Vec<u64> {
         let wanted = self.entries.iter().filter(|it| is_wanted(&it.content.1));
-        wanted.map(Entry::hash).collect()
+        wanted.map(TableEntry::hash).collect()
     }
 
     /// All slots with their keys, in no order.
-    pub(crate) fn contents(&self) -> impl Iterator<Item = &Content<V>> {
+    pub(crate) fn contents(&self) -> impl Iterator<Item = &KeyedSlot<V>> {
         self.entries.iter().map(|entry| &*entry.content)
     }
 
@@ -164,8 +164,8 @@ impl<V: Tagged> Table<V> {
     pub(crate) fn insert(&mut self, key: Key, slot: V) -> Option<V> {
         let is_full = self.entries.len() == self.entries.capacity();
         // The table reserves room for one more entry before it checks whether the key exists.
-        self.moves = self.moves.wrapping_add(is_full.into());
-        let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
+        self.rehashes = self.rehashes.wrapping_add(is_full.into());
+        let is_it = |entry: &TableEntry<V>| entry.is_of(key.borrowed());
         match self
             .entries
             .entry(spread(key.hash()), is_it, |entry| spread(entry.hash()))
@@ -177,7 +177,7 @@ impl<V: Tagged> Table<V> {
                 Some(before)
             }
             hash_table::Entry::Vacant(entry) => {
-                let entry = entry.insert(Entry::new(key, slot));
+                let entry = entry.insert(TableEntry::new(key, slot));
                 self.counts[entry.get().role() as usize] += 1;
                 entry.into_mut().tag(&mut self.counts);
                 None
@@ -186,58 +186,58 @@ impl<V: Tagged> Table<V> {
     }
 
     pub(crate) fn remove(&mut self, key: &Key) -> Option<V> {
-        let is_it = |entry: &Entry<V>| entry.is_of(key.borrowed());
+        let is_it = |entry: &TableEntry<V>| entry.is_of(key.borrowed());
         let found = self.entries.find_entry(spread(key.hash()), is_it);
         let (entry, _) = found.ok()?.remove();
         self.counts[entry.role() as usize] -= 1;
         Some(entry.content.1)
     }
 
-    /// The number of buckets. A slot stays in its bucket while [`moves`](Self::moves) does not
+    /// The number of buckets. A slot stays in its bucket while [`rehashes`](Self::rehashes) does not
     /// change.
-    pub(crate) fn places(&self) -> usize {
+    pub(crate) fn buckets(&self) -> usize {
         self.entries.num_buckets()
     }
 
     /// A count that changes whenever slots may have moved to other buckets.
-    pub(crate) fn moves(&self) -> u32 {
-        self.moves
+    pub(crate) fn rehashes(&self) -> u32 {
+        self.rehashes
     }
 
     /// The bucket of this key.
-    pub(crate) fn place_of(&self, key: KeyRef<'_>) -> Option<usize> {
-        let is_it = |entry: &Entry<V>| entry.is_of(key);
+    pub(crate) fn bucket_of(&self, key: KeyRef<'_>) -> Option<usize> {
+        let is_it = |entry: &TableEntry<V>| entry.is_of(key);
         self.entries.find_bucket_index(spread(key.hash()), is_it)
     }
 
     /// The hash and the role of the slot in this bucket, if there is one.
-    pub(crate) fn role_at(&self, place: usize) -> Option<(u64, Role)> {
-        let entry = self.entries.get_bucket(place)?;
+    pub(crate) fn role_at(&self, bucket: usize) -> Option<(u64, SlotRole)> {
+        let entry = self.entries.get_bucket(bucket)?;
         Some((entry.hash(), entry.role()))
     }
 
     /// The slot in this bucket.
-    pub(crate) fn at(&self, place: usize) -> Option<&V> {
-        self.content_at(place).map(|(_, slot)| slot)
+    pub(crate) fn at(&self, bucket: usize) -> Option<&V> {
+        self.content_at(bucket).map(|(_, slot)| slot)
     }
 
     /// The slot in this bucket, with its key.
-    pub(crate) fn content_at(&self, place: usize) -> Option<&Content<V>> {
-        self.entries.get_bucket(place).map(|entry| &*entry.content)
+    pub(crate) fn content_at(&self, bucket: usize) -> Option<&KeyedSlot<V>> {
+        self.entries.get_bucket(bucket).map(|entry| &*entry.content)
     }
 
     /// The key in this bucket.
-    pub(crate) fn key_at(&self, place: usize) -> Option<Key> {
-        self.entries.get_bucket(place).map(Entry::key)
+    pub(crate) fn key_at(&self, bucket: usize) -> Option<Key> {
+        self.entries.get_bucket(bucket).map(TableEntry::key)
     }
 
     /// Changes the slot in this bucket, and caches its new role.
     pub(crate) fn change<T>(
         &mut self,
-        place: usize,
+        bucket: usize,
         change: impl FnOnce(&Key, &mut V) -> T,
     ) -> Option<T> {
-        let entry = self.entries.get_bucket_mut(place)?;
+        let entry = self.entries.get_bucket_mut(bucket)?;
         let changed = change(&entry.key(), &mut entry.content.1);
         entry.tag(&mut self.counts);
         Some(changed)
@@ -247,13 +247,13 @@ impl<V: Tagged> Table<V> {
         self.entries.len()
     }
 
-    /// How many slots are [`Role::Tombstone`].
+    /// How many slots are [`SlotRole::Tombstone`].
     pub(crate) fn tombstones(&self) -> usize {
-        self.count(Role::Tombstone)
+        self.count(SlotRole::Tombstone)
     }
 
     /// How many slots have that role.
-    pub(crate) fn count(&self, role: Role) -> usize {
+    pub(crate) fn count(&self, role: SlotRole) -> usize {
         self.counts[role as usize]
     }
 
@@ -270,7 +270,7 @@ impl<V: Tagged> Table<V> {
 
     /// All slots, in no order.
     pub(crate) fn unsorted(&self) -> impl Iterator<Item = (Key, &V)> {
-        self.entries.iter().map(Entry::key_and_slot)
+        self.entries.iter().map(TableEntry::key_and_slot)
     }
 
     /// All slots without their keys, in no order.
@@ -280,7 +280,7 @@ impl<V: Tagged> Table<V> {
 
     /// Whether the table has the right role for every slot, and the right counts.
     pub(crate) fn is_tagged(&self) -> bool {
-        let is_true = |entry: &Entry<V>| {
+        let is_true = |entry: &TableEntry<V>| {
             let key = entry.key();
             key == Key::new(key.kind(), key.name()) && entry.role() == entry.content.1.role()
         };
@@ -292,17 +292,17 @@ impl<V: Tagged> Table<V> {
     }
 }
 
-impl<V> Default for Table<V> {
+impl<V> Default for SlotTable<V> {
     fn default() -> Self {
         Self {
             entries: HashTable::new(),
-            moves: 0,
+            rehashes: 0,
             counts: [0; 4],
         }
     }
 }
 
-impl<V: Tagged + PartialEq> PartialEq for Table<V> {
+impl<V: Tagged + PartialEq> PartialEq for SlotTable<V> {
     fn eq(&self, other: &Self) -> bool {
         self.entries.len() == other.entries.len()
             && self
@@ -311,9 +311,9 @@ impl<V: Tagged + PartialEq> PartialEq for Table<V> {
     }
 }
 
-impl<V: Tagged + Eq> Eq for Table<V> {}
+impl<V: Tagged + Eq> Eq for SlotTable<V> {}
 
-impl<V: Tagged + Hash> Hash for Table<V> {
+impl<V: Tagged + Hash> Hash for SlotTable<V> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_usize(self.entries.len());
         for entry in self.iter() {
@@ -322,7 +322,7 @@ impl<V: Tagged + Hash> Hash for Table<V> {
     }
 }
 
-impl<V: Tagged + fmt::Debug> fmt::Debug for Table<V> {
+impl<V: Tagged + fmt::Debug> fmt::Debug for SlotTable<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }

@@ -7,15 +7,15 @@ use crate::protocol::types::Key;
 
 /// The timers of this shard's actors, owned or copied.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Timers {
+pub(crate) struct TimerIndex {
     by_time: BTreeSet<(u64, Key)>,
     /// For each actor: when to check it next, and the due time in its latest state.
     by_key: BTreeMap<Key, (u64, Option<u64>)>,
     /// The cursor at which the next [`later`](Self::later) continues.
-    looked: Option<(u64, Key)>,
+    cursor: Option<(u64, Key)>,
 }
 
-impl Timers {
+impl TimerIndex {
     pub(crate) fn is_empty(&self) -> bool {
         self.by_key.is_empty()
     }
@@ -48,22 +48,22 @@ impl Timers {
             .filter(|(_, before)| *before == due)
             .map(|(at, _)| at);
         self.set(&key, due.map(|due| earlier.map_or(due, |at| at.min(due))));
-        if let Some((_, noted)) = self.by_key.get_mut(&key) {
-            *noted = due;
+        if let Some((_, stored)) = self.by_key.get_mut(&key) {
+            *stored = due;
         }
     }
 
     /// Up to `most` keys whose time is later than `than`, latest first. The next call continues
     /// with earlier ones.
     pub(crate) fn later(&mut self, than: u64, most: usize) -> Vec<(u64, Key)> {
-        let before = match self.looked.take() {
-            Some(looked) => self.by_time.range(..looked),
+        let before = match self.cursor.take() {
+            Some(cursor) => self.by_time.range(..cursor),
             None => self.by_time.range(..),
         };
         let later = before.rev().take_while(|(at, _)| *at > than);
         let later: Vec<_> = later.take(most).cloned().collect();
         if later.len() == most {
-            self.looked = later.last().cloned();
+            self.cursor = later.last().cloned();
         }
         later
     }
@@ -80,13 +80,13 @@ mod tests {
     use std::slice;
 
     use super::*;
-    use crate::protocol::types::Kind;
+    use crate::protocol::types::ActorKind;
 
     #[test]
     fn each_key_has_one_time() {
-        let keys = ["a", "b"].map(|name| Key::new(Kind(1), name));
+        let keys = ["a", "b"].map(|name| Key::new(ActorKind(1), name));
         let [a, b] = &keys;
-        let mut timers = Timers::default();
+        let mut timers = TimerIndex::default();
         timers.set(a, Some(5));
         timers.set(b, Some(6));
         timers.set(a, Some(7));

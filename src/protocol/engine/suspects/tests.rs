@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::protocol::engine::tests::*;
 use crate::protocol::engine::{
-    Answer, Effect, Engine, Input, Msg, Progress, Report, Request, Room,
+    BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Report, Request, Room,
 };
 use crate::protocol::types::{Epoch, NodeName, RequestId};
 
@@ -51,7 +51,7 @@ fn forwards(effects: &[Effect]) -> Vec<(&str, u64, &Request)> {
     sent.collect()
 }
 
-fn answer(shard: &mut Fixture, from: &str, token: u64, answer: Answer) -> Vec<Effect> {
+fn answer(shard: &mut Fixture, from: &str, token: u64, answer: CallAnswer) -> Vec<Effect> {
     shard.hear(from, Msg::Reply { token, answer })
 }
 
@@ -67,7 +67,7 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
     assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
     // This shard has its copies in place, but other shards may not.
     let effects = shard.done_by(&["a@h", "c@h", "d@h"]);
-    assert!(has_progress(&effects, Progress::Complete));
+    assert!(has_progress(&effects, BarrierProgress::Complete));
     assert_eq!(forwards(&effects), []);
     let effects = shard.step(Input::Synced(Epoch(1)));
     assert_eq!(effects, [], "that was the view before");
@@ -76,7 +76,7 @@ fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
         panic!("it goes to one more node: {effects:?}");
     };
     assert!(request.again && request.id == Some(RequestId(7)));
-    let effects = answer(&mut shard, "a@h", token, Answer::Reply(data("seven")));
+    let effects = answer(&mut shard, "a@h", token, CallAnswer::Reply(data("seven")));
     assert_eq!(answers(&effects), [reply(7, "seven")]);
 }
 
@@ -92,7 +92,7 @@ fn a_request_on_probation_avoids_the_node_of_its_client_if_another_one_can_run_i
     // If that node names this one as the owner, the request runs here.
     let token = forwards(&effects)[0].1;
     shard.ask(8, request(8));
-    let effects = answer(&mut shard, "c@h", token, Answer::Elsewhere(id("a@h")));
+    let effects = answer(&mut shard, "c@h", token, CallAnswer::Elsewhere(id("a@h")));
     assert_eq!(runs(&effects), 1);
 
     // Nobody else hosts the type.
@@ -123,7 +123,12 @@ fn a_request_on_probation_runs_locally_if_the_other_node_is_short_of_memory() {
     };
     assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&named]);
     assert_eq!(
-        runs(&answer(&mut shard, "c@h", token, Answer::Elsewhere(owner))),
+        runs(&answer(
+            &mut shard,
+            "c@h",
+            token,
+            CallAnswer::Elsewhere(owner)
+        )),
         1
     );
 }
@@ -164,7 +169,7 @@ fn requests_on_probation_are_sent_one_at_a_time() {
     let [("a@h", first, _)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
-    let effects = answer(&mut shard, "a@h", first, Answer::Reply(data("7")));
+    let effects = answer(&mut shard, "a@h", first, CallAnswer::Reply(data("7")));
     let [("a@h", second, request)] = forwards(&effects)[..] else {
         panic!("{effects:?}");
     };
@@ -220,7 +225,7 @@ fn no_trial_follows_one_whose_node_may_be_dead() {
 }
 
 #[test]
-fn the_death_of_the_second_node_condemns_only_who_was_there() {
+fn the_death_of_the_second_node_quarantines_only_the_requests_that_it_had() {
     let mut shard = with_requests_at_b(&[7, 8]);
     install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
     sync(&mut shard, &["a@h", "c@h", "d@h"]);
@@ -310,16 +315,16 @@ fn a_quarantined_request_keeps_the_id_of_its_client() {
     let dead = ["a@h", "b@h"].map(NodeName::new);
     let mut quarantined = request();
     assert_eq!(quarantined.quarantined(), None);
-    quarantined.condemn(&dead);
+    quarantined.quarantine(&dead);
     assert_eq!(quarantined.quarantined(), Some(("a@h, b@h", &b"call"[..])));
     assert_eq!(quarantined.ids(), request().ids());
     let mut brief = request();
-    brief.condemn_briefly();
+    brief.quarantine_briefly();
     assert_eq!(brief.quarantined(), Some(("", &b""[..])));
     assert_eq!(brief.ids(), request().ids());
     let long = NodeName::new("ä".repeat(200));
     let mut quarantined = request();
-    quarantined.condemn(&[long]);
+    quarantined.quarantine(&[long]);
     assert!(
         quarantined
             .quarantined()
@@ -382,13 +387,17 @@ fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
         answers(&shard.step(Input::Refuse))
     };
     let answers = last("\u{0}\0\0");
-    let [(8, Answer::Unknown), (7, Answer::Quarantined(request))] = &answers[..] else {
+    let [
+        (8, CallAnswer::Unknown),
+        (7, CallAnswer::Quarantined(request)),
+    ] = &answers[..]
+    else {
         panic!("{answers:?}");
     };
     assert_eq!(request.1.quarantined(), Some(("b@h, a@h", &b""[..])));
     // A state that cannot be deserialized here may include the request.
     let unread = last("?");
-    assert_eq!(unread, [(8, Answer::Unknown), (7, Answer::Unknown)]);
+    assert_eq!(unread, [(8, CallAnswer::Unknown), (7, CallAnswer::Unknown)]);
 }
 
 /// Each time, the actor runs on its home, so no surviving node counts the deaths.

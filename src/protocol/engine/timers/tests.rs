@@ -36,10 +36,10 @@ fn the_home_fires_the_timer_of_an_actor_when_it_is_due() {
 }
 
 #[test]
-fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
+fn a_timer_is_not_blamed_for_a_loss_from_before_it_was_the_first() {
     // The timer was due at time 5. It has been the actor's first timer since time 21, 19, or 121 by
     // a clock that is ahead.
-    for (timed, suspicions) in [
+    for (timed, blamed_losses) in [
         ("\u{2}\u{7}\u{5}\0\0\0\0\0\x15", 0),
         ("\u{2}\u{7}\u{5}\0\0\0\0\0\x13", 1),
         ("\u{2}\u{7}\u{5}\0\0\0\0\0\x79", 1),
@@ -47,7 +47,7 @@ fn a_timer_is_not_suspected_of_a_loss_from_before_it_was_the_first() {
         let mut b = Fixture::of("b@h");
         b.put("a@h", 1, 1, timed);
         b.step(Input::Install(view(2, &["b@h", "c@h"])));
-        assert_eq!(b.engine.due_timers(20)[0].dead.len(), suspicions);
+        assert_eq!(b.engine.due_timers(20)[0].dead.len(), blamed_losses);
     }
 }
 

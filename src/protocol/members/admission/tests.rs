@@ -146,7 +146,7 @@ fn an_evicted_incarnation_is_not_admitted_again() {
     step(&mut node, Input::Message { from, msg });
     assert_eq!(node.view().members.len(), 2);
     let out = asks_to_join(&mut node, &gone, &gone);
-    let refused = Msg::Refused(Refusal::Evicted { known: 1 });
+    let refused = Msg::Refused(JoinRefusal::Evicted { known: 1 });
     assert!(out.contains(&send(&gone.id, refused)), "{out:?}");
 }
 

@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 #[test]
-fn two_virgins_join() {
+fn two_new_nodes_join() {
     let mut net = Net::new(2);
     net.connect(0, 1, 1);
     let ms = net.until(300, "a pair", |net| net.serving(&[0, 1]));
@@ -21,7 +21,7 @@ fn crossed_connects_make_one_cluster() {
 }
 
 #[test]
-fn connects_in_a_circle_make_one_cluster() {
+fn connects_in_a_cycle_make_one_cluster() {
     for order in [[0, 1, 2], [2, 1, 0], [1, 0, 2]] {
         let mut net = Net::new(3);
         for (token, from) in order.into_iter().enumerate() {

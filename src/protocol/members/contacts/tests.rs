@@ -4,7 +4,7 @@ use crate::protocol::members::tests::*;
 
 #[test]
 fn a_node_learns_the_names_that_others_know() {
-    breaks(Defect::NamesUntold, |planted| {
+    breaks(Defect::NamesNotGossiped, |planted| {
         let mut a = Alone::listed(2, planted);
         let (b, known) = (member(1, 1), vec![member(2, 5)]);
         a.step(Input::LinkUp(b.clone()));
@@ -12,12 +12,12 @@ fn a_node_learns_the_names_that_others_know() {
             &b,
             Msg::Hello(Box::new(Hello {
                 known,
-                ..said(Role::Looks)
+                ..empty_hello(Role::Looking)
             })),
         );
         a.serials = 1;
         a.follow(&b);
-        !a.has_founded() && a.node.waiting_for() == [name(2)]
+        !a.has_bootstrapped() && a.node.waiting_for() == [name(2)]
     });
 }
 
@@ -25,7 +25,7 @@ fn a_node_learns_the_names_that_others_know() {
 fn the_listed_name_of_a_service_stands_for_all_nodes_that_answer_there() {
     let service = Member::new(NodeId::new("app@tasks", 0), "tasks:1");
     let listed = service.id.name.clone();
-    let memory = Memory {
+    let memory = MembershipRecord {
         latest: None,
         known: vec![service],
     };

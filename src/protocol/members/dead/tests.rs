@@ -1,6 +1,6 @@
 //! Tests what proves a member dead, and that nobody waits for the dead.
 
-use crate::protocol::members::terms::InForce;
+use crate::protocol::members::terms::EffectiveConfig;
 use crate::protocol::members::tests::*;
 
 #[test]
@@ -8,10 +8,10 @@ fn a_witnessed_death_need_not_be_waited_for() {
     for gone in 0..3 {
         let survivors: Vec<usize> = (0..3).filter(|p| *p != gone).collect();
         // The guardian may reach only one of the two survivors. That node informs the other.
-        for told in [&survivors[..], &survivors[..1], &survivors[1..]] {
+        for notified in [&survivors[..], &survivors[..1], &survivors[1..]] {
             let mut net = Net::cluster(3);
             net.power_off(gone);
-            witness(&mut net, gone, told);
+            witness(&mut net, gone, notified);
             let ms = net.until(3_000, "an eviction", |net| net.serving(&survivors));
             assert!(ms < 500, "{ms}");
         }
@@ -82,7 +82,7 @@ fn a_member_that_restarts_at_once_costs_the_others_no_more_than_a_promise() {
                 suspicion: Millis(60_000),
                 ..Timings::default()
             };
-            sim.node.facts_mut().config = InForce::new(timings, CONFIG);
+            sim.node.facts_mut().config = EffectiveConfig::new(timings, CONFIG);
         }
         net.run(moment);
         net.kill(1);

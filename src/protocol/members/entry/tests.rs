@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 #[test]
-fn two_evicted_at_once_come_back_to_the_cluster_and_found_none_of_their_own() {
+fn two_evicted_at_once_come_back_to_the_cluster_and_bootstrap_none_of_their_own() {
     let mut net = Net::cluster(5);
     net.isolate(&[3, 4], &[0, 1, 2]);
     net.until(5_000, "an eviction", |net| net.serving(&[0, 1, 2]));
@@ -34,7 +34,7 @@ fn a_lower_incarnation_is_told_the_known_one_and_takes_the_next() {
 fn a_member_keeps_its_incarnation_whatever_others_know() {
     let node = Net::cluster(3).sims[0].node.clone();
     let from = member(1, 1).id;
-    let msg = Msg::Refused(Refusal::Evicted { known: 5 });
+    let msg = Msg::Refused(JoinRefusal::Evicted { known: 5 });
     for input in [Input::Stale { known: 5 }, Input::Message { from, msg }] {
         let out = step(&mut node.clone(), input);
         assert!(
@@ -55,22 +55,22 @@ fn a_node_that_gives_up_its_leader_begins_a_new_incarnation() {
             &b,
             Msg::Hello(Box::new(Hello {
                 view: Some(view),
-                ..said(Role::Member)
+                ..empty_hello(Role::Member)
             })),
         );
         a.now = a.now + Millis(5_000);
         a.step(Input::Tick);
-        assert_eq!(a.node.facts().role, Role::Follows(b.id.clone()));
+        assert_eq!(a.node.facts().role, Role::Following(b.id.clone()));
         a.step(Input::LinkDown {
             peer: b.id,
             refused: true,
         });
-        a.node.me().id.incarnation == 2 && a.node.facts().role == Role::Looks
+        a.node.me().id.incarnation == 2 && a.node.facts().role == Role::Looking
     });
 }
 
 #[test]
-fn a_cluster_that_is_founded_after_another_continues_its_numbers() {
+fn a_cluster_that_is_bootstrapped_after_another_continues_its_epochs() {
     breaks(Defect::AnotherCluster, |planted| {
         let mut a = Alone::listed(2, planted);
         let b = member(1, 1);
@@ -83,12 +83,12 @@ fn a_cluster_that_is_founded_after_another_continues_its_numbers() {
             &b,
             Msg::Hello(Box::new(Hello {
                 latest: Some(former),
-                ..said(Role::Looks)
+                ..empty_hello(Role::Looking)
             })),
         );
         (a.serials, a.latest) = (1, Some(former));
         a.follow(&b);
-        assert!(a.has_founded());
+        assert!(a.has_bootstrapped());
         let view = a.node.view();
         view.cluster == former.cluster && view.epoch.is_after_loss(former.epoch)
     });
@@ -100,27 +100,27 @@ fn follower(n: usize) -> (Alone, Member) {
     meet_member(&mut a, &b, 7, 1);
     a.now = a.now + Millis(5_000);
     a.step(Input::Tick);
-    assert_eq!(a.node.facts().role, Role::Follows(b.id.clone()));
+    assert_eq!(a.node.facts().role, Role::Following(b.id.clone()));
     (a, b)
 }
 
 #[test]
 fn a_node_that_is_refused_begins_a_new_incarnation_and_backs_off() {
     let (mut a, b) = follower(2);
-    a.hear(&b, Msg::Refused(Refusal::NameInUse));
+    a.hear(&b, Msg::Refused(JoinRefusal::NameInUse));
     assert_eq!(
         (a.node.me().id.incarnation, &a.node.facts().role),
-        (2, &Role::Looks)
+        (2, &Role::Looking)
     );
     meet_member(&mut a, &b, 7, 1);
     a.now = a.now + Millis(4_900);
     a.step(Input::Tick);
-    assert_eq!(a.node.facts().role, Role::Looks);
+    assert_eq!(a.node.facts().role, Role::Looking);
     a.now = a.now + Millis(2_000);
     a.step(Input::Tick);
     a.now = a.now + Millis(2_000);
     a.step(Input::Tick);
-    assert_eq!(a.node.facts().role, Role::Follows(b.id));
+    assert_eq!(a.node.facts().role, Role::Following(b.id));
 }
 
 #[test]
@@ -129,7 +129,7 @@ fn a_later_view_of_another_cluster_says_nothing_of_the_leader() {
     meet_member(&mut a, &member(2, 1), 8, 9);
     assert_eq!(
         (a.node.me().id.incarnation, &a.node.facts().role),
-        (1, &Role::Follows(b.id))
+        (1, &Role::Following(b.id))
     );
 }
 
@@ -147,10 +147,10 @@ fn an_evicted_node_comes_back_early_only_if_it_reaches_all_members() {
         meet_member_of(&mut a, &b, view(members));
         a.now = a.now + Millis(5_000);
         a.step(Input::Tick);
-        assert_eq!(a.node.facts().role == Role::Looks, waits);
+        assert_eq!(a.node.facts().role == Role::Looking, waits);
         a.now = a.now + Millis(5_000);
         a.step(Input::Tick);
-        assert_eq!(a.node.facts().role, Role::Follows(b.id));
+        assert_eq!(a.node.facts().role, Role::Following(b.id));
     }
 }
 
@@ -177,7 +177,7 @@ fn the_wait_after_an_eviction_outlasts_a_leader() {
 #[test]
 fn the_wait_doubles_with_each_eviction_in_a_row_up_to_a_limit() {
     let (a, _) = follower(2);
-    let (mut facts, mut entry) = (a.node.facts().clone(), super::Entry::default());
+    let (mut facts, mut entry) = (a.node.facts().clone(), super::JoinState::default());
     facts.joined = facts.now;
     for times in [2, 4, 8, 16, 32, 64, 64] {
         entry.on_evicted(&facts);

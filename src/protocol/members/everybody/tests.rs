@@ -36,8 +36,8 @@ fn two_survivors_of_five_go_on_together() {
         net.restart(gone, 2);
     }
     net.until(8_000, "all are back", |net| net.serving(&[0, 1, 2, 3, 4]));
-    let told: BTreeSet<usize> = net.losses.iter().map(|(place, ..)| *place).collect();
-    assert_eq!(told, BTreeSet::from([1, 4]));
+    let reporters: BTreeSet<usize> = net.losses.iter().map(|(place, ..)| *place).collect();
+    assert_eq!(reporters, BTreeSet::from([1, 4]));
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_leader_waits_until_all_known_nodes_are_present() {
         let mut a = Alone::listed(3, planted);
         a.meet(&member(1, 1));
         a.follow(&member(1, 1));
-        !a.has_founded()
+        !a.has_bootstrapped()
     });
 }
 
@@ -71,9 +71,9 @@ fn a_leader_waits_until_all_follow_its_invitation() {
         let mut a = Alone::listed(3, planted);
         (1..3).for_each(|place| a.meet(&member(place, 1)));
         a.follow(&member(1, 1));
-        let waits = !a.has_founded();
+        let waits = !a.has_bootstrapped();
         a.follow(&member(2, 1));
-        assert!(a.has_founded());
+        assert!(a.has_bootstrapped());
         waits
     });
 }
@@ -102,7 +102,7 @@ fn by_number(n: usize, begin_with: usize) -> Net {
 }
 
 #[test]
-fn as_many_nodes_as_they_were_told_begin_a_cluster_and_fewer_do_not() {
+fn the_configured_number_of_nodes_bootstrap_a_cluster_and_fewer_do_not() {
     breaks(Defect::FewBegin, |planted| {
         let mut net = by_number(4, 3);
         net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));

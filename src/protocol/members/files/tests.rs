@@ -35,10 +35,10 @@ fn a_node_writes_down_whom_it_follows_before_it_says_so() {
         let view = View::alone(ClusterId(7), b.clone());
         let hello = Hello {
             view: Some(view),
-            ..said(Role::Member)
+            ..empty_hello(Role::Member)
         };
         let out = a.hear(&b, Msg::Hello(Box::new(hello)));
-        let told = out.iter().position(|e| {
+        let sent = out.iter().position(|e| {
             matches!(
                 e,
                 Effect::Send {
@@ -51,8 +51,8 @@ fn a_node_writes_down_whom_it_follows_before_it_says_so() {
             Effect::Remember(memory) => memory.known.contains(&b),
             _ => false,
         });
-        assert!(told.is_some(), "{out:?}");
-        written.is_some_and(|written| Some(written) < told)
+        assert!(sent.is_some(), "{out:?}");
+        written.is_some_and(|written| Some(written) < sent)
     });
 }
 

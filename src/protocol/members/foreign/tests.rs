@@ -19,7 +19,7 @@ fn meet_cluster(a: &mut Alone, cluster: u64, epoch: u64, places: &[usize]) {
             latest: Some(view.mark()),
             view: Some(view),
             known: members.clone(),
-            ..said(Role::Member)
+            ..empty_hello(Role::Member)
         };
         a.hear(peer, Msg::Hello(Box::new(hello)));
     }
@@ -39,7 +39,7 @@ fn a_node_that_looks_for_its_cluster_does_not_join_another_one() {
         let mut a = back(planted);
         meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
         wait(&mut a, 9_000);
-        a.node.facts().role == Role::Looks && a.node.waiting_for() == [name(1)]
+        a.node.facts().role == Role::Looking && a.node.waiting_for() == [name(1)]
     });
 }
 
@@ -76,7 +76,7 @@ fn a_node_joins_another_cluster_when_nobody_of_its_own_is_left() {
         happens(&mut a);
         wait(&mut a, 9_000);
         assert!(
-            matches!(a.node.facts().role, Role::Follows(_)),
+            matches!(a.node.facts().role, Role::Following(_)),
             "case {number}"
         );
     }
@@ -88,11 +88,15 @@ fn a_node_without_a_memory_joins_the_cluster_that_its_list_names() {
     let mut a = Alone::listed(3, Planted::NONE);
     meet_cluster(&mut a, THEIRS, 99, &[3, 4]);
     wait(&mut a, 9_000);
-    assert_eq!(a.node.facts().role, Role::Looks, "whatever others call it");
+    assert_eq!(
+        a.node.facts().role,
+        Role::Looking,
+        "whatever others call it"
+    );
     assert_eq!(a.node.waiting_for(), [name(1), name(2)]);
     meet_cluster(&mut a, OURS, 5, &[1, 2]);
     wait(&mut a, 2_000);
-    assert!(matches!(&a.node.facts().role, Role::Follows(b) if b.name == name(1)));
+    assert!(matches!(&a.node.facts().role, Role::Following(b) if b.name == name(1)));
 }
 
 /// All listed nodes have restarted and follow the last member, which also waits for this node.
@@ -104,11 +108,11 @@ fn a_node_without_a_memory_joins_the_cluster_to_which_its_list_is_on_its_way_bac
     a.step(Input::LinkUp(b.clone()));
     let hello = Hello {
         latest: Some(mark(THEIRS, 9)),
-        ..said(Role::Follows(d.id.clone()))
+        ..empty_hello(Role::Following(d.id.clone()))
     };
     a.hear(&b, Msg::Hello(Box::new(hello)));
     wait(&mut a, 9_000);
-    assert_eq!(a.node.facts().role, Role::Follows(d.id));
+    assert_eq!(a.node.facts().role, Role::Following(d.id));
 }
 
 /// The list is out of date: c is in another cluster now, and sends its hello first.
@@ -119,12 +123,12 @@ fn of_two_clusters_on_its_list_a_node_joins_the_one_that_has_more_of_it() {
     wait(&mut a, 3_000);
     assert_eq!(
         a.node.facts().role,
-        Role::Looks,
+        Role::Looking,
         "the others on the list have some time"
     );
     meet_cluster(&mut a, OURS, 5, &[1, 3]);
     wait(&mut a, 2_000);
-    assert!(matches!(&a.node.facts().role, Role::Follows(b) if b.name == name(1)));
+    assert!(matches!(&a.node.facts().role, Role::Following(b) if b.name == name(1)));
 }
 
 #[test]
@@ -133,16 +137,16 @@ fn an_operator_of_the_other_cluster_can_call_a_node_that_has_no_memory() {
     let d = member(3, 1);
     meet_member(&mut a, &d, THEIRS, 9);
     wait(&mut a, 9_000);
-    assert_eq!(a.node.facts().role, Role::Looks);
+    assert_eq!(a.node.facts().role, Role::Looking);
     let hello = Hello {
         serial: 2,
         view: Some(View::alone(ClusterId(THEIRS), d.clone())),
         wants: vec![name(0)],
-        ..said(Role::Member)
+        ..empty_hello(Role::Member)
     };
     a.hear(&d, Msg::Hello(Box::new(hello)));
     wait(&mut a, 6_000);
-    assert_eq!(a.node.facts().role, Role::Follows(d.id));
+    assert_eq!(a.node.facts().role, Role::Following(d.id));
 }
 
 #[test]
@@ -151,12 +155,15 @@ fn a_node_of_another_cluster_is_not_waited_for_but_asked() {
     // The list predates the move of c.
     let known = vec![member(2, 0)];
     let latest = Some(mark(OURS, 5));
-    a.node = a.node.clone().with_memory(&Memory { latest, known });
+    a.node = a
+        .node
+        .clone()
+        .with_memory(&MembershipRecord { latest, known });
     a.meet(&member(1, 2));
     assert_eq!(a.node.waiting_for(), [name(2)]);
     meet_cluster(&mut a, THEIRS, 99, &[2, 3]);
     a.follow(&member(1, 2));
-    assert!(!a.has_founded());
+    assert!(!a.has_bootstrapped());
     assert_eq!(
         a.node.waiting_for(),
         [name(2)],
@@ -170,15 +177,15 @@ fn a_node_of_another_cluster_is_not_waited_for_but_asked() {
         latest: Some(view.mark()),
         view: Some(view),
         seen,
-        ..said(Role::Member)
+        ..empty_hello(Role::Member)
     };
     a.hear(&c, Msg::Hello(Box::new(hello)));
-    assert!(a.has_founded());
+    assert!(a.has_bootstrapped());
     assert_eq!(a.node.view().cluster, ClusterId(OURS));
 }
 
 #[test]
-fn nodes_of_two_lost_clusters_that_have_one_list_found_one_cluster() {
+fn nodes_of_two_lost_clusters_that_have_one_list_bootstrap_one_cluster() {
     let mut net = two_clusters(Planted::NONE);
     (0..5).for_each(|place| net.kill(place));
     for place in 0..5 {
@@ -190,7 +197,7 @@ fn nodes_of_two_lost_clusters_that_have_one_list_found_one_cluster() {
 /// Nodes a and b were one cluster, c and d another. Node a bootstraps a cluster for all four, but
 /// admits only b before it crashes.
 #[test]
-fn nodes_of_two_lost_clusters_stay_together_if_the_founder_dies_early() {
+fn nodes_of_two_lost_clusters_stay_together_if_the_bootstrap_leader_dies_early() {
     let mut net = Net::new(4);
     for (from, to) in [(1, 0), (3, 2)] {
         net.connect(from, to, from as u64);
@@ -213,7 +220,7 @@ fn nodes_of_two_lost_clusters_stay_together_if_the_founder_dies_early() {
 /// listens for members first.
 fn replace(net: &mut Net, places: &[usize], list: &[usize]) {
     for place in places {
-        net.sims[*place].memory = Memory::default();
+        net.sims[*place].memory = MembershipRecord::default();
         net.start_again(*place, list, Planted::NONE);
         net.sims[*place].node.facts_mut().joined = Millis(net.now);
     }
@@ -222,7 +229,7 @@ fn replace(net: &mut Net, places: &[usize], list: &[usize]) {
 #[test]
 fn members_that_lost_their_files_come_back_to_those_that_their_list_does_not_name() {
     for leaves in [false, true] {
-        breaks(Defect::NamesUntold, |planted| {
+        breaks(Defect::NamesNotGossiped, |planted| {
             let mut net = Net::cluster(4);
             net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
             for (place, others) in [(0, vec![1, 2, 3]), (1, vec![2, 3])] {
@@ -269,7 +276,7 @@ fn whoever_left_for_good_is_not_wanted_back_even_if_a_member_did_not_hear_it() {
 /// the clusters stay separate.
 fn stay_two(seed: u64, planted: Planted) -> bool {
     let mut net = two_clusters(planted);
-    net.dice = seed;
+    net.rng = seed;
     let clusters = [vec![0, 1, 2], vec![3, 4]];
     let apart = |net: &Net| {
         clusters.iter().all(|cluster| {

@@ -15,12 +15,12 @@ fn a_number_that_no_cluster_reaches_is_not_continued() {
         &b,
         Msg::Hello(Box::new(Hello {
             latest: Some(absurd),
-            ..said(Role::Looks)
+            ..empty_hello(Role::Looking)
         })),
     );
     (a.serials, a.latest) = (1, Some(absurd));
     a.follow(&b);
-    assert!(a.has_founded());
+    assert!(a.has_bootstrapped());
     assert!(a.node.view().epoch < absurd.epoch);
 }
 
@@ -29,7 +29,7 @@ fn a_hello_is_retransmitted() {
     let mut a = Alone::listed(3, Planted::NONE);
     let b = member(1, 1);
     a.meet(&b);
-    let greets = |e: &Effect| {
+    let is_hello = |e: &Effect| {
         matches!(
             e,
             Effect::Send {
@@ -41,7 +41,7 @@ fn a_hello_is_retransmitted() {
     let mut count = 0;
     for _ in 0..11 {
         a.now = a.now + Millis(200);
-        count += a.step(Input::Tick).iter().filter(|e| greets(e)).count();
+        count += a.step(Input::Tick).iter().filter(|e| is_hello(e)).count();
     }
     assert!((2..4).contains(&count), "{count}");
 }

@@ -197,7 +197,7 @@ fn a_leaver_tells_those_that_its_vote_may_leave_out() {
         },
     );
     let out = step(&mut c, Input::Stop { for_good: false });
-    let told = |to: &NodeId| {
+    let epoch_sent_to = |to: &NodeId| {
         out.iter().find_map(|effect| match effect {
             Effect::Send {
                 to: peer,
@@ -206,5 +206,8 @@ fn a_leaver_tells_those_that_its_vote_may_leave_out() {
             _ => None,
         })
     };
-    assert_eq!((told(&a), told(&b)), (Some(before), Some(next.epoch)));
+    assert_eq!(
+        (epoch_sent_to(&a), epoch_sent_to(&b)),
+        (Some(before), Some(next.epoch))
+    );
 }

@@ -25,7 +25,7 @@ fn five_survive_two_losses_at_once_and_then_two_more_one_by_one() {
 /// Two nodes that stop without handing over may have been the owner and the keeper of one actor.
 #[test]
 fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
-    for (gone, told) in [(&[3][..], false), (&[3, 4][..], true)] {
+    for (gone, is_reported) in [(&[3][..], false), (&[3, 4][..], true)] {
         let mut net = Net::cluster(5);
         net.sync = false;
         for place in gone {
@@ -39,7 +39,7 @@ fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
                 .iter()
                 .all(|place| net.seen_by(*place) == survivors)
         });
-        assert_eq!(!net.losses.is_empty(), told, "{gone:?}");
+        assert_eq!(!net.losses.is_empty(), is_reported, "{gone:?}");
     }
 }
 
@@ -119,8 +119,8 @@ fn an_acceptance_of_an_earlier_loss_is_none() {
 }
 
 #[test]
-fn a_node_that_is_to_refuse_waits_for_its_operator_before_it_founds_after_a_loss() {
-    breaks(Defect::LossUntold, |planted| {
+fn a_node_that_is_to_refuse_waits_for_its_operator_before_it_bootstraps_after_a_loss() {
+    breaks(Defect::LossUnreported, |planted| {
         let mut a = Alone::listed(2, planted);
         a.node = a.node.clone().with_on_possible_loss(OnPossibleLoss::Refuse);
         a.node.recall(Mark {
@@ -129,7 +129,7 @@ fn a_node_that_is_to_refuse_waits_for_its_operator_before_it_founds_after_a_loss
         });
         let b = member(1, 1);
         a.meet(&b);
-        a.send_hello(&b, Role::Follows(a.node.me().id.clone()), a.invites());
+        a.send_hello(&b, Role::Following(a.node.me().id.clone()), a.invites());
         a.hear(
             &b,
             Msg::Join {
@@ -137,9 +137,9 @@ fn a_node_that_is_to_refuse_waits_for_its_operator_before_it_founds_after_a_loss
                 met: Vec::new(),
             },
         );
-        let refuses = a.node.status(a.now) == Status::Refusing && !a.has_founded();
+        let refuses = a.node.status(a.now) == Status::Refusing && !a.has_bootstrapped();
         a.step(Input::AcceptLoss { token: 1 });
-        assert!(a.has_founded());
+        assert!(a.has_bootstrapped());
         refuses
     });
 }
@@ -152,13 +152,13 @@ fn whoever_follows_a_member_leaves_the_loss_to_it() {
     meet_member(&mut a, &b, 7, 18);
     a.now = a.now + Millis(5_000);
     a.step(Input::Tick);
-    assert_eq!(a.node.facts().role, Role::Follows(b.id));
+    assert_eq!(a.node.facts().role, Role::Following(b.id));
     assert_eq!(a.node.status(a.now), Status::Joining);
 }
 
 /// Of the nodes a, b and c, first c leaves, in a view that is `later` epochs after b's. Then a
 /// crashes. Both restart and follow b. Returns whether b reports a loss.
-fn tells_of_a_loss(later: u64, planted: Planted) -> bool {
+fn reports_a_loss(later: u64, planted: Planted) -> bool {
     let net = Net::cluster(3);
     let mut b = Alone::listed(0, planted);
     (b.node, b.now) = (net.sims[1].node.clone(), Millis(net.now));
@@ -193,16 +193,18 @@ fn tells_of_a_loss(later: u64, planted: Planted) -> bool {
 
 #[test]
 fn a_crash_beside_a_proper_leave_is_the_loss_of_one() {
-    assert!(!tells_of_a_loss(0, Planted::NONE));
+    assert!(!reports_a_loss(0, Planted::NONE));
 }
 
 #[test]
 fn whoever_left_after_a_view_without_this_node_may_have_served_there() {
-    breaks(Defect::PartedBefore, |planted| tells_of_a_loss(1, planted));
+    breaks(Defect::LeftInOtherView, |planted| {
+        reports_a_loss(1, planted)
+    });
 }
 
 #[test]
-fn of_three_one_leaves_and_one_is_killed_at_any_moment_and_nobody_tells_of_a_loss() {
+fn of_three_one_leaves_and_one_is_killed_at_any_moment_and_nobody_reports_a_loss() {
     for gap in [0, 1, 2, 5, 20, 60, 200] {
         let mut net = Net::cluster(3);
         let (for_good, token) = (false, 9);

@@ -1,9 +1,9 @@
 //! Drives the durability rules, and carries out the cold start decisions of `restore.rs`.
 
 use super::Members;
-use crate::protocol::disks::{self, Absence, Ending, Manifest, StoreInfo};
+use crate::protocol::disks::{self, Absence, Manifest, ShutdownMode, StoreInfo};
 use crate::protocol::members::admission::twin_of;
-use crate::protocol::members::interface::{Effect, Wait};
+use crate::protocol::members::interface::{Effect, StoreWait};
 use crate::protocol::members::messages::Role;
 use crate::protocol::members::{outages, restore};
 use crate::protocol::types::{Member, NodeId, NodeName};
@@ -11,16 +11,16 @@ use crate::protocol::view::View;
 
 impl Members {
     /// The nodes that this node waits for because of a store, and why.
-    pub fn waits(&self) -> Vec<(NodeName, Wait)> {
+    pub fn waits(&self) -> Vec<(NodeName, StoreWait)> {
         let (facts, stores) = (&self.facts, self.stores());
         let twins = stores.twins().filter(|_| facts.view.members.len() == 1);
-        let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), Wait::HasSameStore)));
-        if let Role::Follows(leader) = &facts.role {
+        let mut waits = Vec::from_iter(twins.map(|id| (id.name.clone(), StoreWait::HasSameStore)));
+        if let Role::Following(leader) = &facts.role {
             let view = self.hellos.of(leader).and_then(|it| it.view.as_ref());
             let twin = view.and_then(|view| twin_of(&facts.me, view));
             let twin = twin.filter(|twin| facts.links.contains(&twin.id));
             return match twin {
-                Some(twin) => vec![(twin.id.name.clone(), Wait::HasSameStore)],
+                Some(twin) => vec![(twin.id.name.clone(), StoreWait::HasSameStore)],
                 None => waits,
             };
         }
@@ -30,15 +30,19 @@ impl Members {
             let reads =
                 facts.view.waits() && stores.reading().any(|id| id.name == incarnation.name);
             let wait = match why {
-                _ if reads && facts.links.has_name(&incarnation.name) => Wait::Reads,
-                _ if stores.is_foreign(&incarnation.name) => Wait::IsForeign,
-                why => Wait::Absent(why),
+                _ if reads && facts.links.has_name(&incarnation.name) => StoreWait::Reads,
+                _ if stores.is_foreign(&incarnation.name) => StoreWait::IsForeign,
+                why => StoreWait::Absent(why),
             };
             (incarnation.name, wait)
         };
         waits.extend(self.awaited().into_iter().map(wait));
         if waits.is_empty() && facts.view.waits() {
-            waits.extend(stores.reading().map(|id| (id.name.clone(), Wait::Reads)));
+            waits.extend(
+                stores
+                    .reading()
+                    .map(|id| (id.name.clone(), StoreWait::Reads)),
+            );
         }
         waits.sort_by(|a, b| a.0.cmp(&b.0));
         waits.dedup_by(|later, first| later.0 == first.0);
@@ -62,10 +66,10 @@ impl Members {
     pub(super) fn drive_disks(&mut self, out: &mut Vec<Effect>) {
         self.disks.record_losses(self.losses.reports());
         let mut effects = Vec::new();
-        let untold = self
+        let to_notify = self
             .disks
             .drive(self.facts.now, &self.facts.view, &mut effects);
-        for id in untold
+        for id in to_notify
             .iter()
             .filter(|id| self.facts.links.contains(id))
             .collect::<Vec<_>>()
@@ -75,7 +79,7 @@ impl Members {
         self.update_has_records();
         // No farewell is sent in a full shutdown: the others would treat it as a loss, and start
         // moving copies.
-        if effects.contains(&disks::Effect::End(Ending::Together)) {
+        if effects.contains(&disks::Effect::End(ShutdownMode::Together)) {
             self.stopped = true;
             self.serving.stop(out);
         }
@@ -149,7 +153,7 @@ impl Members {
         if view.waits() || outages::is_missed(&view, joiner, shown) {
             return view.waiting();
         }
-        let Some(store) = shown.filter(|it| it.found.has_records) else {
+        let Some(store) = shown.filter(|it| it.summary.has_records) else {
             return view;
         };
         if view.tracks_losses() && store.manifest().is_ahead_of(&view) {
@@ -164,7 +168,7 @@ impl Members {
 
     /// Records in the facts which cluster's records the store has.
     pub(super) fn update_has_records(&mut self) {
-        let found = self.disks.store().map(|store| &store.found);
+        let found = self.disks.store().map(|store| &store.summary);
         let found = found.filter(|found| found.has_records);
         self.facts.has_records_of = found.and_then(|found| Some(found.manifest.mark()?.cluster));
     }
@@ -181,7 +185,7 @@ impl Members {
     /// The known nodes without a link that this node would have to ask before it bootstraps a
     /// cluster.
     fn unmet(&self) -> Vec<NodeId> {
-        if self.facts.role != Role::Looks {
+        if self.facts.role != Role::Looking {
             return Vec::new();
         }
         let bootstrap = self.bootstrap();

@@ -11,10 +11,10 @@ use crate::protocol::members::entry::{self, JOIN_HEARTBEATS};
 use crate::protocol::members::files;
 use crate::protocol::members::greetings::HELLO_HEARTBEATS;
 use crate::protocol::members::interface::{Effect, Failure, Input, Neighbour, answer, refused};
-use crate::protocol::members::leave::Leave;
-use crate::protocol::members::messages::{Msg, Refusal, Role};
+use crate::protocol::members::leave::PendingLeave;
+use crate::protocol::members::messages::{JoinRefusal, Msg, Role};
 use crate::protocol::members::news;
-use crate::protocol::members::outages::{self, Order};
+use crate::protocol::members::outages::{self, LossCommand};
 use crate::protocol::members::sound;
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 
@@ -45,7 +45,7 @@ impl Members {
             return;
         }
         self.drive_eviction(out);
-        self.pinger().tell_unheard(out);
+        self.pinger().report_unheard(out);
         self.drive_leave(out);
         if self.stopped {
             return;
@@ -83,7 +83,7 @@ impl Members {
             Input::AcceptLoss { token } => self.on_accept_loss(token, out),
             Input::Leave { for_good, token } => match self.leave {
                 Some(_) => out.push(answer(token, Err(Failure::NotMember))),
-                None => self.leave = Some(Leave::new(facts.now, for_good, token)),
+                None => self.leave = Some(PendingLeave::new(facts.now, for_good, token)),
             },
             Input::Synced { epoch, complete } => {
                 if epoch == facts.view.epoch && complete {
@@ -163,8 +163,8 @@ impl Members {
                 self.admission
                     .on_join(&self.facts, &self.health, &self.contacts, member, met, out);
             }
-            Msg::Refused(Refusal::NameInUse) => self.on_name_in_use(from, out),
-            Msg::Refused(Refusal::Evicted { known }) => self.on_stale(known, out),
+            Msg::Refused(JoinRefusal::NameInUse) => self.on_name_in_use(from, out),
+            Msg::Refused(JoinRefusal::Evicted { known }) => self.on_stale(known, out),
             Msg::LossAccepted { .. } if self.has_losses_in_view() => {}
             Msg::LossAccepted { epoch } => self.losses.on_accepted(epoch),
             Msg::Farewell {
@@ -192,7 +192,7 @@ impl Members {
             self.tend_links(out);
             self.tend_contacts(out);
             self.end_waits(out);
-            self.repeat_and_give_up(out);
+            self.retransmit_and_time_out(out);
         }
     }
 
@@ -219,7 +219,7 @@ impl Members {
     }
 
     /// Retransmits the messages that may have been lost, and handles timeouts.
-    fn repeat_and_give_up(&mut self, out: &mut Vec<Effect>) {
+    fn retransmit_and_time_out(&mut self, out: &mut Vec<Effect>) {
         let facts = &self.facts;
         while let Some(peer) = self.connects.first_late(facts.now) {
             let unmet = self.admission.unmet_by(facts, &self.health, &peer);
@@ -228,7 +228,7 @@ impl Members {
                 .fail_late(facts.now, &peer, failure, &mut self.contacts, out);
         }
         self.admission.drop_silent(facts);
-        if let Role::Follows(leader) = &facts.role
+        if let Role::Following(leader) = &facts.role
             && self.heartbeat.every(JOIN_HEARTBEATS)
         {
             out.push(entry::join(facts, leader));
@@ -261,7 +261,7 @@ impl Members {
     fn on_link_down(&mut self, peer: &NodeId, refused: bool, out: &mut Vec<Effect>) {
         self.facts.links.remove(peer);
         self.hellos.on_link_down(peer);
-        self.doubts.on_link_down(peer);
+        self.foreign_peers.on_link_down(peer);
         self.contacts.on_link_down(self.facts.now, &peer.name);
         self.entry.on_link_down(&self.facts, peer, refused);
         self.admission.on_link_down(peer);
@@ -309,8 +309,8 @@ impl Members {
             self.restore.accept();
             out.push(answer(token, Ok(())));
         } else if self.has_losses_in_view() {
-            let order = Order::Accept(facts.view.epoch);
-            self.outages.order(facts, order, token, out);
+            let command = LossCommand::Accept(facts.view.epoch);
+            self.outages.command(facts, command, token, out);
         } else {
             self.losses.accept(facts, &self.hellos, token, out);
         }
@@ -337,9 +337,10 @@ impl Members {
                 match absent.is_empty() || self.facts.view.waits() {
                     true => self.forgets.wait_for(&self.facts, members, token, out),
                     // Evictions take priority over the view that carries out this command.
-                    false => self
-                        .outages
-                        .order(&self.facts, Order::Forget(absent), token, out),
+                    false => {
+                        self.outages
+                            .command(&self.facts, LossCommand::Forget(absent), token, out)
+                    }
                 }
             }
             Err(failure) => out.push(answer(token, Err(failure))),

@@ -11,7 +11,7 @@ use crate::protocol::members::foreign::Clusters;
 use crate::protocol::members::forget;
 use crate::protocol::members::greetings;
 use crate::protocol::members::interface::{Effect, Failure};
-use crate::protocol::members::leave::{self, Leave, Prospects};
+use crate::protocol::members::leave::{self, LeaveConditions, PendingLeave};
 use crate::protocol::members::messages::{Hello, Role};
 use crate::protocol::members::sound;
 use crate::protocol::types::{ClusterId, Epoch, Millis, NodeId};
@@ -26,22 +26,22 @@ impl Members {
     pub(super) fn drive_entry(&mut self, out: &mut Vec<Effect>) {
         // A node that seemed foreign may have turned out not to be.
         if self.facts.role != Role::Member || self.bootstrap().is_led_by_me() {
-            for id in self.doubts.doubted().clone() {
-                self.weigh(&id);
+            for id in self.foreign_peers.ids().clone() {
+                self.classify(&id);
             }
         }
         self.follow(out);
-        if let Role::Follows(leader) = &self.facts.role
+        if let Role::Following(leader) = &self.facts.role
             && self.entry.is_hopeless(&self.facts, &self.hellos, leader)
         {
             match self.facts.planted.has(Defect::OldIncarnationLooks) {
-                true => self.facts.role = Role::Looks,
+                true => self.facts.role = Role::Looking,
                 false => self.begin_next_incarnation(0, out),
             }
         }
         let asked = self.bootstrap().to_invite();
         self.bootstrap_state.invite(asked, self.facts.planted);
-        self.found(out);
+        self.try_bootstrap(out);
         self.send_hellos(out);
         self.connects
             .answer_decided(&self.facts, &mut self.contacts, &self.hellos, out);
@@ -58,17 +58,17 @@ impl Members {
         }
         sound::check_hello(&hello)?;
         let view = hello.view.clone();
-        if let Some(founded) = &view
-            && self.clusters().moves_with(from, founded)
+        if let Some(bootstrapped) = &view
+            && self.clusters().moves_with(from, bootstrapped)
         {
-            self.contacts.learn_view(self.facts.now, founded);
+            self.contacts.learn_view(self.facts.now, bootstrapped);
             files::remember(&self.facts, &self.contacts, out);
         }
         let gone = forget::vouched_for(&self.facts, &self.health, &hello);
         let unawaited = hello.unawaited.clone();
         self.hellos.insert(from, hello);
-        self.weigh(from);
-        if !self.doubts.doubted().contains(from) {
+        self.classify(from);
+        if !self.foreign_peers.ids().contains(from) {
             self.restore.forget(unawaited);
             gone.into_iter().for_each(|id| self.mark_dead(id, out));
         }
@@ -135,18 +135,18 @@ impl Members {
         }
         let (facts, refuses) = (&self.facts, self.refuses_loss());
         let joiner = self.admission.next_joiner(facts, &self.health, refuses);
-        let prospects = Prospects {
+        let conditions = LeaveConditions {
             leased_until: self.serving.until(),
             has_joiner: joiner.is_some(),
             expects_others: self.bootstrap_state.is_by_number()
                 || self.bootstrap().to_ask().next().is_some(),
         };
-        if let Some(leave) = self.leave.take_if(|leave| leave.poll(facts, &prospects)) {
+        if let Some(leave) = self.leave.take_if(|leave| leave.poll(facts, &conditions)) {
             self.finish_leave(leave, out);
         }
     }
 
-    pub(super) fn finish_leave(&mut self, leave: Leave, out: &mut Vec<Effect>) {
+    pub(super) fn finish_leave(&mut self, leave: PendingLeave, out: &mut Vec<Effect>) {
         self.forgets.abandon(out);
         self.outages.abandon(out);
         self.connects.abandon(out);
@@ -197,10 +197,10 @@ impl Members {
     }
 
     /// Learns from the hello of `from`, or marks the sender as foreign.
-    fn weigh(&mut self, from: &NodeId) {
+    fn classify(&mut self, from: &NodeId) {
         let (contacts, connects) = (&mut self.contacts, self.connects.waiting());
-        self.doubts
-            .weigh(from, &self.facts, contacts, &self.hellos, connects);
+        self.foreign_peers
+            .classify(from, &self.facts, contacts, &self.hellos, connects);
     }
 
     /// Asks a leader to admit this node, if there is one to follow.
@@ -219,30 +219,31 @@ impl Members {
         files::remember(&self.facts, &self.contacts, out);
         out.push(entry::join(&self.facts, &leader));
         self.losses.on_follow();
-        self.facts.role = Role::Follows(leader);
+        self.facts.role = Role::Following(leader);
     }
 
     /// Bootstraps a cluster if all known nodes follow this node.
-    fn found(&mut self, out: &mut Vec<Effect>) {
+    fn try_bootstrap(&mut self, out: &mut Vec<Effect>) {
         let (facts, bootstrap) = (&self.facts, self.bootstrap());
-        let ready = facts.role == Role::Looks && bootstrap.follows() && bootstrap.has_listened();
+        let ready =
+            facts.role == Role::Looking && bootstrap.all_follow() && bootstrap.has_listened();
         if !ready || !self.admission.has_admissible(facts, &self.health) {
             return;
         }
         let latest = entry::former_cluster(facts, &self.contacts, &self.hellos);
         let former = latest.map(|latest| latest.epoch);
         let has_stores = latest.is_some_and(|it| !self.stores().plan_for(it.cluster).is_empty());
-        if !has_stores && self.losses.refuse_founding(facts, former) {
+        if !has_stores && self.losses.refuse_bootstrap(facts, former) {
             return;
         }
-        let view = entry::founding_view(facts, latest, &mut self.dice);
+        let view = entry::bootstrap_view(facts, latest, &mut self.rng);
         self.facts.role = Role::Member;
         if has_stores {
             self.facts.view = view.waiting();
             self.install_disks(out);
         } else {
             self.facts.view = view;
-            out.push(Effect::Founded { former });
+            out.push(Effect::Bootstrapped { former });
         }
     }
 
@@ -264,7 +265,7 @@ impl Members {
             joined: old.joined,
             has_records_of: old.has_records_of,
             planted: old.planted,
-            ..Facts::new(me, ClusterId(self.dice.next_u64()), old.config.started())
+            ..Facts::new(me, ClusterId(self.rng.next_u64()), old.config.started())
         };
         // Only the fields named here outlive an incarnation.
         *self = Self {
@@ -276,7 +277,7 @@ impl Members {
             connects: std::mem::take(&mut self.connects),
             disks,
             restore: std::mem::take(&mut self.restore),
-            ..Self::alone(facts, self.dice.next_seed())
+            ..Self::alone(facts, self.rng.next_seed())
         };
         out.push(Effect::Rejoin(self.facts.me.clone()));
         files::remember(&self.facts, &self.contacts, out);

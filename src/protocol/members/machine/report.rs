@@ -1,10 +1,10 @@
 //! The driver's read-only queries of the state machine.
 
 use super::Members;
-use crate::protocol::disks::{self, Standing};
+use crate::protocol::disks::{self, DiskStatus};
 use crate::protocol::members::interface::Status;
 use crate::protocol::members::messages::Role;
-use crate::protocol::outage::Loss;
+use crate::protocol::outage::ReportedLoss;
 use crate::protocol::types::{Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -29,7 +29,7 @@ impl Members {
     pub fn pace(&self) -> Millis {
         let heartbeat = self.facts.timings().heartbeat.0;
         let pace = Millis(heartbeat / if self.is_idle() { 1 } else { 4 }).max(Millis(1));
-        self.disks.store().map_or(pace, |_| pace.min(disks::PACE))
+        self.disks.store().map_or(pace, |_| pace.min(disks::TICK))
     }
 
     /// What this node is doing.
@@ -37,11 +37,11 @@ impl Members {
         let alone = self.facts.view.members.len() == 1;
         let looks = self.facts.role != Role::Member;
         let leader_refuses = || match &self.facts.role {
-            Role::Follows(leader) => {
+            Role::Following(leader) => {
                 let hello = self.hellos.of(leader);
                 hello.is_some_and(|hello| hello.refuses.is_some())
             }
-            Role::Looks | Role::Member => false,
+            Role::Looking | Role::Member => false,
         };
         if self.stopped || self.leave.is_some() {
             Status::Leaving
@@ -49,7 +49,7 @@ impl Members {
             Status::Refusing
         } else if self.facts.view.waits()
             || looks
-                && (self.facts.role != Role::Looks
+                && (self.facts.role != Role::Looking
                     || self.bootstrap().to_ask().next().is_some()
                     || self.bootstrap().too_few() > 0
                     || !self.waits().is_empty())
@@ -94,9 +94,9 @@ impl Members {
     }
 
     /// The checkpoint progress of each member. Empty if no member has a store.
-    pub fn standings(&self, now: Millis) -> Vec<Standing> {
+    pub fn standings(&self, now: Millis) -> Vec<DiskStatus> {
         self.disks
-            .standings(now, &self.facts.me.id, self.facts.view.epoch)
+            .disk_statuses(now, &self.facts.me.id, self.facts.view.epoch)
     }
 
     /// The nodes that do not answer.
@@ -113,7 +113,7 @@ impl Members {
 
     /// The losses reported so far, oldest first: the epoch in which each was detected, and the
     /// nodes that had vanished.
-    pub fn possible_loss(&self) -> &[Loss] {
+    pub fn possible_loss(&self) -> &[ReportedLoss] {
         self.losses.reports()
     }
 
@@ -127,7 +127,7 @@ impl Members {
         self.facts.role == Role::Member
             && self.leave.is_none()
             && !self.vote.is_waiting()
-            && !self.turn.is_wishing()
+            && !self.turn.wants_change()
             && self.health.is_all_healthy(&self.facts)
     }
 }

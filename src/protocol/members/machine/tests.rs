@@ -1,6 +1,6 @@
 //! Tests all rules together, and exposes each rule's state to its tests.
 
-use super::{Admission, Contacts, Entry, Facts, Losses, Vote};
+use super::{Admission, Contacts, Facts, JoinState, Losses, Vote};
 use crate::protocol::members::tests::*;
 
 impl Members {
@@ -24,7 +24,7 @@ impl Members {
         &mut self.facts
     }
 
-    pub(in crate::protocol::members) fn entry_mut(&mut self) -> &mut Entry {
+    pub(in crate::protocol::members) fn entry_mut(&mut self) -> &mut JoinState {
         &mut self.entry
     }
 
@@ -45,7 +45,7 @@ impl Members {
     pub(in crate::protocol::members) fn recall(&mut self, mark: Mark) {
         let (latest, known) = (Some(mark), Vec::new());
         self.contacts
-            .recall(self.facts.now, &Memory { latest, known });
+            .recall(self.facts.now, &MembershipRecord { latest, known });
     }
 }
 
@@ -53,7 +53,7 @@ impl Members {
 fn loss_and_reordering_delay_but_do_not_confuse() {
     for seed in 0..12 {
         let mut net = Net::cluster(5);
-        net.dice = seed;
+        net.rng = seed;
         net.loss_percent = 20;
         let gone = usize::try_from(seed % 5).expect("small");
         net.power_off(gone);

@@ -9,8 +9,8 @@ use crate::protocol::members::dead::DEAD_MAX;
 use crate::protocol::members::files;
 use crate::protocol::members::interface::Effect;
 use crate::protocol::members::leave;
-use crate::protocol::members::loss::Toll;
-use crate::protocol::members::news::{self, Outvoted, Verdict};
+use crate::protocol::members::loss::ViewTransition;
+use crate::protocol::members::news::{self, GossipAction, Outvoted};
 use crate::protocol::members::sound;
 use crate::protocol::members::vote::{Vote, Voter};
 use crate::protocol::members::wish::{self, DesiredView, Needs, ViewPlanner};
@@ -20,10 +20,10 @@ use crate::protocol::view::View;
 impl Members {
     /// Proposes the desired view when it is this node's turn, and retries a proposal in progress.
     pub(super) fn drive_proposal(&mut self, out: &mut Vec<Effect>) {
-        if self.disks.stops_all() {
+        if self.disks.is_full_shutdown() {
             return;
         }
-        let restored = self.restore.next_view(self.stores(), self.dice.seed());
+        let restored = self.restore.next_view(self.stores(), self.rng.seed());
         let (facts, health) = (&self.facts, &self.health);
         let joiner = self
             .admission
@@ -40,17 +40,17 @@ impl Members {
         let recovered = self
             .outages
             .next_view(facts, self.restore.limits(), is_durable);
-        let all_follow = self.bootstrap().follows();
+        let all_follow = self.bootstrap().all_follow();
         self.vote.let_survivors_decide(all_follow);
         let agreement = self.vote.agreement();
         let needs = Needs {
             joiner,
             restored,
             recovered,
-            is_ordered: self.outages.has_orders(),
+            is_commanded: self.outages.has_commands(),
             leaves: self.leave.is_some() && leave::wants_mark(facts),
             has_voted: agreement.voted(),
-            after_loss: all_follow.then(|| wish::epoch_after_loss(facts, &self.hellos, &self.dice)),
+            after_loss: all_follow.then(|| wish::epoch_after_loss(facts, &self.hellos, &self.rng)),
         };
         let desired = self.planner.choose(facts, health, &needs).map(|desired| {
             let mut view = self
@@ -70,7 +70,7 @@ impl Members {
         });
         if let Some(next) = self
             .turn
-            .next_move(facts, agreement, desired, &mut self.dice)
+            .next_move(facts, agreement, desired, &mut self.rng)
         {
             self.with_voter(out, |voter| voter.make(next));
         }
@@ -111,11 +111,11 @@ impl Members {
         out: &mut Vec<Effect>,
     ) -> Result<(), String> {
         match news::judge(&self.facts, &view, asked)? {
-            Verdict::Ignore => {}
-            Verdict::Correct => out.push(self.facts.view_is(from, Epoch(0))),
-            Verdict::AskBack => out.push(self.facts.view_wanted(from)),
-            Verdict::Install => self.install(view, out),
-            Verdict::Evicted => self.on_evicted(&view, out),
+            GossipAction::Ignore => {}
+            GossipAction::Correct => out.push(self.facts.view_is(from, Epoch(0))),
+            GossipAction::AskBack => out.push(self.facts.view_wanted(from)),
+            GossipAction::Install => self.install(view, out),
+            GossipAction::Evicted => self.on_evicted(&view, out),
         }
         Ok(())
     }
@@ -157,8 +157,8 @@ impl Members {
     /// Installs `view` in the facts, in each rule, and in the driver.
     fn install(&mut self, view: View, out: &mut Vec<Effect>) {
         // These steps compare the old view with the new one.
-        let same_line = view.cluster == self.facts.view.cluster;
-        let toll = self.losses.toll_of(&self.facts, &self.health, &view);
+        let same_cluster = view.cluster == self.facts.view.cluster;
+        let transition = self.losses.transition_to(&self.facts, &self.health, &view);
         self.contacts.learn_view(self.facts.now, &view);
         for (id, may_come_back) in self.losses.departures(&self.facts.view, &view) {
             self.contacts.end_membership(id);
@@ -167,15 +167,15 @@ impl Members {
             }
         }
 
-        self.facts.install(view, same_line);
+        self.facts.install(view, same_cluster);
         let facts = &self.facts;
-        if !same_line {
+        if !same_cluster {
             // Lease promises from another cluster do not apply here.
             self.lease = Lease::new(facts.me.id.clone());
             self.lease.plant(facts.planted);
         }
         self.lease.install(facts.now, &facts.view);
-        self.health.install(facts, same_line);
+        self.health.install(facts, same_cluster);
         self.heartbeat.install();
         self.hellos.hear_all(facts.now);
         self.planner = ViewPlanner::default();
@@ -186,7 +186,7 @@ impl Members {
         // Persist before anything is sent: this node's next process must know the members of this
         // view.
         files::remember(facts, &self.contacts, out);
-        if let (Toll::Restored(_), Some(store)) = (&toll, self.disks.store())
+        if let (ViewTransition::Restored(_), Some(store)) = (&transition, self.disks.store())
             && store.manifest().is_of(facts.view.cluster)
             && !facts.view.tracks_losses()
         {
@@ -195,7 +195,7 @@ impl Members {
         self.install_disks(out);
         let facts = &self.facts;
         out.push(Effect::Install(facts.view.clone()));
-        self.losses.install(facts, toll, out);
+        self.losses.install(facts, transition, out);
         self.outages.install(facts, out);
         self.forgets.answer_decided(&facts.view, out);
         self.admission.install(facts, out);

@@ -1,6 +1,6 @@
 //! Tests how members with stores open and end an outage. Of five members, d and e go missing.
 
-use crate::protocol::disks::{self, Found, Manifest, StoreInfo};
+use crate::protocol::disks::{self, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::members::tests::*;
 use crate::protocol::types::StoreId;
 
@@ -13,7 +13,7 @@ const E: usize = 4;
 /// Nodes whose stores contain only their manifests.
 struct Cluster {
     net: Net,
-    stores: [Found; 5],
+    stores: [StoreSummary; 5],
     /// The node whose disk hangs.
     hung: Option<usize>,
 }
@@ -67,7 +67,7 @@ impl Cluster {
         *node = node
             .clone()
             .with_store(store_info)
-            .with_patience(Millis(MINUTE));
+            .with_store_timeout(Millis(MINUTE));
     }
 
     fn join(&mut self, place: usize) {
@@ -196,7 +196,7 @@ fn no_outage_opens_while_an_earlier_member_may_have_the_only_durable_copy() {
     manifest.enter(&all);
     manifest.enter(&four);
     assert_eq!(open(&manifest), None);
-    manifest.settle();
+    manifest.advance_base();
     assert!(open(&manifest).is_some());
 }
 

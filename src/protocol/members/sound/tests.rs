@@ -41,8 +41,8 @@ fn nonsense_from_peers_changes_nothing() {
                 member: member(2, 9),
                 met: Vec::new(),
             },
-            Msg::Refused(Refusal::Evicted { known: u64::MAX }),
-            Msg::Refused(Refusal::NameInUse),
+            Msg::Refused(JoinRefusal::Evicted { known: u64::MAX }),
+            Msg::Refused(JoinRefusal::NameInUse),
         ] {
             net.input(
                 0,
@@ -68,7 +68,7 @@ fn refuses(node: &Members, msg: Msg, reason: &str) {
 }
 
 #[test]
-fn a_refused_view_is_told_with_what_is_wrong_and_what_was_expected() {
+fn a_refused_view_is_reported_with_what_is_wrong_and_what_was_expected() {
     let node = &Net::cluster(2).sims[0].node;
     let spoilt = |spoil: fn(&mut View), what: &str| {
         let mut view = node.view().clone();
@@ -126,7 +126,7 @@ fn a_refused_proposal_hello_or_join_is_reported_with_what_arrived_and_what_was_e
     let hello = Hello {
         serial: 99,
         known: vec![member(2, 1); 2_049],
-        ..said(Role::Looks)
+        ..empty_hello(Role::Looking)
     };
     let reason = "a greeting has 2049 known nodes; expected at most 2048";
     refuses(node, Msg::Hello(Box::new(hello)), reason);

@@ -3,7 +3,7 @@
 use crate::protocol::members::tests::*;
 
 /// The config with which an operator restarts the nodes.
-const OTHERS: ClusterConfig = ClusterConfig {
+const NEW_CONFIG: ClusterConfig = ClusterConfig {
     lease: Millis(2_000),
     promise: Millis(2_500),
     backups: 2,
@@ -45,10 +45,10 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
     let mut net = Net::cluster(3);
     for place in 0..3 {
         assert_eq!(net.in_force(), [CONFIG; 3], "{place} were restarted");
-        net.restart_with(place, OTHERS, Planted::NONE);
+        net.restart_with(place, NEW_CONFIG, Planted::NONE);
     }
     net.until(1_000, "the last one brings them", |net| {
-        net.in_force() == [OTHERS; 3]
+        net.in_force() == [NEW_CONFIG; 3]
     });
     assert_eq!(net.losses, []);
     for sim in &net.sims {
@@ -59,7 +59,7 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
                 node.facts().config.backups,
                 node.facts().config.timings.lease
             ),
-            (2, OTHERS.lease)
+            (2, NEW_CONFIG.lease)
         );
     }
 }
@@ -67,7 +67,7 @@ fn the_cluster_takes_other_settings_over_when_all_members_have_them() {
 #[test]
 fn members_that_differ_for_good_keep_to_the_settings_in_force() {
     let mut net = Net::cluster(3);
-    net.restart_with(0, OTHERS, Planted::NONE);
+    net.restart_with(0, NEW_CONFIG, Planted::NONE);
     let refuses =
         |net: &Net| net.sims[0].node.facts().config.on_possible_loss == OnPossibleLoss::Refuse;
     assert!(!refuses(&net));
@@ -81,7 +81,7 @@ fn members_that_differ_for_good_keep_to_the_settings_in_force() {
 fn a_node_that_keeps_to_its_own_settings_answers_nobody_where_the_others_do() {
     let after_a_loss = |planted: Planted| {
         let mut net = Net::cluster(4);
-        net.restart_with(0, OTHERS, planted);
+        net.restart_with(0, NEW_CONFIG, planted);
         // Two nodes vanish at once, and return without their copies.
         [2, 3].iter().for_each(|place| net.kill(*place));
         for place in [2, 3] {
@@ -104,7 +104,7 @@ fn a_node_that_keeps_to_its_own_settings_answers_nobody_where_the_others_do() {
 fn a_backup_counts_when_it_is_in_place() {
     let mut net = Net::cluster(3);
     for place in 0..2 {
-        net.restart_with(place, OTHERS, Planted::NONE);
+        net.restart_with(place, NEW_CONFIG, Planted::NONE);
     }
     net.sync = false;
     net.kill(2);
@@ -112,7 +112,7 @@ fn a_backup_counts_when_it_is_in_place() {
     assert_eq!(net.sims[0].node.facts().config.backups, 1);
     net.sync = true;
     net.until(1_000, "all have the same", |net| {
-        net.in_force()[0] == OTHERS
+        net.in_force()[0] == NEW_CONFIG
     });
     net.until(1_000, "and the copies are there", |net| {
         net.sims[0].node.facts().config.backups == 2

@@ -63,12 +63,12 @@ impl Alone {
     /// A peer connects, and looks for a cluster.
     pub(crate) fn meet(&mut self, peer: &Member) {
         self.step(Input::LinkUp(peer.clone()));
-        self.send_hello(peer, Role::Looks, 0);
+        self.send_hello(peer, Role::Looking, 0);
     }
 
     pub(crate) fn follow(&mut self, peer: &Member) {
         let (me, seen) = (self.node.me().id.clone(), self.invites());
-        self.send_hello(peer, Role::Follows(me), seen);
+        self.send_hello(peer, Role::Following(me), seen);
         let member = peer.clone();
         self.hear(
             peer,
@@ -83,13 +83,13 @@ impl Alone {
         self.node.own_hello().invites
     }
 
-    pub(crate) fn has_founded(&self) -> bool {
+    pub(crate) fn has_bootstrapped(&self) -> bool {
         self.node.facts().role == Role::Member
     }
 }
 
 /// The hello of a node that knows no other node.
-pub(crate) fn said(role: Role) -> Hello {
+pub(crate) fn empty_hello(role: Role) -> Hello {
     Hello {
         store: None,
         unawaited: Vec::new(),
@@ -130,7 +130,7 @@ pub(crate) fn meet_member_of(a: &mut Alone, peer: &Member, view: View) {
     a.step(Input::LinkUp(peer.clone()));
     let hello = Hello {
         view: Some(view),
-        ..said(Role::Member)
+        ..empty_hello(Role::Member)
     };
     a.hear(peer, Msg::Hello(Box::new(hello)));
 }

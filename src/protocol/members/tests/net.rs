@@ -24,7 +24,7 @@ pub(crate) struct Sim {
     pub(crate) stopped: bool,
     pub(crate) installed: Vec<View>,
     /// The membership record that the node has persisted.
-    pub(crate) memory: Memory,
+    pub(crate) memory: MembershipRecord,
     /// The node's pending disk effects. A test with disks carries them out.
     pub(crate) disk_orders: VecDeque<disks::Effect>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Net {
     pub(crate) undialled: BTreeSet<(usize, usize)>,
     /// The percentage of messages that are lost.
     pub(crate) loss_percent: u64,
-    pub(crate) dice: u64,
+    pub(crate) rng: u64,
     pub(crate) sync: bool,
     pub(crate) flights: BTreeMap<(u64, u64), (NodeId, NodeId, Msg)>,
     pub(crate) sent: u64,
@@ -71,7 +71,7 @@ impl Net {
             partitions: BTreeSet::new(),
             undialled: BTreeSet::new(),
             loss_percent: 0,
-            dice: 7,
+            rng: 7,
             sync: true,
             flights: BTreeMap::new(),
             sent: 0,
@@ -108,7 +108,7 @@ impl Net {
             running: true,
             stopped: false,
             installed: Vec::new(),
-            memory: Memory::default(),
+            memory: MembershipRecord::default(),
             disk_orders: VecDeque::new(),
         }
     }
@@ -176,16 +176,16 @@ impl Net {
         let me = self.sims[place].node.me().id.clone();
         match effect {
             Effect::Send { to, msg } => {
-                self.dice = self
-                    .dice
+                self.rng = self
+                    .rng
                     .wrapping_mul(6_364_136_223_846_793_005)
                     .wrapping_add(1_442_695_040_888_963_407);
-                if (self.dice >> 33) % 100 >= self.loss_percent {
+                if (self.rng >> 33) % 100 >= self.loss_percent {
                     self.sent += 1;
                     let late = if self.loss_percent == 0 {
                         0
                     } else {
-                        (self.dice >> 40) % 20
+                        (self.rng >> 40) % 20
                     };
                     self.flights
                         .insert((self.now + 2 + late, self.sent), (me, to, msg));
@@ -199,7 +199,7 @@ impl Net {
                 assert_eq!(*known, view, "V1: two views of one epoch");
                 self.sims[place].installed.push(view);
             }
-            Effect::Lease { until: _ } | Effect::Founded { .. } => {}
+            Effect::Lease { until: _ } | Effect::Bootstrapped { .. } => {}
             Effect::Disk(order) => self.sims[place].disk_orders.push_back(order),
             Effect::Remember(memory) => self.sims[place].memory = memory,
             Effect::Dial { name: _, addr } => {
@@ -428,7 +428,7 @@ impl Net {
 impl Sim {
     /// Gives the node a list of the first `n` nodes.
     pub(crate) fn list(&mut self, n: usize) {
-        let memory = Memory {
+        let memory = MembershipRecord {
             latest: None,
             known: (0..n).map(|place| member(place, 0)).collect(),
         };
@@ -452,10 +452,10 @@ impl Net {
     }
 
     pub(crate) fn draw(&mut self, below: usize) -> usize {
-        self.dice = self
-            .dice
+        self.rng = self
+            .rng
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
-        (self.dice >> 33) as usize % below
+        (self.rng >> 33) as usize % below
     }
 }

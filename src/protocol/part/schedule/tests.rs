@@ -2,12 +2,12 @@ use super::*;
 
 /// Sets a timer at time 0.
 fn set(name: &str, due: u64, every: u64) -> TimerChange {
-    TimerChange::Set(Timer {
+    TimerChange::Set(StoredTimer {
         name: name.into(),
         due,
         after: due,
         every,
-        ..Timer::default()
+        ..StoredTimer::default()
     })
 }
 
@@ -46,7 +46,7 @@ fn a_second_request_for_one_timer_fires_no_other() {
     assert!(before.fired_by(10, 500).is_some());
     let after = fire(&before, TimerOutcome::Handled, 500);
     assert_eq!(after.fired_by(10, 500), None);
-    assert_eq!(after.fired_by(11, 500).map(Timer::time), Some(10));
+    assert_eq!(after.fired_by(11, 500).map(StoredTimer::time), Some(10));
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn an_unfinished_round_is_retried_until_the_next_one_is_near() {
 }
 
 #[test]
-fn a_deadly_timer_ends_and_those_behind_it_are_not_suspected() {
+fn a_poison_timer_ends_and_those_behind_it_are_not_blamed() {
     let before = schedule([set("a", 10, 10), set("b", 20, 0), set("c", 9_000, 0)], 0);
     let after = fire(&before, TimerOutcome::Quarantined, 5_000);
     assert_eq!(dues(&after), [("b", 20), ("c", 9_000)]);

@@ -4,12 +4,12 @@ use crate::protocol::part::Input;
 use crate::protocol::types::{Epoch, NodeId};
 
 use super::super::faults::Fault;
-use super::super::port::Place;
-use super::{Driver, Event};
+use super::super::port::ServerOnNode;
+use super::{DriverEvent, SimDriver};
 
-impl Driver {
-    pub(super) fn strike(&mut self, fault: Fault, place: &Place) {
-        let (server, gen_) = (self.story.name(&place.1), self.servers.generation(place));
+impl SimDriver {
+    pub(super) fn strike(&mut self, fault: Fault, place: &ServerOnNode) {
+        let (server, gen_) = (self.trace.name(&place.1), self.servers.generation(place));
         let node = if fault == Fault::LoseAnyNode {
             self.nodes.any()
         } else {
@@ -17,7 +17,7 @@ impl Driver {
         };
         match (fault, gen_) {
             (Fault::LoseNode | Fault::LoseAnyNode, _) if self.may_lose(&node) => {
-                self.story.mark(format!(
+                self.trace.mark(format!(
                     "{} is lost, with all that has no backup yet",
                     node.name
                 ));
@@ -25,7 +25,7 @@ impl Driver {
                 self.take_notices();
             }
             (Fault::Partition, _) if self.may_lose(&node) => {
-                self.story.mark(format!(
+                self.trace.mark(format!(
                     "{} is partitioned, with all that has no backup yet",
                     node.name
                 ));
@@ -35,12 +35,12 @@ impl Driver {
             (Fault::Passivate, Some(gen_)) => {
                 self.passivate(place, gen_);
                 if self.servers.generation(place).is_none() {
-                    self.story.mark(format!("{server} is passivated"));
+                    self.trace.mark(format!("{server} is passivated"));
                 }
             }
             // This also replaces a node loss that the cluster could not tolerate now.
             (_, Some(_)) => {
-                self.story.mark(format!(
+                self.trace.mark(format!(
                     "{server} on {} is killed, and restarts",
                     place.0.name
                 ));
@@ -59,25 +59,41 @@ impl Driver {
             && is_new(self.next_timer_ms())
     }
 
-    pub(super) fn crash(&mut self, place @ (node, key): &Place) {
+    pub(super) fn crash(&mut self, place @ (node, key): &ServerOnNode) {
         let Some(gen_) = self.servers.generation(place) else {
             return;
         };
-        if let Some(words) = self.servers.last_words(place) {
+        if let Some(snapshot) = self.servers.final_snapshot(place) {
             let key = key.clone();
-            self.step(node, Input::LastWords { key, gen_, words });
+            self.step(
+                node,
+                Input::FinalSnapshot {
+                    key,
+                    gen_,
+                    snapshot,
+                },
+            );
         }
         self.servers.stop(place);
         let (key, again) = (key.clone(), true);
         self.step(node, Input::Exited { key, gen_, again });
-        self.events
-            .add(self.port.later(0..5), Event::Restart(place.clone(), gen_));
+        self.events.add(
+            self.port.later(0..5),
+            DriverEvent::Restart(place.clone(), gen_),
+        );
     }
 
-    pub(super) fn passivate(&mut self, place: &Place, gen_: Epoch) {
+    pub(super) fn passivate(&mut self, place: &ServerOnNode, gen_: Epoch) {
         if !self.servers.is_busy(place) {
-            let (key, words) = (place.1.clone(), self.servers.last_words(place));
-            self.step(&place.0, Input::Passivate { key, gen_, words });
+            let (key, snapshot) = (place.1.clone(), self.servers.final_snapshot(place));
+            self.step(
+                &place.0,
+                Input::Passivate {
+                    key,
+                    gen_,
+                    snapshot,
+                },
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Effect, Input, Progress};
+use crate::protocol::engine::{BarrierProgress, Effect, Input};
 use crate::protocol::types::Epoch;
 
 #[test]
@@ -24,7 +24,7 @@ fn a_keeper_that_stays_need_not_acknowledge_again() {
     shard.acked("b@h", 1);
     let effects = shard.step(Input::Install(view(2, &["a@h", "b@h"])));
     assert_eq!(puts(&effects), Vec::<&str>::new());
-    assert!(has_progress(&effects, Progress::Sent));
+    assert!(has_progress(&effects, BarrierProgress::Sent));
 }
 
 #[test]
@@ -108,5 +108,5 @@ fn a_passivated_actor_is_sent_again_only_if_the_members_change() {
     );
     assert_eq!(copies(same, Planted::NONE), 0);
     assert_eq!(copies(more, Planted::NONE), 1);
-    assert_eq!(copies(more, Defect::RestedKept.into()), 0);
+    assert_eq!(copies(more, Defect::PassivatedKept.into()), 0);
 }

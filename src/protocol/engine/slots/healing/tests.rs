@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::{LISTED_MAX, RESENT_AT_A_TICK, TRICKLE_BYTES, WALK_TICKS};
 use crate::protocol::engine::tests::*;
-use crate::protocol::engine::{Effect, Input, Msg, Progress, Room};
+use crate::protocol::engine::{BarrierProgress, Effect, Input, Msg, Room};
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{Epoch, Key, Kind};
+use crate::protocol::types::{ActorKind, Epoch, Key};
 
 #[test]
 fn what_is_not_in_place_is_sent_again_a_bounded_number_at_a_time() {
@@ -48,7 +48,7 @@ fn a_record_without_an_owner_goes_where_such_records_live() {
     let effects = shard.step(Input::Install(view(2, &["b@h", "c@h"])));
     let hold = shard.hold(1, 1, "1");
     assert_eq!(shard.copies_to("c@h", &effects), [hold]);
-    assert!(!has_progress(&effects, Progress::Sent));
+    assert!(!has_progress(&effects, BarrierProgress::Sent));
     let effects = shard.hear(
         "c@h",
         Msg::HoldAck {
@@ -57,7 +57,7 @@ fn a_record_without_an_owner_goes_where_such_records_live() {
             ver: 1,
         },
     );
-    assert!(has_progress(&effects, Progress::Sent));
+    assert!(has_progress(&effects, BarrierProgress::Sent));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn a_copy_that_comes_during_the_barrier_is_passed_on_until_it_is_acknowledged() 
     shard.step(Input::Install(view(2, &names[1..])));
     let placement = Placement::of(&view(2, &names[1..]));
     let has_order = |key: &Key| placement.ranked(key).eq(&[id("b@h"), id("c@h"), id("d@h")]);
-    let others = (0..).map(|n| Key::new(Kind(2), format!("other{n}")));
+    let others = (0..).map(|n| Key::new(ActorKind(2), format!("other{n}")));
     shard.key = others.into_iter().find(has_order).expect("some key");
     let hold = shard.hold(1, 1, "1");
     let effects = shard.hear("d@h", hold.clone());
@@ -114,7 +114,7 @@ fn a_member_without_room_gets_a_trickle_and_then_all_copies_even_those_that_no_l
         LISTED_MAX + 100,
     );
     for n in 0..all {
-        shard.key = Key::new(Kind(1), n.to_string());
+        shard.key = Key::new(ActorKind(1), n.to_string());
         let hold = shard.hold(1, 1, "1");
         shard
             .engine

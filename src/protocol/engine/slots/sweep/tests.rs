@@ -3,7 +3,7 @@
 use crate::protocol::engine::Input;
 use crate::protocol::engine::tests::*;
 use crate::protocol::placement::Placement;
-use crate::protocol::types::{Key, Kind};
+use crate::protocol::types::{ActorKind, Key};
 
 /// A keeper whose sweep never visits a key by itself.
 fn keeper_of(keys: usize) -> Fixture {
@@ -75,7 +75,7 @@ fn who_leaves_hands_everything_over_at_once() {
     let names = ["a@h", "b@h", "c@h"];
     let mut shard = Fixture::of("a@h");
     let placement = Placement::of(&view(1, &names));
-    let mine = (0..).map(|n| Key::new(Kind(1), format!("mine{n}")));
+    let mine = (0..).map(|n| Key::new(ActorKind(1), format!("mine{n}")));
     let mine = mine.filter(|key| placement.ranked(key).eq(&names.map(id)));
     for key in mine.take(3) {
         shard.key = key;
@@ -157,12 +157,12 @@ fn slots_that_move_meanwhile_are_looked_at() {
         shard.step(Input::Install(view(2, &["b@h", "c@h"])));
         shard.engine.sweep_at_once(swept);
         shard.step(Input::Repair);
-        let moves = shard.engine.slots().unswept().moves();
+        let rehashes = shard.engine.slots().unswept().rehashes();
         for n in 0..100 {
-            shard.key = Key::new(Kind(3), format!("new{n}"));
+            shard.key = Key::new(ActorKind(3), format!("new{n}"));
             shard.put("c@h", 2, 1, "1");
         }
-        assert_ne!(shard.engine.slots().unswept().moves(), moves);
+        assert_ne!(shard.engine.slots().unswept().rehashes(), rehashes);
         while shard.engine.is_repairing() {
             shard.step(Input::Repair);
         }
