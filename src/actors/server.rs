@@ -642,5 +642,4 @@ fn report(this_node: &ThisNode, crash: &Crash) {
 }
 
 #[cfg(test)]
-#[path = "server_tests.rs"]
 mod tests;

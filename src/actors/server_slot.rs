@@ -449,5 +449,4 @@ impl Actor for ServerActor {
 }
 
 #[cfg(test)]
-#[path = "server_slot_tests.rs"]
 mod tests;

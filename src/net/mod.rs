@@ -382,11 +382,4 @@ pub(crate) async fn until(what: &str, mut reached: impl FnMut() -> bool) {
 }
 
 #[cfg(test)]
-#[path = "ask_tests.rs"]
-mod ask_tests;
-#[cfg(test)]
-#[path = "hostile_tests.rs"]
-mod hostile_tests;
-#[cfg(test)]
-#[path = "links_tests.rs"]
-mod links_tests;
+mod tests;

@@ -81,4 +81,103 @@ pub(super) fn give_up(
 }
 
 #[cfg(test)]
-mod tests;
+mod tests {
+    //! Tests what happens to requests when their node leaves.
+
+    use crate::protocol::blob::Blob;
+    use crate::protocol::engine::tests::*;
+    use crate::protocol::engine::{CallAnswer, Input, Msg, Request};
+    use crate::protocol::types::Epoch;
+
+    #[test]
+    fn what_a_leaver_applied_without_an_id_is_unknown() {
+        let mut shard = Fixture::of("a@h");
+        shard.ask(
+            1,
+            Request {
+                id: None,
+                payload: Blob::EMPTY,
+                again: false,
+                once: false,
+                ..Request::default()
+            },
+        );
+        shard.ran("one", Some("1"));
+        let effects = shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
+        assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
+    }
+
+    #[test]
+    fn a_node_that_quiesces_refuses_its_clients_and_becomes_quiet() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        assert_eq!(shard.step(Input::Quiesce), []);
+        assert_eq!(
+            answers(&shard.ask(2, request(2))),
+            [(2, CallAnswer::Leaving)]
+        );
+        assert!(!shard.engine.is_quiet());
+        let effects = shard.acked("b@h", 1);
+        assert_eq!(answers(&effects), [reply(1, "one")]);
+        assert!(shard.engine.is_quiet());
+        assert_eq!(shard.step(Input::Tick), []);
+    }
+
+    #[test]
+    fn a_node_that_quiesces_lets_its_peers_wait_for_the_next_view() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.step(Input::Quiesce);
+        let forward = shard.forward(5, request(5));
+        assert_eq!(runs(&shard.hear("c@h", forward)), 0);
+        shard.acked("b@h", 1);
+        assert!(shard.engine.is_quiet());
+    }
+
+    #[test]
+    fn a_node_that_quiesces_does_not_claim_what_it_owns() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let grant = Msg::Grant {
+            key: shard.key.clone(),
+            gen_: Epoch(1),
+            ver: 7,
+            data: data("7"),
+            passivations: 0,
+        };
+        shard.hear("a@h", grant);
+        shard.step(Input::Quiesce);
+        let forward = shard.forward(5, request(5));
+        shard.hear("b@h", forward);
+        // The home does not know yet that this node owns the key, and would answer a claim with a new
+        // grant.
+        let effects = shard.step(Input::Linked);
+        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
+        assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
+    }
+
+    #[test]
+    fn a_leaver_that_is_granted_a_key_lets_the_requests_of_peers_wait() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let forward = shard.forward(5, request(5));
+        shard.hear("b@h", forward);
+        shard.step(Input::Quiesce);
+        assert_eq!(runs(&shard.granted(0, "", 0)), 1);
+        shard.ran("one", Some("1"));
+        shard.acked("a@h", 1);
+        assert!(shard.engine.is_quiet());
+        shard.engine.audit().expect("the audit passes");
+    }
+
+    #[test]
+    fn what_a_leaver_has_not_answered_is_not_lost() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(2));
+        shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
+        let mut answers = answers(&shard.step(Input::Refuse));
+        answers.sort();
+        assert_eq!(
+            answers,
+            [(1, CallAnswer::Unknown), (2, CallAnswer::NotServing)]
+        );
+    }
+}

@@ -1,7 +1,6 @@
 //! Tests actors with and without ractor actors of their own. The test replaces the shard's driver,
 //! and checks what the actors put into the shard's inbox.
 
-#[path = "server_slot_end_tests.rs"]
 mod ends;
 
 use std::collections::{HashMap, VecDeque};

@@ -8,14 +8,16 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
-use super::cookie::Cookie;
-use super::frames::{Form, Frame};
-use super::halves::{ReadHalf, WriteHalf, split};
-use super::handshake::{ConnectionPurpose, HandshakeAcceptance, NodeIdentity, go, propose, refuse};
-use super::noise::{self, Binding, Channel};
-use super::refusal::{HandshakeError, HandshakeRefusal};
-use super::*;
 use crate::log::unlinked::{Reason, Why};
+use crate::net::cookie::Cookie;
+use crate::net::frames::{Form, Frame};
+use crate::net::halves::{ReadHalf, WriteHalf, split};
+use crate::net::handshake::{
+    ConnectionPurpose, HandshakeAcceptance, NodeIdentity, go, propose, refuse,
+};
+use crate::net::noise::{self, Binding, Channel};
+use crate::net::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::*;
 
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
 

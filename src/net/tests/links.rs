@@ -6,9 +6,9 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
-use super::cookie::Cookie;
-use super::cuts::Partitions;
-use super::*;
+use crate::net::cookie::Cookie;
+use crate::net::cuts::Partitions;
+use crate::net::*;
 
 const LIMIT: Duration = Duration::from_secs(30);
 

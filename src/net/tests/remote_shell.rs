@@ -7,11 +7,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::handshake::{HandshakeVerdict, answer, go, propose, ready, receive_request, refuse};
-use super::hostile_tests::{LIMIT, Peer, cookie, encrypted, is_closed, mallory, start};
-use super::noise::{self, Channel, MARK, PLAIN_MAX};
-use super::refusal::{HandshakeError, HandshakeRefusal};
-use super::{handshake::ConnectionPurpose, *};
+use crate::net::handshake::{
+    HandshakeVerdict, answer, go, propose, ready, receive_request, refuse,
+};
+use crate::net::noise::{self, Channel, MARK, PLAIN_MAX};
+use crate::net::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::tests::hostile::{LIMIT, Peer, cookie, encrypted, is_closed, mallory, start};
+use crate::net::{handshake::ConnectionPurpose, *};
 
 const PERMITS: usize = 2;
 
