@@ -1,6 +1,6 @@
 //! Serialization of the states, calls and answers of actor types: MessagePack, with field names. So
 //! all serde attributes work, and a release may add fields. Messages between nodes use another
-//! codec: see `wire.rs`.
+//! codec: see `wire/mod.rs`.
 
 use std::fmt::{self, Write};
 

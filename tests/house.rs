@@ -296,7 +296,7 @@ fn the_protocol_is_pure() {
     assert!(wrong.is_empty(), "impure:\n{}", wrong.join("\n"));
 }
 
-/// The application's subscriber may panic. Only the macros of `log.rs` contain that, and `trace.rs` for its spans.
+/// The application's subscriber may panic. Only the macros of `log/mod.rs` contain that, and `trace.rs` for its spans.
 #[test]
 fn the_library_logs_through_its_own_macros() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

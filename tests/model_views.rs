@@ -3,7 +3,7 @@
 //! The nodes run the real [`Agreement`] (Paxos) state machines. The network is a set of messages
 //! that only grows: any message sent may arrive at any time, any number of times, or never. Nodes
 //! crash, and a crash may become known. The lease only delays votes, so it is left out here and
-//! checked in `model_lease.rs`.
+//! checked in `model_lease/mod.rs`.
 //!
 //! A crashed process may restart, but its new incarnation is not an acceptor. A non-member that
 //! knows the view may try to propose, and is ignored.

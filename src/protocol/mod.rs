@@ -94,7 +94,7 @@
 //!
 //! Each part then moves its copies:
 //!
-//! - **Install** (`part.rs`). A new view voids all messages of the view before, and the part sends again what still matters.
+//! - **Install** (`part/mod.rs`). A new view voids all messages of the view before, and the part sends again what still matters.
 //! - **Fit** (`engine/slots/fit.rs`). An owner puts its state to the keepers that lack it. A node passes each record without a
 //!   live, confirmed owner on to the members where such records live.
 //! - **Sweep** (`engine/slots/sweep.rs`). A part fits its keys one by one. A key that is used before its turn goes first.
@@ -157,7 +157,7 @@
 //!   always knows who has its request. The requests of one key are in flight to one node at a time, so a move keeps their order.
 //! - **Ids of nodes** (`ring/issuer.rs`). A node that forwards a request gives it an id, and says how many of its latest ids may
 //!   still be retried.
-//! - **Replies** (`ring.rs`). A server remembers the replies to requests that may be retried, with its state. It forgets those to
+//! - **Replies** (`ring/mod.rs`). A server remembers the replies to requests that may be retried, with its state. It forgets those to
 //!   older requests of a node, and does not carry out late copies of them.
 //! - **Ids of clients** (`ring/old_ids.rs`). The id of a client counts for some minutes, also when its reply is forgotten.
 //! - **What a server writes** (`part/backup.rs`). A change and its reply go into one version. A failure is a reply like any other.

@@ -326,7 +326,7 @@ impl World {
             shard,
             Leased::of(members.view(), members.leased_until() > self.now),
         );
-        // The age of a hint would distinguish otherwise equal states. `model_part.rs` checks the
+        // The age of a hint would distinguish otherwise equal states. `model_part/mod.rs` checks the
         // hints that a shard learns.
         shard.set_hint(&key(), None);
         let (me, view) = (members.me().id.clone(), shard.engine().view());

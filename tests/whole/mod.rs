@@ -14,8 +14,8 @@
 //! messages arrive in FIFO order, and a tick passes when none is in flight. The checker explores
 //! every position and order of a bounded number of deviations from it (Emmi, Qadeer and Rakamaric,
 //! "Delay-bounded scheduling", 2011): a connection that stalls for a tick, a crash between any two
-//! deliveries, a partition, a command, a request. `model_data.rs`, `model_views.rs` and
-//! `model_lease.rs` explore the interleavings of each state machine alone, without such a bound.
+//! deliveries, a partition, a command, a request. `model_data/mod.rs`, `model_views.rs` and
+//! `model_lease/mod.rs` explore the interleavings of each state machine alone, without such a bound.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 

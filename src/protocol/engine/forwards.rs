@@ -7,7 +7,7 @@
 //! the redirected request is *held*, and so is each new one. When no request is in flight any more,
 //! the held ones are sent in order. Otherwise new requests would overtake those whose redirects are
 //! still in flight, and the actor's dedup window would mistake the older requests for late
-//! duplicates (`ring.rs`).
+//! duplicates (`ring/mod.rs`).
 //!
 //! Rule: **Forwarding** (retries).
 //!

@@ -1,4 +1,4 @@
-//! The deserializer of the extensible codec. `growing.rs` describes the format.
+//! The deserializer of the extensible codec. `growing/mod.rs` describes the format.
 
 use std::mem::take;
 

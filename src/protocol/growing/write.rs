@@ -1,4 +1,4 @@
-//! The serializer of the extensible codec. `growing.rs` describes the format.
+//! The serializer of the extensible codec. `growing/mod.rs` describes the format.
 
 use std::mem::take;
 

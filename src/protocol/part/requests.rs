@@ -1,5 +1,5 @@
 //! The two requests that a shard creates or parses itself: firing a timer, and watching an actor.
-//! All others are opaque to it, and begin with other bytes: see `call.rs`.
+//! All others are opaque to it, and begin with other bytes: see `call/mod.rs`.
 
 use super::super::blob::Blob;
 use super::super::engine::Request;

@@ -1,5 +1,5 @@
 //! The active actors of all simulated nodes: their queues and their running handlers. The
-//! counterpart in a real node is `actors/server_slot.rs`.
+//! counterpart in a real node is `actors/server_slot/mod.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

@@ -1,5 +1,5 @@
 //! The simulator's driver: connects the nodes, the actors and their clients, and injects faults
-//! between them. Its counterpart in a real node is `actors/driver.rs`.
+//! between them. Its counterpart in a real node is `actors/driver/mod.rs`.
 //!
 //! A shard gets no input while some of its effects are pending. So an effect that leads to an input
 //! becomes an [`DriverEvent`].

@@ -121,7 +121,7 @@ pub(crate) enum Operation<'a> {
     Import {
         /// Whether to overwrite an existing actor.
         replaces: bool,
-        /// See `transfer.rs`.
+        /// See `transfer/mod.rs`.
         content: &'a [u8],
     },
 }

@@ -44,7 +44,7 @@ macro_rules! pages {
     (@ $links:tt $($page:ident)*) => {
         $(
             #[doc = concat! $links]
-            #[doc = include_str!(concat!("guide/", stringify!($page), ".md"))]
+            #[doc = include_str!(concat!(stringify!($page), ".md"))]
             pub mod $page {}
         )*
     };

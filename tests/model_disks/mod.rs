@@ -21,7 +21,7 @@
 //!
 //! The model has no second backup, no fourth node, no sites, no nodes without stores, no compaction
 //! and no graceful shutdowns. It has no damaged stores, and three nodes cannot have an outage: see
-//! `model_outage.rs`. Two views of three nodes cannot both serve, so it says nothing about two
+//! `model_outage/mod.rs`. Two views of three nodes cannot both serve, so it says nothing about two
 //! clusters. One of two members cannot know whether the other has continued with a newcomer; no
 //! search has enough faults for that scenario.
 

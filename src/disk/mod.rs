@@ -17,7 +17,7 @@
 //!   leaves.
 //! - Damage costs only the entries that it touches.
 //!
-//! `protocol/disks.rs` decides what is written when. This module has no cluster logic.
+//! `protocol/disks/mod.rs` decides what is written when. This module has no cluster logic.
 
 mod batch;
 mod dir;
