@@ -28,7 +28,7 @@
 //! # What limits repair
 //!
 //! CPU time: both cores are busy, and clients keep about half of them
-//! (`src/protocol/part/pace.rs`). The nodes share the cores, and each gets its share of threads, at
+//! (`src/protocol/shard/repair_pacing.rs`). The nodes share the cores, and each gets its share of threads, at
 //! least one. With a thread per core in each node (`--threads 2`), threads of different nodes
 //! preempt each other, and a node's work migrates between cores. The table shows the records that
 //! three nodes moved per second, and the share of the reward rate that remained:

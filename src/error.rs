@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::log::unlinked;
-use crate::protocol::members::Failure;
+use crate::protocol::membership::Failure;
 use crate::protocol::types::NodeName;
 
 /// Why a node could not start. Nothing was left behind.

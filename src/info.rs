@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::clock::{self, Utc};
 use crate::log::{one_line, unlinked};
-use crate::protocol::members::Status;
+use crate::protocol::membership::Status;
 use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;
 

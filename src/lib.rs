@@ -78,15 +78,11 @@ mod call;
 mod clock;
 pub mod config;
 mod crash_file;
-mod disk;
 pub mod door;
 mod encoding;
 #[cfg(feature = "erlang")]
 pub mod erlang;
 mod error;
-#[cfg(any(feature = "erlang", feature = "http-parts"))]
-#[doc(hidden)]
-pub mod foreign;
 mod gen_server;
 pub mod guardian;
 pub mod guide;
@@ -99,12 +95,16 @@ mod node;
 mod panics;
 #[doc(hidden)]
 pub mod protocol;
+mod storage;
 mod supervisor;
 mod sync;
 pub mod testing;
 mod trace;
 #[doc(hidden)]
 pub mod transfer;
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+#[doc(hidden)]
+pub mod untyped;
 mod vitals;
 mod wire;
 
@@ -127,8 +127,8 @@ pub use net::rights::is_mounted_secret;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::{Node, NodeBuilder};
-pub use protocol::members::{Failure, Status};
-pub use protocol::part::TIMERS_MAX;
+pub use protocol::membership::{Failure, Status};
+pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;

@@ -23,7 +23,7 @@ mod protocol {
 #[path = "../src/actors/batch.rs"]
 mod batch;
 #[allow(dead_code, reason = "the protocol uses the rest")]
-#[path = "../src/protocol/engine/store/queue.rs"]
+#[path = "../src/protocol/engine/containers/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]
 #[path = "../src/actors/turns.rs"]

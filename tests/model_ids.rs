@@ -11,8 +11,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::depth::at_depth;
+use statekeeper::protocol::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::ring::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper::protocol::types::{NodeId, RequestId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -266,7 +266,7 @@ fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
 /// Requests with client ids. Each attempt can arrive at any time, through any node, and looks like
 /// a new request there.
 mod clients {
-    use statekeeper::protocol::ring::REMEMBERED_MS;
+    use statekeeper::protocol::dedup::REMEMBERED_MS;
 
     use super::*;
 

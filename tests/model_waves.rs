@@ -6,7 +6,7 @@
 //! any node, and pings are delayed arbitrarily.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{CHAIN_MAX, DrainPhases, DrainStep};
+use statekeeper::protocol::durability::{CHAIN_MAX, DrainPhases, DrainStep};
 use stateright::{Checker, Model, Property};
 
 use crate::support::depth::at_depth;

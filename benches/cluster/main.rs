@@ -33,7 +33,7 @@
 //! | one task runs all players that a round of their shard has calls for | 50 % more rewards when any node is called | `src/actors/runner.rs` |
 //! | the frames of all shards to one peer are coalesced | a third more rewards with 64 in flight, a sixth with 1,024 | `src/net/groups.rs` |
 //! | the reader of a few frames runs the shards | a third more rewards with 64 in flight | `src/actors/runner.rs` |
-//! | a node reports which of its requests are complete | 90 bytes on the wire instead of 450 | `src/protocol/ring/mod.rs` |
+//! | a node reports which of its requests are complete | 90 bytes on the wire instead of 450 | `src/protocol/dedup/mod.rs` |
 //! | short calls, replies and states are stored inline | three fewer allocations | `src/protocol/blob.rs` |
 //!
 //! With 64 in flight, a packet carries 16 rewards, and costs its sender 24 us. Half of the time is

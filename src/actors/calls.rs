@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::panics::caught;
 use crate::protocol::engine::{CallAnswer, Located, Page};
-use crate::protocol::part::TICK_MS;
+use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::Key;
 
 use super::load::{ShardLoad, WaitingGuard};

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::DiskError;
 use crate::protocol::load::NodeLoad;
-use crate::protocol::members::Status;
+use crate::protocol::membership::Status;
 use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
 use crate::sync::lock;

@@ -6,7 +6,7 @@ use crate::call::{CallTransport, read_outcome};
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
-use crate::protocol::part::Cast;
+use crate::protocol::shard::Cast;
 use crate::protocol::types::Key;
 
 use super::part::ShardHandle;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use crate::call::Version;
-use crate::protocol::part::WATCH_POLL_MS;
+use crate::protocol::shard::WATCH_POLL_MS;
 use crate::protocol::types::Key;
 use crate::sync::lock;
 

@@ -15,8 +15,8 @@ use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
-use crate::protocol::members::Status;
-use crate::protocol::part::requests;
+use crate::protocol::membership::Status;
+use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
 use super::calls::{CallRejection, CallReply, ClientInfo, ReplyReceiver};

@@ -1,5 +1,5 @@
 //! The crash report for a quarantined poison message, a call that crashed its nodes. The rule is in
-//! `protocol/engine/suspects.rs`.
+//! `protocol/engine/poison.rs`.
 
 use crate::call::Operation;
 use crate::encoding;
@@ -54,7 +54,7 @@ mod tests {
 
     use super::*;
     use crate::call;
-    use crate::protocol::part::requests;
+    use crate::protocol::shard::requests;
 
     #[test]
     fn the_report_names_the_actor_the_nodes_and_the_call_but_not_its_contents() {

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-use crate::disk::WriteBatch;
-use crate::protocol::disks::Checkpoint;
+use crate::protocol::durability::Checkpoint;
 use crate::protocol::engine::{CheckpointEnd, CompactionShare, RecordSink};
-use crate::protocol::part::Shard;
+use crate::protocol::shard::Shard;
+use crate::storage::WriteBatch;
 
 /// A batch that goes back and forth between a shard and the writer thread, until the shard has
 /// finished the checkpoint.

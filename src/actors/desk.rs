@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::clock::Utc;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{DiskStatus, Effect, Input};
+use crate::protocol::durability::{DiskStatus, Effect, Input};
 use crate::protocol::engine::RecoveredRecords;
 use crate::protocol::types::{ActorKind, Epoch, NodeId};
 use crate::protocol::view::{Restored, View};

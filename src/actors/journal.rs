@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::info::{self, ViewInfo};
-use crate::protocol::members::Status;
+use crate::protocol::membership::Status;
 use crate::protocol::types::{NodeId, NodeName};
 use crate::protocol::view::View;
 

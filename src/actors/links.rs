@@ -1,7 +1,7 @@
 //! Sends the frames of a shard over the links of its node.
 
 use crate::net::{AckFlags, Net};
-use crate::protocol::part::{FrameLinks, Input, Leased, Shard};
+use crate::protocol::shard::{FrameLinks, Input, Leased, Shard};
 use crate::protocol::types::NodeId;
 use crate::wire::FrameBuffer;
 

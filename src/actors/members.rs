@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use crate::disk::RESCUE;
 use crate::error::waits_for;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
@@ -18,12 +17,13 @@ use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
 use crate::net::registry::NameClaim;
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{self, Absence};
-use crate::protocol::members::{
+use crate::protocol::durability::{self, Absence};
+use crate::protocol::membership::{
     Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status, StoreWait,
 };
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
+use crate::storage::RESCUE;
 use crate::wire::{self, DecodeError};
 
 use super::desk::{self, StorageDriver};
@@ -355,7 +355,7 @@ impl MembersActor {
                 }
                 Effect::Install(view) => self.install(s, view),
                 Effect::Disk(effect) => {
-                    if effect == disks::Effect::End(disks::ShutdownMode::Together) {
+                    if effect == durability::Effect::End(durability::ShutdownMode::Together) {
                         self.pass_last_manifest(s);
                     }
                     s.storage.carry_out(&self.shared, s.machine.view(), effect);

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::disk::Contents;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
-use crate::protocol::disks;
+use crate::protocol::durability;
 use crate::protocol::engine::{Ran, RecoveredRecords, Request, Selection};
-use crate::protocol::members::Failure;
-use crate::protocol::part::Cast;
+use crate::protocol::membership::Failure;
+use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
 use crate::protocol::view::View;
+use crate::storage::Contents;
 
 use super::calls::ReplySender;
 use super::cutting::CheckpointJob;
@@ -123,7 +123,7 @@ pub(crate) enum ToShard {
         key: Key,
         reply_tx: oneshot::Sender<bool>,
     },
-    /// See [`Input::DropSurplus`](crate::protocol::part::Input::DropSurplus). The shard answers when it has taken the step.
+    /// See [`Input::DropSurplus`](crate::protocol::shard::Input::DropSurplus). The shard answers when it has taken the step.
     DropSurplus(oneshot::Sender<()>),
     /// This incarnation of the node has ended. The shard resets all its state, and continues as the
     /// new incarnation.
@@ -190,7 +190,7 @@ pub(crate) enum ToMembers {
 
 /// A message to the ractor actor that drives the durability protocol.
 pub(crate) enum ToDisks {
-    Input(disks::Input),
+    Input(durability::Input),
     /// The store was read. None if reading failed.
     Loaded(Option<Box<Loaded>>),
     /// The records do not fit into memory, for this reason. The node must stop.

@@ -7,7 +7,7 @@
 //! 2. [`part`] admits the call, and finds the server if it lives here.
 //! 3. [`server_slot`] runs the handler in the client's task: [`server`] decodes the call, changes the state, and encodes it.
 //! 4. [`inbox`] takes the outcome to the part, and wakes the part's actor: [`runner`], which runs the driver.
-//! 5. [`driver`] passes the outcome to `protocol/part/mod.rs`, whose engine wants the new state copied.
+//! 5. [`driver`] passes the outcome to `protocol/shard/mod.rs`, whose engine wants the new state copied.
 //! 6. [`links`] takes the part's next frame for the keeper's node, and `net/` sends it.
 //! 7. On the keeper's node, [`intake`] puts the frame into the inbox of the same part. If only a few frames came, the thread
 //!    that read them also runs the driver. The engine stores the copy.

@@ -22,7 +22,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::engine::{
     CallAnswer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection,
 };
-use crate::protocol::part::requests;
+use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, KeyRef, NodeName};
 
 use super::calls::{CallRejection, CallReply, ClientInfo, ReplyReceiver, ReplySender};

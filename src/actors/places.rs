@@ -7,7 +7,7 @@ use crate::log::info;
 use crate::net::names::PeerSpec;
 use crate::net::registry::{ProcessState, Registry, RegistryEntry};
 use crate::net::resolve::{DialTarget, host_and_port, resolve};
-use crate::protocol::members::Neighbour;
+use crate::protocol::membership::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};
 
 /// Resolves node names to addresses.

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use crate::clock;
 use crate::protocol::balance::{self, Affinity, Caller};
+use crate::protocol::dedup::Issuer;
 use crate::protocol::load::Activity;
-use crate::protocol::ring::Issuer;
 use crate::protocol::types::{ActorKind, Member, NodeId};
 use crate::protocol::view::View;
 

@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 use ractor::ActorId;
 
 use crate::protocol::engine::Request;
-use crate::protocol::part::FinalSnapshot;
+use crate::protocol::shard::FinalSnapshot;
 use crate::protocol::types::{KeyRef, spread};
 
 use super::calls::{CallReply, ClientInfo};

@@ -253,8 +253,8 @@ mod tests {
     use crate::net::until;
     use crate::protocol::defect::Planted;
     use crate::protocol::engine::{Ran, Request};
-    use crate::protocol::part::FinalSnapshot;
     use crate::protocol::placement::Placement;
+    use crate::protocol::shard::FinalSnapshot;
     use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
 
     use super::*;

@@ -3,7 +3,7 @@
 //! table has passed them.
 
 use crate::protocol::engine::Engine;
-use crate::protocol::part::TICK_MS;
+use crate::protocol::shard::TICK_MS;
 use crate::protocol::snapshot;
 use crate::protocol::types::ActorKind;
 

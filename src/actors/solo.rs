@@ -10,8 +10,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::info::ViewInfo;
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{self, Durability, Effect, StoreInfo};
-use crate::protocol::members::Status;
+use crate::protocol::durability::{self, Durability, Effect, StoreInfo};
+use crate::protocol::membership::Status;
 use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
 
@@ -73,7 +73,7 @@ impl Actor for SoloActor {
             complete: 0,
         };
         self.install(&mut state, next);
-        let pace = Duration::from_millis(disks::TICK.0);
+        let pace = Duration::from_millis(durability::TICK.0);
         self.shared.tick_interval.send_replace(Some(pace));
         self.drive(&mut state)?;
         Ok(state)

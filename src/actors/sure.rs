@@ -1,5 +1,5 @@
 //! The client's side of a durable call, whose reply waits for fsync on all members. The rule is in
-//! `protocol/disks/sure.rs`.
+//! `protocol/durability/durable_replies.rs`.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::clock;
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
-use crate::protocol::disks::DiskStatus;
+use crate::protocol::durability::DiskStatus;
 use crate::protocol::types::{Epoch, NodeName};
 
 use super::messages::{ToDisks, ToMembers};

@@ -28,7 +28,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::part::{Cast, requests};
+use crate::protocol::shard::{Cast, requests};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, RequestId};
 use crate::sync::lock;
 
@@ -46,7 +46,7 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-// 3 and 4 are the requests that a shard interprets: see `protocol/part/requests.rs`.
+// 3 and 4 are the requests that a shard interprets: see `protocol/shard/requests.rs`.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.
@@ -549,7 +549,7 @@ impl fmt::Debug for Handler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::part::requests::{timer, watch, watcher};
+    use crate::protocol::shard::requests::{timer, watch, watcher};
     use crate::protocol::types::NodeName;
 
     #[test]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
-use crate::protocol::growing;
+use crate::protocol::codec;
 use crate::protocol::types::NodeName;
 
 /// The first byte of an outcome: the answer follows.
@@ -149,14 +149,14 @@ pub(crate) fn is_refusal(outcome: &[u8]) -> bool {
 /// Serializes the outcome of a call that failed.
 pub(crate) fn failed(failure: &CallFailure) -> Blob {
     let mut bytes = vec![FAILED];
-    growing::write(failure, &mut bytes).expect("a failure is serializable");
+    codec::write(failure, &mut bytes).expect("a failure is serializable");
     bytes.into()
 }
 
 /// The failure in an outcome, if it is one.
 pub(crate) fn failure(outcome: &[u8]) -> Option<CallFailure> {
     match outcome.split_first() {
-        Some((&FAILED, reason)) => growing::read(reason).ok(),
+        Some((&FAILED, reason)) => codec::read(reason).ok(),
         Some(_) | None => None,
     }
 }
@@ -166,7 +166,7 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
     match outcome.split_first() {
         Some((&ANSWERED, answer)) => Ok(answer),
         Some(_) if is_refusal(outcome) => Ok(&outcome[REFUSED.len()..]),
-        Some((&FAILED, reason)) => match growing::read(reason) {
+        Some((&FAILED, reason)) => match codec::read(reason) {
             Ok(failure) => Err(error_of(failure)),
             Err(_) => Err(CallError::Answer("another release wrote it".to_owned())),
         },

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::error::StartError;
 
-pub use crate::protocol::members::{OnPossibleLoss, Timings};
+pub use crate::protocol::membership::{OnPossibleLoss, Timings};
 pub use crate::protocol::types::Millis;
 
 /// The ports from which a node chooses by default. The first one is also the port on which nodes of

@@ -16,11 +16,11 @@
 //! request if it is linked to the target node, and the target's application executes it.
 
 mod attached;
-mod node;
+mod listener;
 pub(crate) mod protocol;
 #[cfg(test)]
 mod tests;
 
 pub use self::attached::Attached;
-pub(crate) use self::node::AdminSocket;
+pub(crate) use self::listener::AdminSocket;
 pub use self::protocol::{Answer, Question};

@@ -15,7 +15,7 @@ use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::node::CommandHandler;
+use super::listener::CommandHandler;
 use super::protocol::{ProxyRequest, encode, with_socket_path};
 use super::*;
 use crate::error::AttachError;

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use super::term::Term;
 use crate::error::{CallError, Outcome};
-use crate::foreign::{self, Unanswered};
+use crate::untyped::{self, Unanswered};
 
 /// The maximum length of an error text, in characters. The text may echo the caller's input.
 const TEXT_MAX: usize = 2_000;
@@ -68,14 +68,14 @@ impl Exception {
     /// Builds the exit reason `{Outcome, Code, Text}`.
     pub(super) fn with_outcome(outcome: Outcome, code: &str, text: impl Display) -> Self {
         let text: String = text.to_string().chars().take(TEXT_MAX).collect();
-        let outcome = Term::atom(foreign::word(outcome));
+        let outcome = Term::atom(untyped::word(outcome));
         let reason = [outcome, Term::atom(code), Term::Binary(text.into())];
         Self::exit(Term::tuple(reason))
     }
 
     /// Whether the call was executed despite this exception.
     pub(super) fn is_done(&self) -> bool {
-        let is_done = |word: &Term| word.is_atom(foreign::word(Outcome::Done));
+        let is_done = |word: &Term| word.is_atom(untyped::word(Outcome::Done));
         matches!(&self.0, Cause::Exit(Term::Tuple(reason)) if reason.first().is_some_and(is_done))
     }
 
@@ -93,7 +93,7 @@ impl From<CallError> for Exception {
     fn from(error: CallError) -> Self {
         match error.outcome() {
             Outcome::Unknown => Self::unknown(),
-            known => Self::with_outcome(known, foreign::code(&error), error),
+            known => Self::with_outcome(known, untyped::code(&error), error),
         }
     }
 }

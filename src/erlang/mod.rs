@@ -56,11 +56,11 @@ use self::handshake::Identity;
 use self::listener::Listener;
 use self::names::{BUILT_IN, Named, RegisteredNames};
 use crate::call::CallId;
-use crate::foreign;
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::log::info;
 use crate::node::Node;
+use crate::untyped;
 
 pub use exception::Exception;
 pub use term::{Opaque, Term};
@@ -316,6 +316,6 @@ impl fmt::Debug for Door {
 /// # Errors
 /// The term is not a valid call of that actor type, or the call fails.
 pub async fn call<G: GenServer>(server: Server<G>, call: Term) -> Result<Term, Exception> {
-    let answer = foreign::call(&server, values::value_of(call)?).await;
+    let answer = untyped::call(&server, values::value_of(call)?).await;
     answer.map(values::answer_of).map_err(Exception::of)
 }

@@ -12,7 +12,7 @@ use crate::call::Version;
 use crate::error::CallError;
 
 use super::handle::Server;
-use super::{GenServer, ReplyTo, tries};
+use super::{GenServer, ReplyTo, retry};
 
 /// After this many `Loop` errors for one answer, the deadlock counts as real, not as a chance
 /// collision.
@@ -117,7 +117,7 @@ impl<G: GenServer> Server<G> {
                 known => return known,
             }
             self.transport
-                .sleep(tries::backoff(pauses, self.transport.random()))
+                .sleep(retry::backoff(pauses, self.transport.random()))
                 .await;
             pauses = pauses.saturating_add(1);
         }

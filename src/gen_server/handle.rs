@@ -21,11 +21,11 @@ use crate::error::CallError;
 use crate::info::TimerInfo;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::part::Cast;
+use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
 use crate::trace::Trace;
 
-use super::tries::{self, InFlightTry, RETRIES_MAX, Tries};
+use super::retry::{self, InFlightTry, RETRIES_MAX, Tries};
 use super::{Context, GenServer, ReplyTo};
 
 /// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
@@ -425,7 +425,7 @@ impl<G: GenServer> Server<G> {
             };
             let pause = self
                 .transport
-                .sleep(tries::backoff(pauses, self.transport.random()));
+                .sleep(retry::backoff(pauses, self.transport.random()));
             if let Either::Left(_) = select(&mut over, pause).await {
                 return Err(error);
             }

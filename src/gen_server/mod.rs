@@ -4,8 +4,8 @@
 mod follow;
 pub(crate) mod handle;
 mod reply;
+mod retry;
 pub(crate) mod timer;
-mod tries;
 
 use std::fmt;
 use std::future::Future;
@@ -21,7 +21,7 @@ use smol_str::SmolStr;
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::clock;
 use crate::error::CallError;
-use crate::protocol::part::{Cast, TimerChange};
+use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
 use crate::supervisor::Restart;
 use crate::sync::lock;

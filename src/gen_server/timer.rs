@@ -1,4 +1,4 @@
-//! The API with which a handler sets and cancels its actor's timers. `protocol/part/schedule.rs`
+//! The API with which a handler sets and cancels its actor's timers. `protocol/shard/schedule.rs`
 //! stores them.
 
 use std::fmt;
@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use crate::clock;
 use crate::encoding;
-use crate::protocol::part::TimerChange;
+use crate::protocol::shard::TimerChange;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
 use crate::sync::lock;

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
 use serde::Serialize;
-use statekeeper::foreign;
+use statekeeper::untyped;
 use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
@@ -99,13 +99,13 @@ impl<G: GenServer> Exposed for ExposedType<G> {
 
     fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value> {
         Box::pin(async move {
-            let answer = foreign::call(&self.server(at), call).await?;
+            let answer = untyped::call(&self.server(at), call).await?;
             Ok(shown(&answer).map_err(CallError::Answer)?)
         })
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        Ok(self.server(at).cast(foreign::call_of::<G>(&mut call)?)?)
+        Ok(self.server(at).cast(untyped::call_of::<G>(&mut call)?)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
@@ -138,5 +138,5 @@ impl<G: GenServer> Exposed for ExposedType<G> {
 
 /// A state or a reply in the form that `export` gives it.
 fn shown(value: &impl Serialize) -> Result<Value, String> {
-    json::of_packed(&foreign::packed(value)?)
+    json::of_packed(&untyped::packed(value)?)
 }

@@ -27,6 +27,7 @@
 // and `http`, whose impls break type inference.
 
 mod cluster;
+mod dashboard;
 mod exposed;
 mod guard;
 mod health;
@@ -34,7 +35,6 @@ mod health;
 pub mod json;
 mod metrics;
 mod own_metrics;
-mod page;
 mod problem;
 mod servers;
 mod service;
@@ -161,7 +161,7 @@ impl Http {
         let guard = Guard::new(self.token, self.takes_any_host, self.rate_max);
         let types = self.types.names();
         let guarded = Router::new()
-            .merge(page::routes())
+            .merge(dashboard::routes())
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
             .merge(servers::routes(&self.node, self.types))

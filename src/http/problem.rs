@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use statekeeper::foreign::{self, Unanswered};
+use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{CallError, Outcome};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
@@ -48,7 +48,7 @@ impl Problem {
 
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Self {
-        let code = foreign::code(&error);
+        let code = untyped::code(&error);
         let advice = match error {
             CallError::Unknown { .. } | CallError::Lost => " (the header Idempotency-Key)",
             // An actor that no longer remembers the value of a refusal replies only with this word.
@@ -97,7 +97,7 @@ impl Problem {
             status: self.status.as_u16(),
             code: self.code,
             detail: &self.detail,
-            outcome: foreign::word(self.outcome),
+            outcome: untyped::word(self.outcome),
         };
         serde_json::to_string(&details).expect("JSON has texts and numbers")
     }

@@ -25,7 +25,7 @@ use super::incarnation::is_credible;
 use super::names;
 use super::noise::Channel;
 use super::refusal::{HandshakeError, HandshakeRefusal};
-use crate::protocol::growing;
+use crate::protocol::codec;
 use crate::protocol::types::{Member, NodeName};
 use crate::wire::Release;
 
@@ -52,7 +52,7 @@ pub(crate) enum HandshakeVerdict {
         have: Option<u64>,
         /// From a relay: the address at which it reaches the target. The initiator may reach the
         /// target there, too.
-        #[serde(default, skip_serializing_if = "growing::is_default")]
+        #[serde(default, skip_serializing_if = "codec::is_default")]
         at: Option<String>,
     },
     /// The acceptor refuses.
@@ -340,13 +340,13 @@ fn check_release(said: &[u8]) -> Result<&[u8], HandshakeError> {
 
 fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, HandshakeError> {
     let mut bytes = Vec::new();
-    growing::write(value, &mut bytes).map_err(io::Error::other)?;
+    codec::write(value, &mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, HandshakeError> {
-    growing::read(bytes).map_err(|error| match error {
-        growing::Error::NotKnown => HandshakeError::Refused(HandshakeRefusal::NotKnown),
+    codec::read(bytes).map_err(|error| match error {
+        codec::Error::NotKnown => HandshakeError::Refused(HandshakeRefusal::NotKnown),
         _ => HandshakeError::NotANode("its message cannot be decoded"),
     })
 }

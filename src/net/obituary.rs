@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::cookie::Cookie;
 use super::refusal::{HandshakeError, HandshakeRefusal};
-use crate::protocol::growing;
+use crate::protocol::codec;
 use crate::protocol::types::NodeId;
 
 /// The maximum size of a notice: a name, an incarnation, and an HMAC for each secret.
@@ -27,7 +27,7 @@ const DEATH_NOTICE: u8 = 8;
 /// that node's own guardian gets them.
 pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
-    growing::write(who, &mut body).map_err(io::Error::other)?;
+    codec::write(who, &mut body).map_err(io::Error::other)?;
     let signed = cookie.sign("obituary", &[], &body);
     let length = u16::try_from(1 + signed.len()).map_err(io::Error::other)?;
     Ok([&length.to_be_bytes()[..], &[DEATH_NOTICE], &signed].concat())
@@ -54,7 +54,7 @@ where
     };
     let who = cookie.open("obituary", &[], signed);
     let who = who.ok_or(HandshakeError::Refusing(HandshakeRefusal::Cookie))?;
-    growing::read(who).map_err(|_| HandshakeError::NotANode("its message cannot be decoded"))
+    codec::read(who).map_err(|_| HandshakeError::NotANode("its message cannot be decoded"))
 }
 
 #[cfg(test)]

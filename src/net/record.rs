@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 
 use super::boot::Boot;
 use super::names;
-use crate::protocol::members::MembershipRecord;
+use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::{ClusterId, Epoch, Mark, Member, NodeId};
 
 /// The extension of a node's file.

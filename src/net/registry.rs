@@ -21,7 +21,7 @@ use super::names;
 use super::record::{self, LEFT, RUNS, RegistryRecord, SUFFIX, boot_of, first_line};
 use super::rights;
 use crate::error::StartError;
-use crate::protocol::members::MembershipRecord;
+use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one

@@ -85,7 +85,7 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
 mod tests {
     use super::super::names::{loopback, short_host};
     use super::*;
-    use crate::protocol::members::MembershipRecord;
+    use crate::protocol::membership::MembershipRecord;
 
     #[test]
     fn local_nodes_are_found_in_the_registry_and_others_at_their_host() {

@@ -11,8 +11,8 @@ use crate::actors::messages::{ToDisks, ToMembers};
 use crate::actors::sure;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::{self, DiskInfo};
-use crate::protocol::disks::{DiskStatus, GIVEN_UP_AFTER, Input};
-use crate::protocol::members::Status;
+use crate::protocol::durability::{DiskStatus, GIVEN_UP_AFTER, Input};
+use crate::protocol::membership::Status;
 
 impl Node {
     /// The status and lag of each member's [disk](super::NodeBuilder::disk), sorted by name. Empty

@@ -4,11 +4,11 @@
 mod alarms;
 mod commands;
 mod disks;
-mod folder;
-mod life;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
+mod shutdown;
+mod store;
 mod transfer;
 mod vitals;
 
@@ -26,9 +26,9 @@ use ractor::{Actor, SpawnErr};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 
-use self::folder::OpenMode;
-use self::life::ShutdownHandle;
 use self::platform::{Platform, Rebalancing};
+use self::shutdown::ShutdownHandle;
+use self::store::OpenMode;
 use crate::actors::client::{NodeTransport, WeakNodeTransport};
 use crate::actors::hosted::{Hosted, ServerType};
 use crate::actors::intake::NetEventRouter;
@@ -44,7 +44,6 @@ use crate::actors::solo::{self, SoloActor};
 use crate::actors::writer::DiskWriter;
 use crate::call::{self, CallTransport};
 use crate::config::{Config, OnPossibleLoss};
-use crate::disk::{Limit, Store};
 use crate::door::{AdminSocket, Answer, Question};
 use crate::encoding;
 use crate::error::{CallError, ConnectError, StartError, Stopped};
@@ -60,15 +59,16 @@ use crate::net::registry::{NameClaim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, DialError, Net, NetConfig, Partitions, incarnation};
 use crate::protocol::defect::Planted;
-use crate::protocol::disks::StoreInfo;
+use crate::protocol::durability::StoreInfo;
 use crate::protocol::engine::Request;
-use crate::protocol::members::{Failure, Members, MembershipRecord, Status};
+use crate::protocol::membership::{Failure, Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{
     ActorKind, ClusterId, Hosts, Key, KeyRef, Member, Millis, NodeId, NodeName, set_table_secret,
 };
 use crate::protocol::view::View;
+use crate::storage::{Limit, Store};
 
 /// Builds a node from its configuration and the actor types that it hosts.
 pub struct NodeBuilder {

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::folder::DiskOptions;
+use super::store::DiskOptions;
 use crate::actors::memory::Budget;
 use crate::actors::rebalancer::Rebalancer;
 use crate::actors::shared::Shared;

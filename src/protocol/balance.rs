@@ -14,7 +14,7 @@
 //!
 //! This file has no state beyond the values that it defines.
 
-use super::part::TICK_MS;
+use super::shard::TICK_MS;
 use super::types::RequestId;
 
 /// Debouncing: how long the callers of an actor must show one pattern before the actor moves.

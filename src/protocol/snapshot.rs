@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
-use super::growing::{self, UnknownFields, is_default};
-use super::ring::{self, DEDUP_BYTES_MAX, DedupWindow};
+use super::codec::{self, UnknownFields, is_default};
+use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
@@ -106,9 +106,9 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
 pub fn state(snapshot: &[u8]) -> Option<&[u8]> {
     let (variant, mut remaining) = snapshot.split_first()?;
     match variant {
-        1 => growing::take_prefixed(&mut remaining),
-        2 => growing::take_prefixed(&mut remaining)
-            .and_then(|_timer| growing::take_prefixed(&mut remaining)),
+        1 => codec::take_prefixed(&mut remaining),
+        2 => codec::take_prefixed(&mut remaining)
+            .and_then(|_timer| codec::take_prefixed(&mut remaining)),
         _ => None,
     }
 }
@@ -125,15 +125,15 @@ pub fn timer(snapshot: &[u8]) -> Option<(u64, u64)> {
 
 /// The first timer of a serialized [`Snapshot`].
 pub fn first_timer(snapshot: &[u8]) -> Option<StoredTimer> {
-    growing::read(first(snapshot)?.1).ok()
+    codec::read(first(snapshot)?.1).ok()
 }
 
 /// The first two fields of the first timer, and all its bytes.
 #[inline]
 fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
     let take = |bytes: &mut &'a [u8]| {
-        let timer = growing::take_prefixed(bytes)?;
-        Some((growing::read(timer).ok()?, timer))
+        let timer = codec::take_prefixed(bytes)?;
+        Some((codec::read(timer).ok()?, timer))
     };
     let (variant, mut remaining) = snapshot.split_first()?;
     let unnamed = match variant {
@@ -150,9 +150,9 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
 
 /// Skips a serialized state and dedup window. Returns the named timers, if there are any.
 fn named_after(mut remaining: &[u8]) -> Option<&[u8]> {
-    growing::take_prefixed(&mut remaining)?;
-    ring::skip(&mut remaining)?;
-    (growing::take_varint(&mut remaining)? > 0).then_some(remaining)
+    codec::take_prefixed(&mut remaining)?;
+    dedup::skip(&mut remaining)?;
+    (codec::take_varint(&mut remaining)? > 0).then_some(remaining)
 }
 
 /// A [`Snapshot`] that borrows its contents, for serialization.
@@ -173,7 +173,7 @@ impl SnapshotRef<'_> {
     /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
     pub(crate) fn encode(&self) -> Result<Blob, String> {
         blob::collect_within(BACKUP_BYTES_MAX, |to| {
-            growing::write(self, to).map_err(|error| format!("it cannot be written: {error}"))
+            codec::write(self, to).map_err(|error| format!("it cannot be written: {error}"))
         })
     }
 }
@@ -181,13 +181,13 @@ impl SnapshotRef<'_> {
 impl Snapshot {
     /// Deserializes a snapshot.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
-        growing::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
+        codec::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::ring::{DEDUP_WINDOW_LEN, Ids};
+    use super::super::dedup::{DEDUP_WINDOW_LEN, Ids};
     use super::super::types::RequestId;
     use super::*;
 
@@ -238,10 +238,10 @@ mod tests {
                 later: &UnknownFields::default(),
             };
             let mut bytes = Vec::new();
-            growing::write(&snapshot, &mut bytes).expect("it serializes");
+            codec::write(&snapshot, &mut bytes).expect("it serializes");
             assert_eq!((is_tombstone(&bytes), due(&bytes)), (is_empty, when));
             assert_eq!(super::timer(&bytes), when.map(|due| (due, 7)));
-            let read: Snapshot = growing::read(&bytes).expect("it is whole");
+            let read: Snapshot = codec::read(&bytes).expect("it is whole");
             assert_eq!(read.dedup, dedup);
             let read = read.content.state().map(|state| &**state);
             assert_eq!(read, (!is_empty).then_some(state));
@@ -280,7 +280,7 @@ mod tests {
                     later: UnknownFields::default(),
                 };
                 let mut bytes = Vec::new();
-                growing::write(&snapshot, &mut bytes).expect("it serializes");
+                codec::write(&snapshot, &mut bytes).expect("it serializes");
                 assert_eq!(super::timer(&bytes), next.map(|due| (due, due + 1)), "{n}");
             }
             let ids = Ids {

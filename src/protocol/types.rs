@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 use smol_str::SmolStr;
 
+use super::codec::{self, UnknownFields};
 use super::defect::{Defect, Planted};
-use super::growing::{self, UnknownFields};
 use super::site::Site;
 
 /// The longest name or address of a node, in bytes, that is accepted from a peer. Real ones are shorter.
@@ -215,26 +215,26 @@ pub struct Member {
     /// The actor types that it hosts.
     pub hosts: Hosts,
     /// The cluster config that it was started with. The cluster adopts it when all members have it:
-    /// see `members/terms.rs`.
+    /// see `membership/cluster_config.rs`.
     pub cluster_config: ClusterConfig,
     /// Where it runs. Release 0.2.0 does not report this.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub site: Option<Site>,
     /// The store to which it persists its records, if it has one.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub store: Option<StoreId>,
     /// The actor types that it hosts, and that no member may write to disk.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub off_disk: Vec<ActorKind>,
     /// Whether it has a store, and supports [outages](super::outage). Releases up to 0.2.7 do not.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_outages: bool,
     /// Whether it reports its [load](super::load), and supports moves and the rules for full
     /// members. Releases up to 0.2.8 do not.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub reports_load: bool,
     /// Fields that later releases add.
-    #[serde(default, deserialize_with = "growing::short")]
+    #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
 }
 

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::growing::{self, UnknownFields};
+use super::codec::{self, UnknownFields};
 use super::outage::{Absent, Outage, Ranking, ReportedLoss};
 use super::site::Site;
 use super::types::{ClusterConfig, ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId};
@@ -25,15 +25,15 @@ pub struct View {
     /// The cluster config in force.
     pub cluster_config: ClusterConfig,
     /// The state of the recovery from lost members and stores.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub recovery: Option<Box<Recovery>>,
     /// Fields that later releases add. All members must have the same view, so a node passes them
     /// on unchanged.
-    #[serde(default, deserialize_with = "growing::short")]
+    #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
 }
 
-/// A view's record of lost members, and of the stores of its members: see `members/restore.rs`.
+/// A view's record of lost members, and of the stores of its members: see `membership/cold_start.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
     /// Whether the members serve nothing because they wait for stores.
@@ -43,16 +43,16 @@ pub struct Recovery {
     /// The last epoch in which the cluster continued after a possible loss.
     pub lost_at: Epoch,
     /// The possible losses that no operator has accepted, oldest first. They count only in a view that [tracks them](View::tracks_losses).
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub losses: Vec<ReportedLoss>,
     /// The outages of those losses whose stores may still return.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub outages: Vec<Outage>,
     /// The members that were lost since the last complete barrier, if a newcomer was admitted before the next one. Only newcomers read this.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub vanished: Vec<(NodeId, Option<Site>)>,
     /// Fields that later releases add.
-    #[serde(default, deserialize_with = "growing::short")]
+    #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
 }
 
@@ -76,11 +76,11 @@ pub struct Restored {
     /// Whether some actor may have had all its copies on the `missing` members.
     pub is_lossy: bool,
     /// The members whose previous stores are restored.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub previous: Vec<NodeId>,
     /// The change counter of each store. A node that arrives later and remembers a higher counter
     /// proves that the store was an old copy.
-    #[serde(default, skip_serializing_if = "growing::is_default")]
+    #[serde(default, skip_serializing_if = "codec::is_default")]
     pub changes: Vec<(StoreId, u64)>,
 }
 

@@ -23,7 +23,7 @@ use crate::gen_server::BoxError;
 use crate::info::ViewInfo;
 use crate::net::Partitions;
 use crate::node::{Node, NodeBuilder};
-use crate::protocol::members::Status;
+use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
 use crate::sync::lock;
 

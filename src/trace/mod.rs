@@ -36,8 +36,8 @@ use crate::call::Operation;
 use crate::log::one_line;
 use crate::panics::caught;
 use crate::protocol::blob::Blob;
+use crate::protocol::codec;
 use crate::protocol::engine::Request;
-use crate::protocol::growing;
 
 use fields::{CALL_TARGET, SpanFields, TEXT_BYTES_MAX};
 
@@ -171,7 +171,7 @@ impl Trace {
 
     pub(crate) fn encode(&self) -> Option<Arc<Blob>> {
         let mut bytes = Vec::new();
-        growing::write(self, &mut bytes).ok()?;
+        codec::write(self, &mut bytes).ok()?;
         Some(Arc::new(bytes.into()))
     }
 
@@ -180,7 +180,7 @@ impl Trace {
         let bytes = request.trace.as_deref();
         let bytes = bytes.filter(|bytes| bytes.len() <= TRACE_BYTES_MAX);
         bytes
-            .and_then(|bytes| growing::read(bytes).ok())
+            .and_then(|bytes| codec::read(bytes).ok())
             .unwrap_or_default()
     }
 }

@@ -18,7 +18,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::growing;
+use crate::protocol::codec;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
 pub use saved::{Saved, SavedContent, SavedTimer};
@@ -44,7 +44,7 @@ pub enum TransferRequest {
         /// Where the last page ended. None for the first page.
         from: Option<ExportCursor>,
         /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while nodes are missing.
-        #[serde(default, skip_serializing_if = "growing::is_default")]
+        #[serde(default, skip_serializing_if = "codec::is_default")]
         allows_incomplete: bool,
     },
     /// Imports these actors.
@@ -66,7 +66,7 @@ pub enum TransferReply {
         /// None after the last range.
         next: Option<ExportCursor>,
         /// The full names of the missing nodes. If there are any, the range may lack actors.
-        #[serde(default, skip_serializing_if = "growing::is_default")]
+        #[serde(default, skip_serializing_if = "codec::is_default")]
         missing: Vec<String>,
     },
     /// The outcome for each actor, in the order of the request.
@@ -100,7 +100,7 @@ pub enum Imported {
 /// Serializes a request, a reply, or the content of an actor.
 pub(crate) fn serialize(message: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(message, &mut bytes).expect("our own messages can be serialized");
+    codec::write(message, &mut bytes).expect("our own messages can be serialized");
     bytes
 }
 
@@ -115,7 +115,7 @@ pub fn encode(message: &impl Serialize) -> String {
 /// A message for the user.
 pub fn decode<T: DeserializeOwned>(word: &str) -> Result<T, String> {
     let bytes = BASE64_STANDARD.decode(word).ok();
-    let message = bytes.and_then(|bytes| growing::read(&bytes).ok());
+    let message = bytes.and_then(|bytes| codec::read(&bytes).ok());
     message.ok_or_else(|| {
         "node and shell do not understand each other; run the same release on both sides".to_owned()
     })

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::call::Version;
-use crate::disk::{self, StoreEntry};
-use crate::protocol::disks::{Manifest, MemberEntry};
+use crate::protocol::durability::{Manifest, MemberEntry};
 use crate::protocol::outage::Absent;
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeId, StoreId};
+use crate::storage::{self, StoreEntry};
 
 use super::saved::Saved;
 
@@ -61,7 +61,7 @@ impl Merge {
     pub fn read(paths: &[PathBuf]) -> Result<Self, String> {
         let mut dirs = BTreeSet::new();
         for path in paths {
-            let found = disk::find_stores(path).map_err(advice)?;
+            let found = storage::find_stores(path).map_err(advice)?;
             if found.is_empty() {
                 return Err(format!(
                     "{} has no store; name a data directory, a NAME.disk in it, or a directory with *.records files",
@@ -150,7 +150,7 @@ impl Merge {
         }
     }
 
-    fn add(&mut self, dir: PathBuf) -> Result<(), disk::Error> {
+    fn add(&mut self, dir: PathBuf) -> Result<(), storage::Error> {
         let mut own = BTreeMap::new();
         let contents = read_copies(&dir, self.stores.len(), |key, copy| {
             match copy {
@@ -163,7 +163,7 @@ impl Merge {
             written_ms: contents.written_ms,
             is_damaged: contents.found.is_damaged,
             manifest: contents.found.manifest,
-            id: disk::id_of_store(&dir),
+            id: storage::id_of_store(&dir),
             dir,
         });
         for (key, copy) in own {
@@ -227,9 +227,9 @@ fn read_copies(
     dir: &Path,
     store: usize,
     mut take: impl FnMut(Key, Option<(ActorCopy, &[u8])>),
-) -> Result<disk::Contents, disk::Error> {
+) -> Result<storage::Contents, storage::Error> {
     let mut position = 0;
-    disk::read_store(dir, |entry| {
+    storage::read_store(dir, |entry| {
         position += 1;
         let (kind, name, copy) = match *entry {
             StoreEntry::Record {
@@ -260,13 +260,13 @@ fn read_copies(
     })
 }
 
-fn advice(error: disk::Error) -> String {
+fn advice(error: storage::Error) -> String {
     match error {
-        disk::Error::Locked(dir) => format!(
+        storage::Error::Locked(dir) => format!(
             "a running node uses {}; stop it first, or type 'export' in its shell",
             dir.display()
         ),
-        disk::Error::NewerFormat { .. } => format!("{error}; export with that release"),
+        storage::Error::NewerFormat { .. } => format!("{error}; export with that release"),
         _ => format!("{error}; check the path and its permissions, or name only the other stores"),
     }
 }
@@ -280,10 +280,10 @@ mod tests {
     use tempfile::{TempDir, tempdir};
 
     use super::*;
-    use crate::disk::{Limit, StoreDir, WriteBatch};
     use crate::protocol::engine::RecordSink as _;
     use crate::protocol::snapshot::{Snapshot, SnapshotContent};
     use crate::protocol::types::{ClusterId, Epoch, NodeName};
+    use crate::storage::{Limit, StoreDir, WriteBatch};
 
     const STATE: Option<u8> = Some(5);
     const TOMBSTONE: Option<u8> = None;
@@ -310,7 +310,7 @@ mod tests {
     /// Appends to the store of `node` in the data directory.
     fn write(data: &TempDir, node: &str, manifest: &Manifest, fill: impl FnOnce(&mut WriteBatch)) {
         let place = StoreDir::take(data.path(), &NodeName::new(node)).expect("it is free");
-        let mut store = disk::Store::new(place, Limit::DEFAULT);
+        let mut store = storage::Store::new(place, Limit::DEFAULT);
         store.open().expect("it opens");
         let mut batch = WriteBatch::of_manifest(manifest);
         fill(&mut batch);

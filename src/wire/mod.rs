@@ -12,10 +12,10 @@
 //! # How to change a message
 //!
 //! A cluster is upgraded node by node, so nodes of two adjacent releases talk to each other.
-//! `protocol/growing/mod.rs` describes the serialization. `tests/wire` has recordings of what each
+//! `protocol/codec/mod.rs` describes the serialization. `tests/wire` has recordings of what each
 //! release sends, and `wire/tests/recorded.rs` checks that we read all of them.
 //!
-//! **A new field** comes last in its struct, and may be omitted: `protocol/growing/mod.rs` shows how.
+//! **A new field** comes last in its struct, and may be omitted: `protocol/codec/mod.rs` shows how.
 //! Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes store
 //! or forward such a struct without losing anything. A type that they forward without a `later` (a
 //! `NodeId`, the `ClusterConfig`, a dedup window) gets no new field: put the field next to it.
@@ -23,7 +23,7 @@
 //! **A new variant** comes last in its enum, but before a variant that serde skips. Old nodes do
 //! not know it:
 //!
-//! - They report a new kind of message as [`NotKnown`](crate::protocol::growing::NotKnown), and
+//! - They report a new kind of message as [`NotKnown`](crate::protocol::codec::NotKnown), and
 //!   continue. A request begins with its token, so that its sender can tell which one they mean.
 //! - A new variant inside a message makes the whole message unknown to them, or turns an answer
 //!   into [`Unknown`](crate::protocol::engine::Answer). So answer old requests in the old way.
@@ -31,7 +31,7 @@
 //!
 //! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
 //! members support it. Announce the support in a new field of `Member` (a feature flag), as
-//! `protocol/members/terms.rs` does for settings.
+//! `protocol/membership/cluster_config.rs` does for settings.
 //!
 //! **Anything else** (a field that is removed, or changes its type or meaning) needs a new
 //! [`VERSION`]. The release that introduces it still reads and writes the previous version, for
@@ -45,10 +45,10 @@ use crate::config::WAITING_BYTES_MIN;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::protocol::SHARDS;
 use crate::protocol::blob::Raw;
+use crate::protocol::codec::{self, NotKnown};
 use crate::protocol::engine::{Copied, Msg};
-use crate::protocol::growing::{self, NotKnown};
-use crate::protocol::members;
-use crate::protocol::part::{FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies};
+use crate::protocol::membership;
+use crate::protocol::shard::{FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies};
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, KeyRef};
 
 #[cfg(test)]
@@ -176,9 +176,9 @@ impl FrameWriter for FrameBuffer {
     }
 
     fn push_copy(&mut self, msg: &Msg) {
-        let written = growing::with_length(&mut self.body, msg.content_bytes(), |to| {
+        let written = codec::with_length(&mut self.body, msg.content_bytes(), |to| {
             to.push(COPY);
-            growing::write(msg, to)
+            codec::write(msg, to)
         });
         written.expect(ALWAYS_SERIALIZABLE);
     }
@@ -207,9 +207,9 @@ pub(crate) fn read_frame(
 ) -> Result<(ClusterId, FrameHead, Messages<'_>), DecodeError> {
     let mut remaining = check_version(bytes)?;
     let header =
-        growing::take_prefixed(&mut remaining).ok_or(malformed(bytes, "a frame with a header"))?;
+        codec::take_prefixed(&mut remaining).ok_or(malformed(bytes, "a frame with a header"))?;
     let header: Header =
-        growing::read(header).map_err(|_| malformed(header, "the header of a frame"))?;
+        codec::read(header).map_err(|_| malformed(header, "the header of a frame"))?;
     Ok((header.cluster, header.into_head(), Messages { remaining }))
 }
 
@@ -222,7 +222,7 @@ pub(crate) struct Messages<'a> {
 impl<'a> Messages<'a> {
     fn take(&mut self) -> Result<FrameMessage<'a>, DecodeError> {
         let truncated = malformed(self.remaining, "a whole message");
-        let msg = growing::take_prefixed(&mut self.remaining).ok_or(truncated)?;
+        let msg = codec::take_prefixed(&mut self.remaining).ok_or(truncated)?;
         if let [PUT | HOLD, ..] = msg {
             return read_copy(msg).ok_or(malformed(msg, "a copy of an actor with a valid key"));
         }
@@ -239,7 +239,7 @@ impl<'a> Messages<'a> {
 }
 
 fn read_copy(msg: &[u8]) -> Option<FrameMessage<'_>> {
-    let copy: PutOrHold<'_> = growing::read(msg).ok()?;
+    let copy: PutOrHold<'_> = codec::read(msg).ok()?;
     let copied = Copied {
         is_hold: copy.number == HOLD,
         gen_: copy.gen_,
@@ -268,14 +268,14 @@ impl<'a> Iterator for Messages<'a> {
 }
 
 /// Serializes a control message.
-pub(crate) fn control(msg: &members::Msg) -> Vec<u8> {
+pub(crate) fn control(msg: &membership::Msg) -> Vec<u8> {
     let mut bytes = vec![VERSION];
-    growing::write(msg, &mut bytes).expect(ALWAYS_SERIALIZABLE);
+    codec::write(msg, &mut bytes).expect(ALWAYS_SERIALIZABLE);
     bytes
 }
 
 /// Deserializes a control message.
-pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
+pub(crate) fn read_control(bytes: &[u8]) -> Result<membership::Msg, DecodeError> {
     let msg = check_version(bytes)?;
     // No view is that large. A list of tiny entries would take many times more memory than its encoding.
     if msg.len() > CONTROL_BYTES_MAX {
@@ -285,11 +285,9 @@ pub(crate) fn read_control(bytes: &[u8]) -> Result<members::Msg, DecodeError> {
 }
 
 fn read_message<'a, M: Deserialize<'a>>(msg: &'a [u8]) -> Result<M, DecodeError> {
-    growing::read(msg).map_err(|error| match error {
-        growing::Error::NotKnown => DecodeError::NotKnown(NotKnown::of(msg)),
-        growing::Error::Malformed | growing::Error::Unsupported => {
-            malformed(msg, "a valid message")
-        }
+    codec::read(msg).map_err(|error| match error {
+        codec::Error::NotKnown => DecodeError::NotKnown(NotKnown::of(msg)),
+        codec::Error::Malformed | codec::Error::Unsupported => malformed(msg, "a valid message"),
     })
 }
 
@@ -303,6 +301,5 @@ fn check_version(bytes: &[u8]) -> Result<&[u8], DecodeError> {
 }
 
 fn append<T: Serialize>(value: &T, estimated_len: usize, to: &mut Vec<u8>) {
-    growing::with_length(to, estimated_len, |to| growing::write(value, to))
-        .expect(ALWAYS_SERIALIZABLE);
+    codec::with_length(to, estimated_len, |to| codec::write(value, to)).expect(ALWAYS_SERIALIZABLE);
 }

@@ -4,9 +4,9 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::codec;
 use statekeeper::protocol::engine::{CallAnswer, Msg, Ran};
-use statekeeper::protocol::growing;
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, requests,
 };
 use statekeeper::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
@@ -90,8 +90,8 @@ impl Pair {
         let mut bytes = Vec::new();
         for msg in &mut messages {
             bytes.clear();
-            growing::write(msg, &mut bytes)?;
-            *msg = growing::read(&bytes)?;
+            codec::write(msg, &mut bytes)?;
+            *msg = codec::read(&bytes)?;
         }
         let frame = ShardFrame {
             from: &self.ids[from],

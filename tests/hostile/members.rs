@@ -3,8 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::agreement::{self, Ballot};
-use statekeeper::protocol::disks::{self, DiskProgress, Manifest, StoreInfo, StoreSummary};
-use statekeeper::protocol::members::{
+use statekeeper::protocol::durability::{self, DiskProgress, Manifest, StoreInfo, StoreSummary};
+use statekeeper::protocol::membership::{
     Effect, Hello, Input, JoinRefusal, Members, Msg, Pong, Role, Timings,
 };
 use statekeeper::protocol::outage::{Absent, Outage};
@@ -28,7 +28,7 @@ pub(crate) struct World {
     net: Vec<(NodeId, NodeId, Msg)>,
     heard: Vec<(NodeId, Msg)>,
     /// The pending inputs from the disks to their nodes.
-    from_disks: Vec<(usize, disks::Input)>,
+    from_disks: Vec<(usize, durability::Input)>,
     /// How many messages were refused as invalid.
     pub(crate) refused: u64,
 }
@@ -167,17 +167,20 @@ impl World {
                         self.step(n, Input::Answered { called, peer });
                     }
                 }
-                Effect::Disk(disks::Effect::Checkpoint(checkpoint)) if self.rng.percent(99) => {
+                Effect::Disk(durability::Effect::Checkpoint(checkpoint))
+                    if self.rng.percent(99) =>
+                {
                     let written = Box::new(checkpoint.written(false, false));
-                    self.from_disks.push((n, disks::Input::Written(written)));
+                    self.from_disks
+                        .push((n, durability::Input::Written(written)));
                 }
-                Effect::Disk(disks::Effect::Checkpoint(_)) => {
-                    self.from_disks.push((n, disks::Input::NotWritten))
+                Effect::Disk(durability::Effect::Checkpoint(_)) => {
+                    self.from_disks.push((n, durability::Input::NotWritten))
                 }
-                Effect::Disk(disks::Effect::Read) => {
+                Effect::Disk(durability::Effect::Read) => {
                     let found = self.rng.percent(90).then(StoreSummary::default);
                     self.from_disks
-                        .push((n, disks::Input::Read(found.map(Box::new))));
+                        .push((n, durability::Input::Read(found.map(Box::new))));
                 }
                 Effect::Refused { .. } => self.refused += 1,
                 Effect::Install(_)

@@ -4,11 +4,11 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::codec;
 use statekeeper::protocol::delta::{Delta, DeltaPiece};
 use statekeeper::protocol::engine::{
     CallAnswer, Located, Msg, Page, Patch, Report, Request, Selection,
 };
-use statekeeper::protocol::growing;
 use statekeeper::protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
 use crate::support::dice::Rng;
@@ -57,9 +57,9 @@ pub(crate) fn bytes(rng: &mut Rng, bytes: &mut Vec<u8>) {
 /// The value after corrupting its encoding, if that still deserializes.
 pub(crate) fn broken<T: Serialize + DeserializeOwned>(rng: &mut Rng, value: &T) -> Option<T> {
     let mut encoded = Vec::new();
-    growing::write(value, &mut encoded).expect("it has a form");
+    codec::write(value, &mut encoded).expect("it has a form");
     bytes(rng, &mut encoded);
-    growing::read(&encoded).ok()
+    codec::read(&encoded).ok()
 }
 
 /// A message that no correct node sends, at least not now.

@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Request};
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     Deadline, Effect, FrameAck, FrameHead, Input, KeptCopies, Leased, OpenLinks, Settings, Shard,
     ShardFrame,
 };

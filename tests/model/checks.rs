@@ -1,7 +1,7 @@
 //! The invariants of the protocol as properties of the model, and the liveness closure.
 
 use statekeeper::protocol::engine::Engine;
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 use stateright::{Model, Property};
 
 use super::net::*;

@@ -1,7 +1,7 @@
 //! The transitions of the model: the enabled actions, and the state after each.
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 
 use super::net::*;
 use super::world::*;

@@ -8,7 +8,7 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::engine::{Copied, Msg};
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     FRAME_BYTES, FrameAck, FrameHead, FrameLinks, FrameMessage, FrameWriter, KeptCopies, Leased,
     ShardFrame,
 };

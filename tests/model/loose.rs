@@ -6,7 +6,9 @@
 use std::convert::Infallible;
 
 use statekeeper::protocol::engine::Msg;
-use statekeeper::protocol::part::{FrameHead, FrameLinks, FrameMessage, Leased, Shard, ShardFrame};
+use statekeeper::protocol::shard::{
+    FrameHead, FrameLinks, FrameMessage, Leased, Shard, ShardFrame,
+};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 
 /// Takes all frames for which the links have room. Returns their messages, each with its receiver.

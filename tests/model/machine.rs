@@ -6,7 +6,7 @@ use std::iter::from_fn;
 
 use statekeeper::protocol::defect::Defect;
 use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Room};
-use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks};
+use statekeeper::protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper::protocol::types::Epoch;
 
 use super::loose;

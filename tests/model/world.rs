@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Engine, Msg};
-use statekeeper::protocol::part::{Input, Settings, Shard};
+use statekeeper::protocol::shard::{Input, Settings, Shard};
 use statekeeper::protocol::types::ClusterId;
 use statekeeper::protocol::view::View;
 

@@ -1,7 +1,7 @@
 //! One node: the shipped [`Durability`], with a memory and a disk that hold one actor.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{
+use statekeeper::protocol::durability::{
     Checkpoint, DiskProgress, Durability, Effect, GIVEN_UP_AFTER, Input, Manifest, StoreInfo,
     StoreSummary,
 };
@@ -285,7 +285,7 @@ impl Process {
         self.progress_for(&me).asks
     }
 
-    /// Does what `engine/slots/changes.rs` does for one slot. Returns whether the checkpoint has
+    /// Does what `engine/slots/dirty.rs` does for one slot. Returns whether the checkpoint has
     /// records.
     fn copy(&mut self, disk: &mut Disk, checkpoint: &Checkpoint) -> bool {
         let unwritten = self.unwritten.take();
@@ -344,7 +344,7 @@ impl Process {
         self.disks.handle(self.now, Input::Read(found));
     }
 
-    /// Does what `engine/slots/stock.rs` does for one slot.
+    /// Does what `engine/slots/recovered.rs` does for one slot.
     fn restore(&mut self, has_disk: bool, has_previous: bool, has_memory: bool) {
         let previous = self.recovered_previous.take().filter(|_| has_previous);
         let memory = self.x.filter(|_| has_memory);

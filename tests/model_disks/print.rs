@@ -8,7 +8,7 @@
 
 use std::rc::Rc;
 
-use statekeeper::protocol::disks::{Manifest, MemberEntry};
+use statekeeper::protocol::durability::{Manifest, MemberEntry};
 use statekeeper::protocol::types::{Epoch, Member};
 use statekeeper::protocol::view::View;
 

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::disks::RecoveryPlan;
+use statekeeper::protocol::durability::RecoveryPlan;
 use statekeeper::protocol::types::{Epoch, NodeId};
 use statekeeper::protocol::view::View;
 

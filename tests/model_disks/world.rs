@@ -86,7 +86,7 @@ pub(super) struct Cluster {
     pub(super) tombstone: Tombstone,
 }
 
-/// The GC stage of the tombstone of x: see `engine/slots/blanks.rs`.
+/// The GC stage of the tombstone of x: see `engine/slots/tombstones.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Tombstone {
     Unmarked,

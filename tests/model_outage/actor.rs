@@ -84,7 +84,7 @@ struct Record {
     state: Option<u8>,
 }
 
-/// The GC stage of the tombstone: see `engine/slots/blanks.rs`.
+/// The GC stage of the tombstone: see `engine/slots/tombstones.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Tombstone {
     #[default]

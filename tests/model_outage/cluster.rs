@@ -1,7 +1,7 @@
 //! One state of the views and the manifests, and its transitions. Nothing here depends on an actor.
 
 use statekeeper::protocol::defect::Defect;
-use statekeeper::protocol::disks::{MemberEntry, RecoveryPlan};
+use statekeeper::protocol::durability::{MemberEntry, RecoveryPlan};
 use statekeeper::protocol::outage::{Absent, Outage, Ranking};
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper::protocol::view::View;

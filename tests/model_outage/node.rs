@@ -4,7 +4,9 @@
 use std::hash::{Hash, Hasher};
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Durability, Effect, Input, Manifest, StoreInfo, StoreSummary};
+use statekeeper::protocol::durability::{
+    Durability, Effect, Input, Manifest, StoreInfo, StoreSummary,
+};
 use statekeeper::protocol::types::{Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 

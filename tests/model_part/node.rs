@@ -5,7 +5,7 @@ use std::convert::Infallible;
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg, Request};
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
     ShardFrame, requests,
 };

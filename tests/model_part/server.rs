@@ -4,12 +4,12 @@
 use std::collections::VecDeque;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::dedup::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{Ran, Request};
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     Backup, Cast, FailureKind, FinalSnapshot, Input, Retry, StateChange, TimerChange, requests,
 };
-use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::snapshot::StoredTimer;
 use statekeeper::protocol::types::{ActorKind, Epoch, Key};
 

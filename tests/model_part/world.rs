@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::ClusterId;
 use statekeeper::protocol::view::View;
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{CallAnswer, Request};
-use statekeeper::protocol::part::requests;
+use statekeeper::protocol::shard::requests;
 use statekeeper::protocol::types::{ActorKind, Key, RequestId};
 
 /// The first byte of a [`Call`]. The requests that a shard creates or parses itself begin with

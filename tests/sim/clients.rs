@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::engine::{CallAnswer, Page};
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::{ActorKind, Key, NodeId, RequestId};
 
 use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, shard_of};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::members::{self, MembershipRecord, OnPossibleLoss};
-use statekeeper::protocol::part::{Input, TICK_MS};
+use statekeeper::protocol::membership::{self, MembershipRecord, OnPossibleLoss};
+use statekeeper::protocol::shard::{Input, TICK_MS};
 use statekeeper::protocol::types::{Epoch, Key, Member, NodeId, NodeName};
 
 use super::clients::Clients;
@@ -308,7 +308,7 @@ impl Cluster {
                     .and_then(|p| p.links.get(&peer.id));
                 if current == Some(&link) {
                     self.tell_shards(process, &Input::LinkUp);
-                    self.members(process, members::Input::LinkUp(peer));
+                    self.members(process, membership::Input::LinkUp(peer));
                 }
             }
             Event::LinkDown {
@@ -331,7 +331,7 @@ impl Cluster {
             Event::Flush { process, shard } => self.flush(process, shard),
             Event::DeathNotice { process, of } => {
                 self.log_fault(|| format!("process {process} hears that {of} is dead"));
-                self.members(process, members::Input::Died(of));
+                self.members(process, membership::Input::Died(of));
             }
             Event::Client(client) => self.client(client),
             Event::GiveUp { client, token } => self.give_up(client, token),

@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use statekeeper::protocol::disks::{
+use statekeeper::protocol::durability::{
     Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary,
 };
 use statekeeper::protocol::engine::{CheckpointEnd, RecordSink, RecoveredRecords};
 use statekeeper::protocol::types::{ActorKind, Epoch, Key, StoreId};
-use statekeeper::protocol::{SHARDS, members, part};
+use statekeeper::protocol::{SHARDS, membership, shard};
 
 use super::calls::shard_of;
 use super::cluster::{Cluster, Event};
@@ -218,7 +218,7 @@ impl Cluster {
                 }
                 for (at, records) in recovered.into_iter().enumerate() {
                     let records = Box::new(records.for_shard(&off_disk, has_memory));
-                    self.tell_shard(p, at, part::Input::Restore(records));
+                    self.tell_shard(p, at, shard::Input::Restore(records));
                 }
                 self.count(match (has_disk, has_memory) {
                     (_, true) => "survivors that recover from disks",
@@ -226,7 +226,7 @@ impl Cluster {
                     (false, false) => "stores that do not count",
                 });
             }
-            Effect::Purged(epoch) => self.tell_shards(p, &part::Input::Purged(epoch)),
+            Effect::Purged(epoch) => self.tell_shards(p, &shard::Input::Purged(epoch)),
             Effect::Durable(is_on_disk) => process.is_durable = Some(is_on_disk),
             Effect::Stalled => {
                 let disk = self.disks.entry(process.place);
@@ -253,7 +253,7 @@ impl Cluster {
             },
         };
         if let Some(answer) = answer {
-            self.members(p, members::Input::Disk(answer));
+            self.members(p, membership::Input::Disk(answer));
         }
         let Some(process) = self.processes.get(&p) else {
             return;

@@ -3,7 +3,7 @@
 
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::{Page, Selection};
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::ActorKind;
 
 use super::calls::{key, shard_of};

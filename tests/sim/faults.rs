@@ -1,7 +1,7 @@
 //! Fault injection: crashes, partitions, pauses, slow networks, joins and leaves, and when each
 //! ends.
 
-use statekeeper::protocol::members::Status;
+use statekeeper::protocol::membership::Status;
 use statekeeper::protocol::types::NodeId;
 
 use super::cluster::{Cluster, Event, FaultEnd};

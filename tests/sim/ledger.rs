@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::members::{self, MembershipRecord};
+use statekeeper::protocol::membership::{self, MembershipRecord};
 use statekeeper::protocol::types::{Epoch, NodeId};
-use statekeeper::protocol::{disks, part};
+use statekeeper::protocol::{durability, shard};
 
 use super::calls::{Call, OpId, key, shard_of};
 use super::cluster::Cluster;
@@ -305,7 +305,7 @@ impl Run {
             cluster.shard(
                 asked.process,
                 shard_of(&key),
-                part::Input::Cancel { key, token },
+                shard::Input::Cancel { key, token },
             );
             client.reads_next = true;
             return None;
@@ -366,8 +366,8 @@ impl Run {
             });
         }
         (may_await_durable && cluster.rng.percent(30)).then(|| {
-            let durable = disks::Input::Durable { since: asked.epoch };
-            cluster.members(asked.process, members::Input::Disk(durable));
+            let durable = durability::Input::Durable { since: asked.epoch };
+            cluster.members(asked.process, membership::Input::Disk(durable));
             Doing::AwaitsDurable(asked.process, seen)
         })
     }
@@ -393,7 +393,7 @@ impl Unwritten {
     /// copy of a store is recognised only once the others have recorded that it had more changes.
     fn is_written(&mut self, disks: &BTreeMap<Place, Disk>, swaps_stores: bool) -> bool {
         let members = &self.members;
-        let others_say = |id: &NodeId, holds: &dyn Fn(&disks::MemberEntry) -> bool| {
+        let others_say = |id: &NodeId, holds: &dyn Fn(&durability::MemberEntry) -> bool| {
             let mut others = members.iter().filter(|(_, other)| other != id);
             others.all(|(place, _)| {
                 let mut entries = disks[place]

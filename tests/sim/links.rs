@@ -1,7 +1,7 @@
 //! Starts and kills simulated processes, and opens and closes their connections.
 
-use statekeeper::protocol::members::{self, MembershipRecord};
-use statekeeper::protocol::part::{Input, TICK_MS};
+use statekeeper::protocol::membership::{self, MembershipRecord};
+use statekeeper::protocol::shard::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
 
@@ -199,7 +199,7 @@ impl Cluster {
                 self.network.close(old);
                 self.members(
                     at,
-                    members::Input::LinkDown {
+                    membership::Input::LinkDown {
                         peer: peer.id.clone(),
                         refused: false,
                     },
@@ -249,7 +249,7 @@ impl Cluster {
         self.tell_shards(p, &Input::LinkDown(peer.clone()));
         // A new process may be listening there already.
         let refused = refused && !self.processes.values().any(|p| p.id().name == peer.name);
-        self.members(p, members::Input::LinkDown { peer, refused });
+        self.members(p, membership::Input::LinkDown { peer, refused });
     }
 
     pub(super) fn send(&mut self, p: u64, to: &NodeId, payload: Payload) {
@@ -285,11 +285,11 @@ impl Cluster {
         }
         match payload {
             Payload::Control(msg) => {
-                if !matches!(msg, members::Msg::Ping { .. } | members::Msg::Pong(_)) {
+                if !matches!(msg, membership::Msg::Ping { .. } | membership::Msg::Pong(_)) {
                     self.log(|| format!("{} <- {from}: {msg:?}", to.id));
                 }
                 self.record_leavers(to.process, &from, &msg);
-                self.members(to.process, members::Input::Message { from, msg });
+                self.members(to.process, membership::Input::Message { from, msg });
             }
             Payload::Frame(frame) => self.receive_frame(to.process, &from, frame),
         }

@@ -1,7 +1,7 @@
 //! The driver of a node's membership: feeds the state machine its inputs, and executes its effects.
 
-use statekeeper::protocol::members::{self, Status};
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::membership::{self, Status};
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::NodeId;
 
 use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
@@ -53,17 +53,17 @@ impl Cluster {
         if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
             self.tell_shards(p, &Input::Refuse);
         }
-        self.members(p, members::Input::Tick);
+        self.members(p, membership::Input::Tick);
         self.check_sync(p);
     }
 
     /// Records the members that have handed over and left, according to a peer's message.
-    pub(super) fn record_leavers(&mut self, p: u64, from: &NodeId, msg: &members::Msg) {
+    pub(super) fn record_leavers(&mut self, p: u64, from: &NodeId, msg: &membership::Msg) {
         let left = match msg {
-            members::Msg::Farewell {
+            membership::Msg::Farewell {
                 handed_over: true, ..
             } => vec![from],
-            members::Msg::Agree {
+            membership::Msg::Agree {
                 dead, handed_over, ..
             } => dead.iter().filter(|id| handed_over.contains(id)).collect(),
             _ => return,
@@ -76,7 +76,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn members(&mut self, p: u64, input: members::Input) {
+    pub(super) fn members(&mut self, p: u64, input: membership::Input) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
@@ -104,13 +104,13 @@ impl Cluster {
         self.pace_members(p);
     }
 
-    pub(super) fn interpret_members(&mut self, p: u64, effect: members::Effect) {
+    pub(super) fn interpret_members(&mut self, p: u64, effect: membership::Effect) {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         match effect {
-            members::Effect::Send { to, msg } => self.send(p, &to, Payload::Control(msg)),
-            members::Effect::Install(view) => {
+            membership::Effect::Send { to, msg } => self.send(p, &to, Payload::Control(msg)),
+            membership::Effect::Install(view) => {
                 // In the simulation a link ends as soon as it is hung up, which may have made this
                 // node install a later view.
                 if *process.members.view() == view {
@@ -149,12 +149,12 @@ impl Cluster {
                 self.tell_shards(p, &Input::Install { view, left });
                 self.wake_watcher(p);
             }
-            members::Effect::Lease { .. } => {}
-            members::Effect::Disk(effect) => self.interpret_disks(p, effect),
-            members::Effect::Remember(memory) => {
+            membership::Effect::Lease { .. } => {}
+            membership::Effect::Disk(effect) => self.interpret_disks(p, effect),
+            membership::Effect::Remember(memory) => {
                 self.files.insert(process.place, memory);
             }
-            members::Effect::Bootstrapped { former } => {
+            membership::Effect::Bootstrapped { former } => {
                 let (id, line) = (process.id().clone(), process.members.view().cluster);
                 self.log(|| format!("{id} bootstraps {line} after {former:?}"));
                 self.count("clusters bootstrapped");
@@ -182,25 +182,25 @@ impl Cluster {
                     self.checker.losses.is_reported = true;
                 }
             }
-            members::Effect::Dial { name, addr } => {
+            membership::Effect::Dial { name, addr } => {
                 self.dial(p, place_of(&addr), Some(name));
             }
-            members::Effect::Identify { name, addr } => {
+            membership::Effect::Identify { name, addr } => {
                 let here = process.place;
                 let place = place_of(&addr);
                 let peer = self.at(place).map(|other| other.members.me().clone());
                 if let Some(peer) = peer.filter(|_| self.network.is_open(here, place)) {
-                    let answered = members::Input::Answered { called: name, peer };
+                    let answered = membership::Input::Answered { called: name, peer };
                     self.members(p, answered);
                 }
             }
-            members::Effect::Hangup(peer) => {
+            membership::Effect::Hangup(peer) => {
                 if let Some(link) = process.links.get(&peer).copied() {
                     self.hang_up(link);
                     self.link_down(p, link, peer, false);
                 }
             }
-            members::Effect::Rejoin(me) => {
+            membership::Effect::Rejoin(me) => {
                 let view = process.members.view().clone();
                 process.barrier = Barrier {
                     epoch: view.epoch,
@@ -228,11 +228,11 @@ impl Cluster {
                     self.hang_up(link);
                 }
             }
-            members::Effect::Answer { token, result } => {
+            membership::Effect::Answer { token, result } => {
                 let id = process.id().clone();
                 self.log(|| format!("{id} answers its operator {token}: {result:?}"));
             }
-            members::Effect::Left => {
+            membership::Effect::Left => {
                 let handed_over = process.is_whole();
                 let id = process.id().clone();
                 self.log(|| format!("{id} has left, everything handed over: {handed_over}"));
@@ -240,11 +240,11 @@ impl Cluster {
                 self.checker.losses.left(&id, handed_over);
                 self.after(0, Event::Depart(p));
             }
-            members::Effect::Refused { from, reason } => {
+            membership::Effect::Refused { from, reason } => {
                 self.checker
                     .violate(format!("{from} is not believed: {reason}"));
             }
-            members::Effect::PossibleLoss { epoch, nodes } => {
+            membership::Effect::PossibleLoss { epoch, nodes } => {
                 let id = process.id().clone();
                 self.log(|| format!("{id}: possible loss in {epoch}: {nodes:?}"));
                 self.count("possible losses reported");
@@ -266,7 +266,7 @@ impl Cluster {
             return;
         };
         match item {
-            ToMembers::Renew(epoch) => self.members(p, members::Input::Renew(epoch)),
+            ToMembers::Renew(epoch) => self.members(p, membership::Input::Renew(epoch)),
             ToMembers::Progress {
                 shard,
                 epoch,
@@ -284,7 +284,7 @@ impl Cluster {
                 if after.sent == ALL && before.sent != ALL {
                     self.members(
                         p,
-                        members::Input::Synced {
+                        membership::Input::Synced {
                             epoch,
                             complete: false,
                         },
@@ -297,7 +297,7 @@ impl Cluster {
                     self.tell_shard(p, 0, Input::Synced(epoch));
                     self.members(
                         p,
-                        members::Input::Synced {
+                        membership::Input::Synced {
                             epoch,
                             complete: true,
                         },
@@ -309,7 +309,7 @@ impl Cluster {
                     process.leaving = Leaving::Asked;
                     self.members(
                         p,
-                        members::Input::Leave {
+                        membership::Input::Leave {
                             for_good: false,
                             token: 0,
                         },

@@ -4,10 +4,10 @@
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::Room;
-use statekeeper::protocol::members::{self, OnPossibleLoss};
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::membership::{self, OnPossibleLoss};
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::{Epoch, NodeId};
-use statekeeper::protocol::{SHARDS, disks};
+use statekeeper::protocol::{SHARDS, durability};
 
 use super::cluster::{Cluster, Event, FaultEnd};
 use super::ledger::{Run, is_whole};
@@ -242,7 +242,7 @@ impl Cluster {
         };
         (0..SHARDS).for_each(|shard| self.shard(p, shard, Input::Room(Box::new(room.clone()))));
         if !refusing.is_empty() {
-            self.members(p, members::Input::OutOfMemory(epoch));
+            self.members(p, membership::Input::OutOfMemory(epoch));
         }
         if let Some(process) = self.processes.get_mut(&p) {
             process.pressure.refusing = refusing;
@@ -262,7 +262,10 @@ impl Cluster {
         if self.plan.has_disks && is_on_disk != Some(true) {
             pressure.awaits_disks.take_if(|_| is_on_disk.is_some());
             if pressure.awaits_disks.replace(since) != Some(since) {
-                self.members(p, members::Input::Disk(disks::Input::Durable { since }));
+                self.members(
+                    p,
+                    membership::Input::Disk(durability::Input::Durable { since }),
+                );
             }
             return;
         }

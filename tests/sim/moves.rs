@@ -2,7 +2,7 @@
 //! and watchers, which a move must not lose.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 
 use super::cluster::Cluster;
 use super::run::{Counts, Failure, judged, simulate};

@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use statekeeper::protocol::engine::{Copied, Msg};
-use statekeeper::protocol::members;
-use statekeeper::protocol::part::{FRAME_BYTES, FrameHead, FrameMessage, FrameWriter};
+use statekeeper::protocol::membership;
+use statekeeper::protocol::shard::{FRAME_BYTES, FrameHead, FrameMessage, FrameWriter};
 use statekeeper::protocol::types::{ClusterId, Key, NodeId};
 
 use crate::support::dice::Rng;
@@ -24,7 +24,7 @@ pub type LinkId = u64;
 /// The content of a network message.
 #[derive(Clone, Debug)]
 pub enum Payload {
-    Control(members::Msg),
+    Control(membership::Msg),
     Frame(Frame),
 }
 

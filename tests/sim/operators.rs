@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use statekeeper::protocol::members;
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::membership;
+use statekeeper::protocol::shard::Input;
 use statekeeper::protocol::types::{ClusterId, NodeName};
 
 use super::cluster::{Cluster, Event, FaultEnd, ToMembers};
@@ -52,7 +52,7 @@ impl Cluster {
         let all: Vec<u64> = self.processes.keys().copied().collect();
         for p in all {
             let names = vec![name.clone()];
-            self.members(p, members::Input::Forget { names, token: 1 });
+            self.members(p, membership::Input::Forget { names, token: 1 });
         }
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
         self.checker.losses.is_accepted = true;
         self.is_harmed |= !self.misses_replaced_store;
         self.checker.on_disk.accepted_at = Some(self.now);
-        self.members(p, members::Input::AcceptLoss { token: 2 });
+        self.members(p, membership::Input::AcceptLoss { token: 2 });
     }
 
     /// Whether the stores may lack data. If not, the nodes must heal without an operator, and

@@ -4,9 +4,9 @@
 use std::mem::{replace, take};
 
 use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg};
-use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Shard, ShardFrame};
+use statekeeper::protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Shard, ShardFrame};
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
-use statekeeper::protocol::{SHARDS, members};
+use statekeeper::protocol::{SHARDS, membership};
 
 use super::calls::{Reply, StateReport, key, shard_of};
 use super::cluster::{Cluster, Event, ToMembers};
@@ -295,11 +295,11 @@ impl Cluster {
             Effect::FrameTimedOut(_) => self.count("frames given up"),
             Effect::ShowView(peer) => {
                 let (view, asked) = (driven.engine().view().clone(), Epoch(0));
-                let msg = members::Msg::ViewIs { view, asked };
+                let msg = membership::Msg::ViewIs { view, asked };
                 self.send(p, &peer, Payload::Control(msg));
             }
             Effect::WantView(peer) => {
-                let msg = members::Msg::ViewWanted { epoch: Epoch(0) };
+                let msg = membership::Msg::ViewWanted { epoch: Epoch(0) };
                 self.send(p, &peer, Payload::Control(msg));
             }
             Effect::Progress(epoch, progress) => {

@@ -1,8 +1,8 @@
 //! The parameters of a run: everything that its seed decides before it begins.
 
+use statekeeper::protocol::dedup::DEDUP_WINDOW_LEN;
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::members::OnPossibleLoss;
-use statekeeper::protocol::ring::DEDUP_WINDOW_LEN;
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::Millis;
 
 use super::network::{Conditions, Place};

@@ -2,7 +2,7 @@
 //! fill up, and stores are lost or swapped for old copies.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::{NodeId, StoreId};
 
 use super::cluster::{Cluster, Event, FaultEnd};

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper::protocol::SHARDS;
 use statekeeper::protocol::engine::Engine;
-use statekeeper::protocol::members::{Members, MembershipRecord, Timings};
-use statekeeper::protocol::part::{Leased, Settings, Shard, TICK_MS};
+use statekeeper::protocol::membership::{Members, MembershipRecord, Timings};
+use statekeeper::protocol::shard::{Leased, Settings, Shard, TICK_MS};
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper::protocol::view::View;
 

@@ -3,7 +3,7 @@
 
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::Ran;
-use statekeeper::protocol::part::{
+use statekeeper::protocol::shard::{
     Backup, Cast, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, StateChange,
     TimerChange, requests,
 };

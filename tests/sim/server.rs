@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::protocol::engine::{Ran, Request};
-use statekeeper::protocol::part::{Backup, FailureKind, Retry, StateChange, TimerChange};
+use statekeeper::protocol::shard::{Backup, FailureKind, Retry, StateChange, TimerChange};
 use statekeeper::protocol::snapshot::StoredTimer;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 

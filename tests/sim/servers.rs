@@ -2,7 +2,7 @@
 //! outcomes to their shards.
 
 use statekeeper::protocol::engine::{CallAnswer, Ran, Request};
-use statekeeper::protocol::part::{Cast, Input};
+use statekeeper::protocol::shard::{Cast, Input};
 use statekeeper::protocol::types::{Epoch, Key};
 
 use super::calls::{Call, Extra, RequestKind, StateReport, key, shard_of};

@@ -1,7 +1,7 @@
 //! The human-readable trace of a run: one line for each event, with its time and node.
 
 use statekeeper::protocol::engine::{CallAnswer, Msg, Ran, Request};
-use statekeeper::protocol::part::Input;
+use statekeeper::protocol::shard::Input;
 
 use super::calls::{Call, Counted, Extra, Reply, RequestKind};
 

@@ -3,7 +3,7 @@
 //! periodically.
 
 use statekeeper::protocol::engine::CallAnswer;
-use statekeeper::protocol::part::{Input, WATCH_POLL_MS, requests};
+use statekeeper::protocol::shard::{Input, WATCH_POLL_MS, requests};
 
 use super::calls::{Reply, key, shard_of};
 use super::clients::TIMEOUT_MS;

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use statekeeper::protocol::engine::CallAnswer;
-use statekeeper::protocol::members;
+use statekeeper::protocol::membership;
 use statekeeper::protocol::types::{ClusterId, Epoch};
 use statekeeper::protocol::view::View;
 
 use super::world::*;
 
 impl World {
-    pub fn observe(&mut self, msg: &members::Msg) {
-        if let members::Msg::ViewIs { view, .. } = msg {
+    pub fn observe(&mut self, msg: &membership::Msg) {
+        if let membership::Msg::ViewIs { view, .. } = msg {
             self.decided(&view.clone());
         }
     }

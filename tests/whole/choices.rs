@@ -1,6 +1,6 @@
 //! The model's actions, transitions and properties.
 
-use statekeeper::protocol::members;
+use statekeeper::protocol::membership;
 use statekeeper::protocol::types::Millis;
 use stateright::{Model, Property};
 
@@ -225,7 +225,7 @@ impl Model for Cfg {
                 w.budget.death_notices -= 1;
                 let dead = w.unwitnessed.take()?;
                 for at in 0..PLACES {
-                    self.members(&mut w, at, members::Input::Died(dead.clone()));
+                    self.members(&mut w, at, membership::Input::Died(dead.clone()));
                 }
                 w.ledger.died = true;
             }
@@ -254,7 +254,7 @@ impl Model for Cfg {
             Action::Forget(at, gone) => {
                 w.budget.forgets -= 1;
                 let name = member(gone, 0).id.name;
-                let forget = members::Input::Forget {
+                let forget = membership::Input::Forget {
                     names: vec![name],
                     token: 0,
                 };
@@ -265,7 +265,7 @@ impl Model for Cfg {
                 self.members(
                     &mut w,
                     at,
-                    members::Input::Leave {
+                    membership::Input::Leave {
                         for_good: false,
                         token: 0,
                     },

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::engine::{BarrierProgress, Engine, Msg, Ran, Request};
-use statekeeper::protocol::members::{self, Members, MembershipRecord, Status};
-use statekeeper::protocol::part::{Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard};
+use statekeeper::protocol::membership::{self, Members, MembershipRecord, Status};
+use statekeeper::protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 
 use super::world::*;
@@ -45,10 +45,10 @@ impl Cfg {
             asked: Default::default(),
         };
         w.nodes[at] = Some(Arc::new(node));
-        self.members(w, at, members::Input::Tick);
+        self.members(w, at, membership::Input::Tick);
     }
 
-    pub fn members(&self, w: &mut World, at: Place, input: members::Input) {
+    pub fn members(&self, w: &mut World, at: Place, input: membership::Input) {
         let now = w.now;
         let Some(node) = w.nodes[at].as_mut().map(Arc::make_mut) else {
             return;
@@ -61,45 +61,45 @@ impl Cfg {
         node.members.handle(now, input, &mut out);
         for effect in out {
             match effect {
-                members::Effect::Send { to, msg } => {
+                membership::Effect::Send { to, msg } => {
                     w.observe(&msg);
                     w.send(&me, &to, false, Item::Control(msg));
                 }
                 // These nodes have no stores.
-                members::Effect::Disk(_) => {}
-                members::Effect::Install(view) => {
+                membership::Effect::Disk(_) => {}
+                membership::Effect::Install(view) => {
                     w.decided(&view);
                     w.post(&me, true, Item::Install(view));
                 }
-                members::Effect::Lease { until } => {
+                membership::Effect::Lease { until } => {
                     if !had && until > now {
                         w.post(&me, true, Item::Leased);
                     }
                 }
-                members::Effect::Dial { name, addr: _ } => {
+                membership::Effect::Dial { name, addr: _ } => {
                     self.dial(w, at, place_of(&name));
                 }
-                members::Effect::Identify { name, addr: _ } => {
+                membership::Effect::Identify { name, addr: _ } => {
                     let other = place_of(&name);
                     let is_partitioned = w.is_partitioned(at) || w.is_partitioned(other);
                     let peer = w.node(other).map(|n| n.members.me().clone());
                     if let Some(peer) = peer.filter(|_| !is_partitioned) {
-                        self.members(w, at, members::Input::Answered { called: name, peer });
+                        self.members(w, at, membership::Input::Answered { called: name, peer });
                     }
                 }
-                members::Effect::Hangup(peer) => w.hang_up(&me, &peer),
-                members::Effect::Rejoin(now_me) => self.rejoin(w, at, &me, &now_me),
-                members::Effect::Answer { .. } | members::Effect::Bootstrapped { former: None } => {
-                }
-                members::Effect::Bootstrapped { former: Some(_) }
-                | members::Effect::PossibleLoss { .. } => w.report_loss(),
-                members::Effect::Remember(memory) => {
+                membership::Effect::Hangup(peer) => w.hang_up(&me, &peer),
+                membership::Effect::Rejoin(now_me) => self.rejoin(w, at, &me, &now_me),
+                membership::Effect::Answer { .. }
+                | membership::Effect::Bootstrapped { former: None } => {}
+                membership::Effect::Bootstrapped { former: Some(_) }
+                | membership::Effect::PossibleLoss { .. } => w.report_loss(),
+                membership::Effect::Remember(memory) => {
                     w.files[at] = memory;
                 }
-                members::Effect::Refused { .. } => {
+                membership::Effect::Refused { .. } => {
                     w.ledger.violated.insert(checks::UNBROKEN);
                 }
-                members::Effect::Left => {
+                membership::Effect::Left => {
                     w.ledger.left = true;
                     w.end(at);
                     return;
@@ -114,7 +114,7 @@ impl Cfg {
         } else if w.incarnations[other] > 0 && !w.is_partitioned(at) {
             // Its host refuses the connection.
             let Member { id, addr, .. } = member(other, w.incarnations[other]);
-            let refused = members::Input::DialRefused {
+            let refused = membership::Input::DialRefused {
                 name: id.name,
                 addr,
             };
@@ -172,9 +172,9 @@ impl Cfg {
         match item {
             Item::Up(peer) => {
                 let (id, to) = (peer.id.clone(), place(&peer.id));
-                self.members(w, at, members::Input::LinkUp(peer));
+                self.members(w, at, membership::Input::LinkUp(peer));
                 if w.dialled.remove(&(at, to)) {
-                    let connect = members::Input::Connect { peer: id, token: 0 };
+                    let connect = membership::Input::Connect { peer: id, token: 0 };
                     self.members(w, at, connect);
                 }
                 self.shard(w, at, Input::LinkUp);
@@ -183,13 +183,13 @@ impl Cfg {
                 self.members(
                     w,
                     at,
-                    members::Input::LinkDown {
+                    membership::Input::LinkDown {
                         peer: from,
                         refused,
                     },
                 );
             }
-            Item::Control(msg) => self.members(w, at, members::Input::Message { from, msg }),
+            Item::Control(msg) => self.members(w, at, membership::Input::Message { from, msg }),
             Item::Shard(cluster, epoch, msg) => {
                 let relays = matches!(msg, Msg::Reply { .. });
                 self.drive(w, at, relays, |shard, lease| {
@@ -206,7 +206,7 @@ impl Cfg {
             }
             Item::Leased => self.shard(w, at, Input::Leased),
             Item::Progress(epoch, complete) => {
-                self.members(w, at, members::Input::Synced { epoch, complete });
+                self.members(w, at, membership::Input::Synced { epoch, complete });
                 if complete {
                     self.shard(w, at, Input::Synced(epoch));
                 }
@@ -222,7 +222,7 @@ impl Cfg {
         w.held.clear();
         w.partition = w.partition.filter(|(_, until)| *until > w.now);
         for at in 0..PLACES {
-            self.members(w, at, members::Input::Tick);
+            self.members(w, at, membership::Input::Tick);
             // Only timers need the wall clock, and this actor sets none.
             self.shard(w, at, Input::Tick { now_ms: 0 });
             let status = w.node(at).map(|n| n.members.status(w.now));
@@ -351,12 +351,12 @@ impl World {
                     let view = self.node(at).map(|n| n.engine().view().clone());
                     if let Some(view) = view.filter(|v| v.members.len() > 1) {
                         let asked = Epoch(0);
-                        let msg = members::Msg::ViewIs { view, asked };
+                        let msg = membership::Msg::ViewIs { view, asked };
                         self.send(&me, &peer, false, Item::Control(msg));
                     }
                 }
                 Effect::WantView(peer) => {
-                    let msg = members::Msg::ViewWanted { epoch: Epoch(0) };
+                    let msg = membership::Msg::ViewWanted { epoch: Epoch(0) };
                     self.send(&me, &peer, false, Item::Control(msg));
                 }
                 Effect::Progress(epoch, progress) => {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::engine::{self, Engine};
-use statekeeper::protocol::members::{self, Members, MembershipRecord, Timings};
-use statekeeper::protocol::part::Shard;
+use statekeeper::protocol::membership::{self, Members, MembershipRecord, Timings};
+use statekeeper::protocol::shard::Shard;
 use statekeeper::protocol::types::{
     ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName,
 };
@@ -103,7 +103,7 @@ pub struct Lane {
 pub enum Item {
     Up(Member),
     Down { refused: bool },
-    Control(members::Msg),
+    Control(membership::Msg),
     Shard(ClusterId, Epoch, engine::Msg),
     Install(View),
     Reset(View),

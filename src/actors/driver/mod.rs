@@ -22,11 +22,11 @@ use tokio::sync::oneshot;
 use crate::clock;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
+use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Request};
-use crate::protocol::part::{
+use crate::protocol::shard::{
     Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
 };
-use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::supervisor::RestartDecision;

@@ -9,7 +9,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use crate::call;
-use crate::protocol::part::{Cast, Input};
+use crate::protocol::shard::{Cast, Input};
 use crate::protocol::types::{Epoch, Key};
 
 use super::super::instance::Instance;

@@ -2,10 +2,10 @@
 //! the request wrote. The actor checks before it commits, so a refused write reaches no keeper.
 
 use crate::call::{self, CallFailure, Transient};
+use crate::protocol::dedup::is_long;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
-use crate::protocol::part::{Backup, FailureKind, StateChange};
-use crate::protocol::ring::is_long;
+use crate::protocol::shard::{Backup, FailureKind, StateChange};
 
 use super::super::instance::Instance;
 use super::super::part::ThisNode;

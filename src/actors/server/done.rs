@@ -2,7 +2,7 @@
 
 use crate::call;
 use crate::protocol::blob::Blob;
-use crate::protocol::part::{Backup, Cast, StateChange, TimerChange};
+use crate::protocol::shard::{Backup, Cast, StateChange, TimerChange};
 
 /// A request that was handled.
 pub(super) struct Done {

@@ -4,8 +4,8 @@
 use crate::call::{self, CallFailure};
 use crate::encoding;
 use crate::gen_server::GenServer;
-use crate::protocol::growing;
-use crate::protocol::part::{Backup, StateChange, TimerChange};
+use crate::protocol::codec;
+use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
 use crate::transfer::{SavedContent, SavedTimer};
@@ -21,7 +21,7 @@ pub(super) fn changes<G: GenServer>(
     if backup.state().is_some() && !replaces {
         return Ok(None);
     }
-    let content: SavedContent = growing::read(content).map_err(|_| call::of_another_release())?;
+    let content: SavedContent = codec::read(content).map_err(|_| call::of_another_release())?;
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
     // Keep the bytes unchanged: they may have fields that only another release knows.

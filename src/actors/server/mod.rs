@@ -29,7 +29,7 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
+use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 

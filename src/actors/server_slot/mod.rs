@@ -26,7 +26,7 @@ use crate::call::{self, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::panics::caught;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
-use crate::protocol::part::{Cast, FinalSnapshot};
+use crate::protocol::shard::{Cast, FinalSnapshot};
 
 use super::calls::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use super::contain::discard;

@@ -11,13 +11,13 @@ use crate::actors::memory::NodeMemory;
 use crate::actors::messages::{Loaded, ToDisks};
 use crate::actors::part::shard_of;
 use crate::config::memory::Mib;
-use crate::disk::{Contents, Error, StoreEntry, read_store};
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
+use crate::storage::{Contents, Error, StoreEntry, read_store};
 
 impl WriterThread {
     /// Reads all records, grouped by shard.

@@ -22,14 +22,14 @@ use std::sync::{Arc, Mutex};
 use smol_str::SmolStr;
 use tokio::sync::oneshot;
 
-use crate::disk::{
-    Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
-};
 use crate::log::{info, warn};
 use crate::protocol::SHARDS;
-use crate::protocol::disks::{Checkpoint, CheckpointResult, Compaction, Input, Manifest};
+use crate::protocol::durability::{Checkpoint, CheckpointResult, Compaction, Input, Manifest};
 use crate::protocol::engine::CheckpointEnd;
 use crate::protocol::types::NodeName;
+use crate::storage::{
+    Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
+};
 use crate::sync::lock;
 
 use super::cutting::{CheckpointJob, JobOutcome};

@@ -8,9 +8,9 @@ use tempfile::{TempDir, tempdir};
 
 use super::*;
 use crate::actors::messages::Loaded;
-use crate::disk::{Limit, StoreDir};
 use crate::protocol::engine::RecordSink as _;
 use crate::protocol::types::{ActorKind, Epoch};
+use crate::storage::{Limit, StoreDir};
 
 /// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
 /// current one has c, and a removal of a.

@@ -16,7 +16,7 @@ use crate::actors::shared::Shared;
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
-use crate::protocol::members::Status;
+use crate::protocol::membership::Status;
 use crate::protocol::types::{Millis, NodeName};
 use crate::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};

@@ -20,7 +20,7 @@ pub(super) struct Barrier {
     done_from: BTreeSet<NodeId>,
     complete: bool,
     /// Whether this node is *clean*: it holds neither older copies nor requests from earlier views.
-    /// See `slots/blanks.rs`.
+    /// See `slots/tombstones.rs`.
     clean_here: bool,
     /// Whether this node and all members in `done_from` are clean.
     clean_everywhere: bool,

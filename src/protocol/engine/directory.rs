@@ -10,8 +10,8 @@
 
 use super::context::StepContext;
 use super::effect::Effects;
-use super::inquiry::{Claims, KeyRecoveries};
 use super::keeper::Keeper;
+use super::key_recovery::{Claims, KeyRecoveries};
 use super::messages::Msg;
 use super::moves::Moves;
 use super::slots::{Rec, Slot, Slots, Swept};

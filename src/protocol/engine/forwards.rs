@@ -7,7 +7,7 @@
 //! the redirected request is *held*, and so is each new one. When no request is in flight any more,
 //! the held ones are sent in order. Otherwise new requests would overtake those whose redirects are
 //! still in flight, and the actor's dedup window would mistake the older requests for late
-//! duplicates (`ring/mod.rs`).
+//! duplicates (`dedup/mod.rs`).
 //!
 //! Rule: **Forwarding** (retries).
 //!
@@ -16,11 +16,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::books::{PendingRequest, PendingRequests};
+use super::containers::index::Index;
 use super::context::StepContext;
 use super::effect::Effects;
 use super::messages::{CallAnswer, Msg};
-use super::store::index::Index;
+use super::pending::{PendingRequest, PendingRequests};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Key, NodeId, NodeName, spread};
 use crate::protocol::view::View;

@@ -7,11 +7,11 @@
 //! [`LeaveState`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
 //! to the unrouted requests, or ends them in [`PendingRequests`].
 
-use super::books::{PendingRequest, PendingRequests};
 use super::effect::{Effect, Effects};
 use super::messages::CallAnswer;
+use super::pending::{PendingRequest, PendingRequests};
 use super::slots::Own;
-use super::wanted::Unrouted;
+use super::unrouted::Unrouted;
 use crate::protocol::types::Key;
 
 /// Whether this node is about to leave.

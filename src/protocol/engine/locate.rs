@@ -12,14 +12,14 @@
 
 use std::collections::BTreeMap;
 
-use super::books::{LocateQuery, PendingRequests};
+use super::containers::table::{SlotRole, Tagged};
 use super::context::StepContext;
 use super::directory::has_authority;
 use super::effect::{Effect, Effects};
-use super::inquiry::KeyRecoveries;
+use super::key_recovery::KeyRecoveries;
 use super::messages::{CallAnswer, Located, Msg};
+use super::pending::{LocateQuery, PendingRequests};
 use super::slots::{Slot, Slots, Swept};
-use super::store::table::{SlotRole, Tagged};
 use crate::protocol::types::{Key, NodeId};
 
 /// The locate queries that have no answer yet.

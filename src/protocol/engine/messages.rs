@@ -6,9 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::super::blob::Blob;
+use super::super::codec::{NotKnown, is_default};
+use super::super::dedup::Ids;
 use super::super::delta::Delta;
-use super::super::growing::{NotKnown, is_default};
-use super::super::ring::Ids;
 use super::super::types::{ActorKind, Epoch, Key, NodeId, NodeName, RequestId};
 use super::super::view::View;
 use super::room::Room;
@@ -35,7 +35,7 @@ pub struct Request {
     /// Whether the request was sent or handled before. A node that cannot determine whether it was
     /// executed must not execute it.
     pub again: bool,
-    /// How many ids, counting back from `id`, may still be retried: see [`Issuer::span`](super::super::ring::Issuer::span).
+    /// How many ids, counting back from `id`, may still be retried: see [`Issuer::span`](super::super::dedup::Issuer::span).
     pub span: u16,
     /// When the client made the call, in milliseconds since 1970. Each duplicate of the request has
     /// the same time. 0 if unknown.
@@ -239,7 +239,7 @@ pub enum Msg {
         /// it.
         heard: bool,
         /// Whether the sender holds neither older copies nor requests from earlier views: see
-        /// `engine/slots/blanks.rs`.
+        /// `engine/slots/tombstones.rs`.
         clean: bool,
     },
     /// A client's request, to the owner.

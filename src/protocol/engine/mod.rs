@@ -1,4 +1,4 @@
-//! The replication engine of a [`Shard`](super::part::Shard): primary-backup replication of the
+//! The replication engine of a [`Shard`](super::shard::Shard): primary-backup replication of the
 //! actors that the shard owns, the records that it keeps, and its share of the directory.
 //!
 //! ```text
@@ -30,17 +30,16 @@
 //! | the view | `layout`, `proof`, `room`, `barrier`, `context`, `checks` |
 //! | types and containers, without rules | `messages`, `effect`, `store` |
 
+mod backpressure;
 mod barrier;
-mod books;
-mod census;
-mod checks;
+mod containers;
 mod context;
 mod directory;
 mod effect;
 mod forwards;
-mod inquiry;
-mod intake;
 mod keeper;
+mod key_recovery;
+mod key_scan;
 mod layout;
 mod leave;
 mod locate;
@@ -49,36 +48,37 @@ mod messages;
 mod moves;
 mod owner;
 mod parked;
+mod passivation;
 mod patch;
+mod pending;
+mod poison;
 mod proof;
-mod rest;
 mod room;
 mod routing;
 mod selection;
 mod server;
 mod slots;
-mod store;
-mod suspects;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod wanted;
+mod unrouted;
+mod validate;
 
-pub use books::Origin;
-pub(crate) use census::SCANS_MAX;
+pub use backpressure::key_max;
+pub(super) use containers::bases::Bases;
+pub(super) use containers::index::Index;
+pub(crate) use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
-pub use intake::key_max;
+pub(crate) use key_scan::SCANS_MAX;
 pub use machine::Engine;
 pub use messages::{
     CallAnswer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
 };
+pub use pending::Origin;
 pub use proof::Proof;
 pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,
 };
-pub(super) use store::bases::Bases;
-pub(super) use store::index::Index;
-pub(crate) use store::queue::Queue;
 pub use timers::Due;

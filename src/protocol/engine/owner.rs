@@ -11,16 +11,16 @@
 //! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
 //! requests in [`PendingRequests`].
 
-use super::books::{HeldReply, Origin, PendingRequest, PendingRequests};
 use super::context::StepContext;
 use super::effect::{Effect, Effects};
 use super::messages::{CallAnswer, Ran, Request};
+use super::pending::{HeldReply, Origin, PendingRequest, PendingRequests};
 use super::server;
 use super::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
 use crate::protocol::blob::Blob;
+use crate::protocol::codec;
+use crate::protocol::dedup::DedupResult;
 use crate::protocol::defect::Defect;
-use crate::protocol::growing;
-use crate::protocol::ring::DedupResult;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
@@ -134,7 +134,7 @@ impl Owner<'_> {
     fn may_remember(&self, request: &Request) -> bool {
         let is_new =
             |it: Snapshot| it.dedup.lookup(request.ids(), self.cx.planted) == DedupResult::New;
-        !self.own.data.is_empty() && !growing::read(&self.own.data).is_ok_and(is_new)
+        !self.own.data.is_empty() && !codec::read(&self.own.data).is_ok_and(is_new)
     }
 
     /// Sends the replies whose version every keeper has, if this node may answer.

@@ -12,9 +12,9 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::containers::bases::Bases;
 use super::messages::{Copied, Patch};
 use super::slots::{Own, Rec};
-use super::store::bases::Bases;
 use crate::protocol::delta::Delta;
 use crate::protocol::types::{Key, NodeId};
 
@@ -87,8 +87,8 @@ impl Patch {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::growing;
-    use super::super::super::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids, REMEMBERED_IDS};
+    use super::super::super::codec;
+    use super::super::super::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids, REMEMBERED_IDS};
     use super::super::super::snapshot::{Snapshot, SnapshotContent};
     use super::super::super::types::{ActorKind, Epoch, RequestId};
     use super::*;
@@ -112,7 +112,7 @@ mod tests {
                 ..Snapshot::default()
             };
             let mut written = Vec::new();
-            growing::write(&snapshot, &mut written).expect("it serializes");
+            codec::write(&snapshot, &mut written).expect("it serializes");
             written
         };
         let mut before = (0..REMEMBERED_IDS).map(&mut call).last().expect("many");

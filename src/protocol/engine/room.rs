@@ -75,7 +75,7 @@ pub(super) struct Lost {
 }
 
 impl Lost {
-    /// Records the losses between two views, as `members/copies.rs` does. `is_restored`: whether
+    /// Records the losses between two views, as `membership/copies.rs` does. `is_restored`: whether
     /// `view` resumes from the disks.
     pub(super) fn install(&mut self, before: &View, view: &View, is_restored: bool) {
         if let Some(restored) = view.restored().filter(|_| is_restored) {
@@ -118,7 +118,7 @@ mod tests {
     use super::Room;
     use crate::protocol::engine::tests::*;
     use crate::protocol::engine::{CallAnswer, Effect, Input, Ran, Request};
-    use crate::protocol::part::{Backup, StateChange};
+    use crate::protocol::shard::{Backup, StateChange};
     use crate::protocol::types::Epoch;
     use crate::protocol::view::View;
 

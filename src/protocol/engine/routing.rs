@@ -14,19 +14,19 @@
 //! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls the
 //! directory instead of sending a message.
 
-use super::books::{PendingRequest, PendingRequests};
 use super::context::StepContext;
 use super::directory::{ClaimDecision, Directory, owner_for};
 use super::effect::Effects;
 use super::forwards::Forwards;
-use super::inquiry::{KeyRecoveries, KeyRecoveryResult};
 use super::keeper::Keeper;
+use super::key_recovery::{KeyRecoveries, KeyRecoveryResult};
 use super::leave::LeaveState;
 use super::messages::{CallAnswer, Msg, Report};
 use super::moves::Moves;
-use super::rest::Passivations;
+use super::passivation::Passivations;
+use super::pending::{PendingRequest, PendingRequests};
 use super::slots::{Slots, Swept};
-use super::wanted::Unrouted;
+use super::unrouted::Unrouted;
 use super::{owner, server};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;

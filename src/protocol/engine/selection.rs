@@ -1,9 +1,9 @@
-//! The filter and the result pages of a key scan. `census.rs` runs the scan.
+//! The filter and the result pages of a key scan. `key_scan.rs` runs the scan.
 
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::blob::Blob;
-use crate::protocol::growing::is_default;
+use crate::protocol::codec::is_default;
 use crate::protocol::types::{Epoch, Key};
 
 /// The most bytes of backups in the page of one member, unless the page has a single backup.

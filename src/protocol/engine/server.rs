@@ -6,8 +6,8 @@
 //!
 //! The rule touches only the slot that it is given: the status of the actor, and its request queue.
 
-use super::books::PendingRequest;
 use super::effect::{Effect, Effects};
+use super::pending::PendingRequest;
 use super::slots::{OwnedSlot, ServerStatus};
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::{Defect, Planted};

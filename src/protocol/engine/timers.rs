@@ -25,8 +25,8 @@
 
 use super::context::StepContext;
 use super::forwards::Forwards;
+use super::poison::Probation;
 use super::slots::Slots;
-use super::suspects::Probation;
 use crate::protocol::snapshot;
 use crate::protocol::types::{Key, NodeName};
 

@@ -11,7 +11,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::CallAnswer;
 use crate::protocol::types::{Key, NodeId};
 
-use super::agenda::{EventKey, EventQueue};
+use super::event_queue::{EventKey, EventQueue};
 use super::port::{ServerOnNode, SimReplySender, TIMEOUT_MS};
 
 /// The recipient of a request's outcome.

@@ -10,16 +10,16 @@
 //! then advances the clock to the next event. While the cluster is idle, the shards get no ticks,
 //! and the clock jumps to the next timer or to the end of a sleep.
 
-mod agenda;
 mod clients;
 mod driver;
+mod event_queue;
 mod faults;
 mod nodes;
 mod port;
 mod servers;
-mod story;
 mod tasks;
 mod timers;
+mod trace;
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -31,18 +31,18 @@ use tokio::sync::oneshot;
 use crate::call::CallTransport;
 use crate::panics::caught;
 use crate::protocol::defect::Planted;
-use crate::protocol::part::TICK_MS;
+use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::FixedTables;
 
-use agenda::EventQueue;
 use driver::{RunAbort, SimDriver};
+use event_queue::EventQueue;
 use port::SimCalls;
 use tasks::Tasks;
 
-pub(super) use agenda::BEGIN_MS;
+pub(super) use event_queue::BEGIN_MS;
 pub(super) use port::{WorldCommand, WorldPort};
 pub(super) use servers::{SimTypes, needs_runtime, this_node};
-pub(super) use story::{shown, value};
+pub(super) use trace::{shown, value};
 
 /// The default limit on the steps of a run.
 pub(super) const STEPS_MAX: u64 = 1_000_000;

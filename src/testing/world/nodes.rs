@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::BarrierProgress;
-use crate::protocol::part::{
+use crate::protocol::shard::{
     Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, TICK_MS,
 };
-use crate::protocol::ring::REMEMBERED_MS;
 use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
 use crate::protocol::view::View;
 use crate::wire::{self, FrameBuffer};
 
-use super::agenda::EventQueue;
+use super::event_queue::EventQueue;
 use super::port::{ServerOnNode, TIMEOUT_MS, WorldPort};
 
 /// The limit on the pending requests of a shard.

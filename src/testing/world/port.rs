@@ -21,7 +21,7 @@ use crate::protocol::engine::Request;
 use crate::protocol::types::{Key, KeyRef, NodeId};
 use crate::sync::lock;
 
-use super::agenda::BEGIN_MS;
+use super::event_queue::BEGIN_MS;
 
 /// The default call timeout, as on a node with the default settings.
 pub(super) const TIMEOUT_MS: u64 = 10_000;

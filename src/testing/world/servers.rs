@@ -15,11 +15,11 @@ use crate::call::{self, CallTransport, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::part::{FinalSnapshot, Input};
+use crate::protocol::shard::{FinalSnapshot, Input};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
 
 use super::super::no_others::NoOthers;
-use super::agenda::BEGIN_MS;
+use super::event_queue::BEGIN_MS;
 use super::port::{ServerOnNode, SimCalls, WorldPort};
 use super::tasks::{TaskId, Tasks};
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::protocol::part::Backup;
+use crate::protocol::shard::Backup;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
 

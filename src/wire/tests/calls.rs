@@ -6,7 +6,7 @@ use crate::call::{self, CallFailure, DeadlockProbe, Transient};
 use crate::error::Crash;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::part::requests;
+use crate::protocol::shard::requests;
 use crate::protocol::types::{NodeName, RequestId};
 use crate::trace::Trace;
 use crate::transfer::{

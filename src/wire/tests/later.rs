@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::super::*;
 use crate::protocol::blob::Blob;
-use crate::protocol::disks::StoreInfo;
+use crate::protocol::codec::{UnknownFields, is_default};
+use crate::protocol::dedup::DedupWindow;
+use crate::protocol::durability::StoreInfo;
 use crate::protocol::engine::{CallAnswer, Request};
-use crate::protocol::growing::{UnknownFields, is_default};
-use crate::protocol::members::{ClusterConfig, Hello, Role};
-use crate::protocol::part::{Leased, OpenLinks, Settings, Shard, ShardFrame};
-use crate::protocol::ring::DedupWindow;
+use crate::protocol::membership::{ClusterConfig, Hello, Role};
+use crate::protocol::shard::{Leased, OpenLinks, Settings, Shard, ShardFrame};
 use crate::protocol::site::Site;
 use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{
@@ -25,13 +25,13 @@ use crate::protocol::view::{Recovery, View};
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(value, &mut bytes).expect("it serializes");
+    codec::write(value, &mut bytes).expect("it serializes");
     bytes
 }
 
 /// What one release reads when another one writes `value`.
 fn read<T: Serialize, U: DeserializeOwned>(value: &T) -> U {
-    growing::read(&written(value)).expect("it is understood")
+    codec::read(&written(value)).expect("it is understood")
 }
 
 fn id(name: &str) -> NodeId {
@@ -152,7 +152,7 @@ enum ToMembers {
 #[test]
 fn a_pong_may_say_how_far_a_disk_is() {
     let (epoch, sent) = (Epoch(3), Millis(70_000));
-    let old = members::Msg::Pong(members::Pong { epoch, sent });
+    let old = membership::Msg::Pong(membership::Pong { epoch, sent });
     let new = |flushed| {
         ToMembers::Pong(Pong {
             epoch,
@@ -160,7 +160,7 @@ fn a_pong_may_say_how_far_a_disk_is() {
             flushed,
         })
     };
-    assert_eq!(read::<_, members::Msg>(&new(Some(1 << 40))), old);
+    assert_eq!(read::<_, membership::Msg>(&new(Some(1 << 40))), old);
     assert_eq!(read::<_, ToMembers>(&old), new(None));
 }
 
@@ -178,8 +178,8 @@ fn a_node_may_have_several_addresses_and_a_zone_and_an_old_node_passes_them_on()
         },
         asked: Epoch(2),
     };
-    let heard: members::Msg = read(&sent);
-    let members::Msg::ViewIs { view, .. } = &heard else {
+    let heard: membership::Msg = read(&sent);
+    let membership::Msg::ViewIs { view, .. } = &heard else {
         panic!("a view, not {heard:?}");
     };
     assert!(view.ids().eq([&id("a@h"), &id("b@h")]));
@@ -194,7 +194,7 @@ fn a_node_may_have_several_addresses_and_a_zone_and_an_old_node_passes_them_on()
 fn nobody_adds_so_much_to_a_member_that_views_become_too_long() {
     let mut long = zoned("a@h");
     long.zone = Some("x".repeat(5_000));
-    assert!(growing::read::<Member>(&written(&long)).is_err());
+    assert!(codec::read::<Member>(&written(&long)).is_err());
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
         refuses: None,
         listed: None,
     };
-    let old = members::Msg::Hello(Box::new(old));
+    let old = membership::Msg::Hello(Box::new(old));
     let ToMembers::Hello { mut former, .. } = read(&old) else {
         panic!("a hello");
     };
@@ -225,7 +225,7 @@ fn a_node_may_say_in_which_clusters_it_has_been() {
     if let ToMembers::Hello { former: has, .. } = &mut new {
         *has = former;
     }
-    assert_eq!(read::<_, members::Msg>(&new), old);
+    assert_eq!(read::<_, membership::Msg>(&new), old);
 }
 
 #[test]
@@ -236,10 +236,10 @@ fn a_new_kind_of_request_is_refused_by_its_token() {
     let Err(DecodeError::NotKnown(what)) = heard else {
         panic!("{heard:?}");
     };
-    let answer = control(&members::Msg::NotKnown(what));
+    let answer = control(&membership::Msg::NotKnown(what));
     let kind = 11;
     let refused = ToMembers::NotKnown(NotKnown { kind, token });
-    assert_eq!(growing::read(&answer[1..]), Ok(refused));
+    assert_eq!(codec::read(&answer[1..]), Ok(refused));
 }
 
 /// The messages of a shard.
@@ -396,7 +396,7 @@ fn of_a_frame_with_new_messages_all_others_count() {
         frame.copy(&key(name), copied);
     };
     let strange = |frame: &mut FrameBuffer, bytes: &[u8]| {
-        let written = growing::with_length(&mut frame.body, 0, |to| {
+        let written = codec::with_length(&mut frame.body, 0, |to| {
             to.extend_from_slice(bytes);
             Ok(())
         });

@@ -48,7 +48,7 @@ fn load() -> NodeLoad {
 #[test]
 fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     let epoch = Epoch(300);
-    let ping = members::Msg::Ping {
+    let ping = membership::Msg::Ping {
         epoch,
         sent: Millis(70_000),
         unheard: Vec::new(),
@@ -60,7 +60,7 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping),
-        ("ViewIs: degraded", members::Msg::ViewIs { view, asked }),
+        ("ViewIs: degraded", membership::Msg::ViewIs { view, asked }),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::protocol::blob::Blob;
-use crate::protocol::part::KeptCopies;
+use crate::protocol::shard::KeptCopies;
 
 const CLUSTER: ClusterId = ClusterId(7);
 

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::protocol::growing;
+use crate::protocol::codec;
 
 /// The directory of the upcoming release.
 const NEXT: &str = "next";
@@ -147,19 +147,19 @@ pub(crate) fn check_codec<T: Serialize + DeserializeOwned + PartialEq + Debug>(
     file: &str,
     samples: &[(&str, T)],
 ) {
-    check(file, samples, written, |bytes| growing::read(bytes).ok());
+    check(file, samples, written, |bytes| codec::read(bytes).ok());
 }
 
 fn written<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = Vec::new();
-    growing::write(value, &mut bytes).expect("it serializes");
+    codec::write(value, &mut bytes).expect("it serializes");
     bytes
 }
 
 /// Checks that there is a sample of each variant.
 #[track_caller]
 pub(crate) fn check_all_variants<T: Serialize + DeserializeOwned>(samples: &[(&str, T)]) {
-    let is_known = |kind: &u8| growing::read::<T>(&[*kind]).err() != Some(growing::Error::NotKnown);
+    let is_known = |kind: &u8| codec::read::<T>(&[*kind]).err() != Some(codec::Error::NotKnown);
     for kind in (0..).take_while(is_known) {
         let has = |(_, sample): &(&str, T)| written(sample).first() == Some(&kind);
         assert!(samples.iter().any(has), "no sample of variant {kind}");
@@ -178,7 +178,7 @@ mod tests {
     fn a_compatibility_break_is_explained() {
         let text = text_of(&[("seven", vec![7])]);
         let judge = |release, text: &str, samples: &[_], write: fn(&u8) -> Vec<u8>| {
-            let read = |bytes: &[u8]| growing::read(bytes).ok();
+            let read = |bytes: &[u8]| codec::read(bytes).ok();
             verdict(release, text, samples, write, read)
                 .err()
                 .unwrap_or_default()

@@ -5,11 +5,11 @@ use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
 use crate::protocol::delta::{Delta, DeltaPiece};
-use crate::protocol::disks::{DiskProgress, Manifest, StoreInfo, StoreSummary};
+use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
     CallAnswer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
-use crate::protocol::members::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
+use crate::protocol::membership::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
     ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
@@ -388,14 +388,14 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         round: 5,
         node: node.clone(),
     };
-    let agree = |step| members::Msg::Agree {
+    let agree = |step| membership::Msg::Agree {
         epoch,
         dead: vec![id("b@h")],
         handed_over: vec![id("c@h")],
         step,
     };
     let hello = |role, view: Option<View>| {
-        members::Msg::Hello(Box::new(Hello {
+        membership::Msg::Hello(Box::new(Hello {
             serial: 5,
             role,
             latest: view.as_ref().map(|view| Mark {
@@ -416,23 +416,23 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         }))
     };
     let mut lists = hello(Role::Looking, None);
-    if let members::Msg::Hello(hello) = &mut lists {
+    if let membership::Msg::Hello(hello) = &mut lists {
         hello.listed = Some(vec![NodeName::new("e@h")]);
     }
     let mut shows = hello(Role::Looking, None);
-    if let members::Msg::Hello(hello) = &mut shows {
+    if let membership::Msg::Hello(hello) = &mut shows {
         (hello.store, hello.unawaited) = (Some(Box::new(store_info())), vec![id("b@h")]);
     }
     let mut has_lost = shows.clone();
-    if let members::Msg::Hello(hello) = &mut has_lost {
+    if let membership::Msg::Hello(hello) = &mut has_lost {
         let mut store_info = store_info();
         store_info.summary.manifest.losses = vec![(Epoch(4), vec![id("d@h"), id("e@h")])];
         hello.store = Some(Box::new(store_info));
     }
     let accepted = Some((ballot.clone(), view()));
     let sent = Millis(70_000);
-    let pong = members::Pong { epoch, sent };
-    let ping_with = |progress| members::Msg::Ping {
+    let pong = membership::Pong { epoch, sent };
+    let ping_with = |progress| membership::Msg::Ping {
         epoch,
         sent,
         unheard: Vec::new(),
@@ -446,7 +446,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
     let samples = [
         (
             "Ping",
-            members::Msg::Ping {
+            membership::Msg::Ping {
                 epoch,
                 sent: Millis(70_000),
                 unheard: vec![id("b@h")],
@@ -459,7 +459,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         ("Ping: disk", ping_with(progress())),
         ("Ping: in a wave", ping_with(draining)),
         ("Greeting: a folder with a loss", has_lost),
-        ("Pong", members::Msg::Pong(pong)),
+        ("Pong", membership::Msg::Pong(pong)),
         (
             "Agree: prepare",
             agree(agreement::Msg::Prepare {
@@ -487,26 +487,26 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         ),
         (
             "ViewIs",
-            members::Msg::ViewIs {
+            membership::Msg::ViewIs {
                 view: view(),
                 asked: Epoch(3),
             },
         ),
         (
             "ViewIs: sites",
-            members::Msg::ViewIs {
+            membership::Msg::ViewIs {
                 view: View::alone(ClusterId(1), somewhere("a@h")),
                 asked: Epoch(0),
             },
         ),
         (
             "ViewIs: folders",
-            members::Msg::ViewIs {
+            membership::Msg::ViewIs {
                 view: restored_view().waiting(),
                 asked: Epoch(0),
             },
         ),
-        ("ViewWanted", members::Msg::ViewWanted { epoch }),
+        ("ViewWanted", membership::Msg::ViewWanted { epoch }),
         ("Greeting: looks", hello(Role::Looking, None)),
         ("Greeting: follows", hello(Role::Following(node), None)),
         ("Greeting: member", hello(Role::Member, Some(view()))),
@@ -514,23 +514,23 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         ("Greeting: folder", shows),
         (
             "Join",
-            members::Msg::Join {
+            membership::Msg::Join {
                 member: member("a@h"),
                 met: vec![id("b@h")],
             },
         ),
         (
             "Refused: name in use",
-            members::Msg::Refused(JoinRefusal::NameInUse),
+            membership::Msg::Refused(JoinRefusal::NameInUse),
         ),
         (
             "Refused: evicted",
-            members::Msg::Refused(JoinRefusal::Evicted { known: 1 << 40 }),
+            membership::Msg::Refused(JoinRefusal::Evicted { known: 1 << 40 }),
         ),
-        ("LossAccepted", members::Msg::LossAccepted { epoch }),
+        ("LossAccepted", membership::Msg::LossAccepted { epoch }),
         (
             "Farewell",
-            members::Msg::Farewell {
+            membership::Msg::Farewell {
                 epoch,
                 handed_over: true,
                 for_good: false,
@@ -538,7 +538,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         ),
         (
             "NotKnown",
-            members::Msg::NotKnown(NotKnown { kind: 99, token: 9 }),
+            membership::Msg::NotKnown(NotKnown { kind: 99, token: 9 }),
         ),
     ];
     check_codec("members", &samples);

@@ -4,8 +4,8 @@
 use super::recorded::check_codec;
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
 use crate::protocol::outage::{Absent, Outage};
-use crate::protocol::ring::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{Epoch, RequestId, StoreId};
 

@@ -25,7 +25,7 @@ mod watchers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::{ClusterId, Epoch, Key, NodeId};
 use statekeeper::protocol::view::View;
 

@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::{Epoch, Member, NodeId};
 use statekeeper::protocol::view::View;
 

@@ -5,7 +5,7 @@
 mod scenes;
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::Millis;
 
 use super::cluster::{Cluster, Event, FaultEnd};

@@ -1,8 +1,8 @@
 //! Regression tests for bugs in the outage rules, each as an explicit scenario.
 
 use statekeeper::protocol::defect::Planted;
-use statekeeper::protocol::disks::{Manifest, RecoveryPlan, StoreInfo, StoreSummary};
-use statekeeper::protocol::members::OnPossibleLoss;
+use statekeeper::protocol::durability::{Manifest, RecoveryPlan, StoreInfo, StoreSummary};
+use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::outage::{Absent, Outage};
 use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, StoreId};
 use statekeeper::protocol::view::View;

@@ -27,8 +27,8 @@ use crate::error::CallError;
 use crate::gen_server::{self, BoxError, Context, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
-use crate::protocol::part::requests;
-use crate::protocol::ring::DedupWindow;
+use crate::protocol::dedup::DedupWindow;
+use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{SnapshotContent, SnapshotRef, StoredTimer, due};
 use crate::protocol::types::{
     ActorKind, ClusterId, Epoch, Key, KeyRef, Member, Millis, NodeId, NodeName, RequestId,

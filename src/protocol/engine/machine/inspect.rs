@@ -3,8 +3,8 @@
 
 use super::Engine;
 use crate::protocol::defect::Planted;
-use crate::protocol::engine::books::{HeldReply, PendingRequest};
 use crate::protocol::engine::patch::Patches;
+use crate::protocol::engine::pending::{HeldReply, PendingRequest};
 use crate::protocol::engine::slots::Slot;
 #[cfg(test)]
 use crate::protocol::engine::slots::Slots;

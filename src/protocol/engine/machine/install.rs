@@ -4,7 +4,7 @@ use super::Engine;
 use crate::protocol::defect::Defect;
 use crate::protocol::engine::barrier::Barrier;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::inquiry::KeyRecoveries;
+use crate::protocol::engine::key_recovery::KeyRecoveries;
 use crate::protocol::engine::leave;
 use crate::protocol::engine::proof::Proof;
 use crate::protocol::engine::slots::RecoveredRecords;
@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// Whether no disk of this node can restore a copy from before the installed view: see
-    /// `disks/settling.rs`.
+    /// `durability/gc.rs`.
     fn is_purged(&self) -> bool {
         !self.slots.has_disk()
             || self.purged == self.epoch()
@@ -89,7 +89,7 @@ impl Engine {
     }
 
     /// Whether this node holds neither older copies nor requests from earlier views: see
-    /// `slots/blanks.rs`. `follows_barrier`: whether it has completed the barrier of the
+    /// `slots/tombstones.rs`. `follows_barrier`: whether it has completed the barrier of the
     /// immediately preceding epoch.
     fn is_clean(&self, follows_barrier: bool) -> bool {
         let mut requests = self.unrouted.requests().chain(self.forwards.requests());

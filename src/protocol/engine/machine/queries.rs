@@ -3,10 +3,10 @@
 
 use super::Engine;
 use crate::protocol::blob::Blob;
+use crate::protocol::engine::containers::bases::Bases;
 use crate::protocol::engine::messages::{Copied, Patch, Record};
 use crate::protocol::engine::slots::{Holdings, Own};
-use crate::protocol::engine::store::bases::Bases;
-use crate::protocol::engine::{directory, leave, owner, rest, timers};
+use crate::protocol::engine::{directory, leave, owner, passivation, timers};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 
@@ -127,7 +127,7 @@ impl Engine {
     /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its
     /// state.
     pub fn may_passivate(&self, key: &Key, gen_: Epoch) -> bool {
-        rest::may_passivate(&self.cx, &self.slots, &self.leave, key, gen_)
+        passivation::may_passivate(&self.cx, &self.slots, &self.leave, key, gen_)
     }
 
     /// Whether the actor of `key` can begin to move to the member `to`.

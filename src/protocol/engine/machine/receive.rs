@@ -1,12 +1,12 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
-use crate::protocol::engine::books::Origin;
-use crate::protocol::engine::checks::{self, RejectReason};
 use crate::protocol::engine::effect::{Effect, Effects};
-use crate::protocol::engine::inquiry;
+use crate::protocol::engine::key_recovery;
 use crate::protocol::engine::messages::{CallAnswer, Copied, Msg, Patch};
+use crate::protocol::engine::pending::Origin;
 use crate::protocol::engine::slots::{PREFETCHED, Slot};
+use crate::protocol::engine::validate::{self, RejectReason};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {
@@ -40,12 +40,12 @@ impl Engine {
         let Copied { gen_, ver, .. } = copied;
         let kept = if copied.is_hold {
             let key = key.to_key();
-            checks::hold(&self.cx.layout, &key, gen_, ver).map(|()| {
+            validate::hold(&self.cx.layout, &key, gen_, ver).map(|()| {
                 let key = self.touch(&key, out);
                 self.keeper().merge(from, key, copied, false, out)
             })
         } else {
-            checks::put(&self.cx.layout, key, gen_, ver).map(|()| {
+            validate::put(&self.cx.layout, key, gen_, ver).map(|()| {
                 let key = self.slots.touch_ref(&self.cx, key, out);
                 self.keeper().put(from, key, copied, true, out)
             })
@@ -101,7 +101,7 @@ impl Engine {
         msg: Msg,
         out: &mut dyn Effects,
     ) {
-        match checks::message(&self.cx, from, epoch, &msg) {
+        match validate::message(&self.cx, from, epoch, &msg) {
             Ok(()) => self.dispatch(leased, from, epoch, msg, out),
             Err(RejectReason::Early) => {
                 out.push(Effect::WantView(from.clone()));
@@ -204,7 +204,7 @@ impl Engine {
             Msg::Located { token, found } => self.locator().found(token, found, out),
             Msg::RecoverKey { key } => {
                 let swept = self.touch(&key, out);
-                let report = inquiry::report_of(&self.cx, self.slots.get(swept));
+                let report = key_recovery::report_of(&self.cx, self.slots.get(swept));
                 out.send(from, Msg::Report { key, report });
             }
             Msg::Report { key, report } => {

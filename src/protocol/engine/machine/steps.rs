@@ -3,13 +3,13 @@
 use super::Engine;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::books::{Origin, PendingRequest};
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::messages::{CallAnswer, Input, Ran, Request};
+use crate::protocol::engine::pending::{Origin, PendingRequest};
 use crate::protocol::engine::room::Room;
 use crate::protocol::engine::slots::{Slot, Swept};
 use crate::protocol::engine::timers::{self, Due};
-use crate::protocol::engine::{owner, rest, server, suspects};
+use crate::protocol::engine::{owner, passivation, poison, server};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// The retransmission timeout: for how many ticks a message may stay unanswered before it is sent
@@ -250,7 +250,7 @@ impl Engine {
     fn passivate(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
         let (cx, slots) = (&self.cx, &mut self.slots);
         let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
-        if !rest::may_passivate(cx, slots, &self.leave, &key, gen_) && !skips_drain {
+        if !passivation::may_passivate(cx, slots, &self.leave, &key, gen_) && !skips_drain {
             return;
         }
         self.passivations.passivate(cx, slots, key, out);
@@ -295,7 +295,7 @@ impl Engine {
         for key in self.unrouted.keys() {
             for pending in self.unrouted.take(&key) {
                 let final_answer =
-                    suspects::final_answer(&self.cx, &self.slots, &key, pending.request());
+                    poison::final_answer(&self.cx, &self.slots, &key, pending.request());
                 let answer = final_answer.unwrap_or(CallAnswer::NotServing);
                 self.pending_requests.finish(pending, answer, out);
             }

@@ -6,16 +6,16 @@
 
 use std::ops::Deref;
 
-use super::changes::DirtyRecords;
+use super::dirty::DirtyRecords;
 use super::retained::Retained;
 use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::books::{HeldReply, PendingRequest};
+use crate::protocol::engine::containers::lagging::Lagging;
+use crate::protocol::engine::containers::queue::Queue;
+use crate::protocol::engine::containers::table::SlotTable;
+use crate::protocol::engine::containers::timers::TimerIndex;
 use crate::protocol::engine::effect::Effects;
-use crate::protocol::engine::store::lagging::Lagging;
-use crate::protocol::engine::store::queue::Queue;
-use crate::protocol::engine::store::table::SlotTable;
-use crate::protocol::engine::store::timers::TimerIndex;
+use crate::protocol::engine::pending::{HeldReply, PendingRequest};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The memory of a slot without its snapshot: its box, and its buckets in the table.

@@ -13,40 +13,40 @@
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
 //! key, and only [`Slots::touch`] creates one.
 
-mod blanks;
-mod changes;
-mod fit;
-mod healing;
+mod dirty;
 mod inventory;
 mod prefetch;
+mod reconcile;
+mod recovered;
+mod repair;
 mod retained;
 mod slot;
-mod stock;
 mod sweep;
+mod tombstones;
 
 use std::ops::Deref;
 
+use super::containers::table::{SlotRole, SlotTable, Tagged};
+use super::containers::timers::TimerIndex;
 use super::context::StepContext;
 use super::effect::Effects;
 use super::layout::ViewDiff;
 use super::messages::Copied;
-use super::store::table::{SlotRole, SlotTable, Tagged};
-use super::store::timers::TimerIndex;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
-use blanks::Tombstones;
-use healing::{Repair, Repairer};
 use inventory::Inventory;
+use repair::{Repair, Repairer};
 use sweep::{GiveUp, Sweep, Sweeper};
+use tombstones::Tombstones;
 
-pub use changes::{CheckpointEnd, CompactionShare, RecordSink};
+pub use dirty::{CheckpointEnd, CompactionShare, RecordSink};
 pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{OwnedSlot, Stored};
 pub use prefetch::PREFETCHED;
+pub use recovered::RecoveredRecords;
 pub(super) use slot::{Own, Rec, ServerStatus, Slot};
-pub use stock::RecoveredRecords;
 
 /// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
 /// window, even if the state does not grow.
@@ -182,7 +182,7 @@ impl Slots {
 
     /// Drops the tombstone of `key`, if it has this version.
     pub(super) fn erase(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64) {
-        blanks::erase(&mut self.inventory, &key, gen_, ver);
+        tombstones::erase(&mut self.inventory, &key, gen_, ver);
     }
 
     /// Sends the record of `key` to the nodes that lack it, and retransmits it until they
@@ -254,7 +254,7 @@ impl Slots {
             // The copy was queued under an earlier view.
             return None;
         }
-        healing::copy_for(cx, key, table.at(bucket)?, to)
+        repair::copy_for(cx, key, table.at(bucket)?, to)
     }
 
     /// The serialized snapshot of an actor. A view change does not alter a snapshot, so the key

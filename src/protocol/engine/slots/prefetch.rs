@@ -10,7 +10,7 @@ use std::mem::discriminant;
 use smallvec::SmallVec;
 
 use super::slot::Slot;
-use crate::protocol::engine::store::table::{KeyedSlot, SlotTable};
+use crate::protocol::engine::containers::table::{KeyedSlot, SlotTable};
 use crate::protocol::types::KeyRef;
 
 /// The prefetch batch size, in steps. With more, the memory of the first steps would be evicted

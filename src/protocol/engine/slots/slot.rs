@@ -7,11 +7,11 @@ use smallvec::SmallVec;
 
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Defect;
-use crate::protocol::engine::books::{HeldReply, PendingRequest};
+use crate::protocol::engine::containers::lagging::Listed;
+use crate::protocol::engine::containers::queue::Queue;
+use crate::protocol::engine::containers::table::{SlotRole, Tagged};
 use crate::protocol::engine::context::StepContext;
-use crate::protocol::engine::store::lagging::Listed;
-use crate::protocol::engine::store::queue::Queue;
-use crate::protocol::engine::store::table::{SlotRole, Tagged};
+use crate::protocol::engine::pending::{HeldReply, PendingRequest};
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
@@ -42,7 +42,7 @@ pub(crate) struct Own {
     pub(super) under_replicated: bool,
     pub(crate) server: ServerStatus,
     pub(super) stamp: InstallStamp,
-    /// Whether this version is not on disk yet: see `changes.rs`.
+    /// Whether this version is not on disk yet: see `dirty.rs`.
     pub(super) is_dirty: bool,
     /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission control reads this.
     pub(crate) may_lack_copies: bool,
@@ -81,7 +81,7 @@ pub(crate) struct Rec {
     /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
     pub(crate) acks: Option<Acks>,
     pub(super) stamp: InstallStamp,
-    /// Whether this version is not on disk yet: see `changes.rs`.
+    /// Whether this version is not on disk yet: see `dirty.rs`.
     pub(super) is_dirty: bool,
 }
 
@@ -290,7 +290,7 @@ impl Tagged for Slot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::engine::store::table::KeyedSlot;
+    use crate::protocol::engine::containers::table::KeyedSlot;
 
     #[test]
     fn an_entry_of_the_table_takes_a_block_of_96_bytes() {

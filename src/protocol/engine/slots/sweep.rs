@@ -24,12 +24,12 @@ use std::collections::VecDeque;
 
 use smallvec::SmallVec;
 
-use super::blanks::Tombstones;
-use super::fit::{self, Need, Reconciled};
-use super::healing::Repair;
 use super::inventory::Inventory;
 use super::prefetch::{PREFETCHED, prefetch, prefetch_keys};
+use super::reconcile::{self, Need, Reconciled};
+use super::repair::Repair;
 use super::slot::{InstallStamp, Own, Slot};
+use super::tombstones::Tombstones;
 use crate::protocol::defect::Defect;
 use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::effect::{Effect, Effects};
@@ -155,7 +155,7 @@ impl Sweep {
             return false;
         };
         let growth = self.growth.as_ref();
-        !growth.is_some_and(|growth| fit::is_unaffected(cx, growth, hash, role))
+        !growth.is_some_and(|growth| reconcile::is_unaffected(cx, growth, hash, role))
     }
 }
 
@@ -275,7 +275,7 @@ impl Sweeper<'_> {
     fn visit(&mut self, bucket: usize) -> Option<(Key, Need)> {
         self.inventory.reconcile_once(bucket, |key, slot| {
             let (reconciled, is_surplus) =
-                fit::reconcile(self.cx, self.sweep.growth.as_ref(), key, slot);
+                reconcile::reconcile(self.cx, self.sweep.growth.as_ref(), key, slot);
             self.tombstones.mark(key, slot);
             if is_surplus {
                 self.sweep.surplus.push_back(key.clone());
@@ -309,7 +309,7 @@ impl Sweeper<'_> {
         let Some(Slot::Own(own)) = self.inventory.table().get(key) else {
             return;
         };
-        let rec = fit::record_of_leaver(self.cx, own);
+        let rec = reconcile::record_of_leaver(self.cx, own);
         if rec.acks.is_some() {
             self.repair.queue(key);
         }

@@ -14,17 +14,17 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::part::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
+use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-use super::agenda::EventQueue;
 use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
+use super::event_queue::EventQueue;
 use super::faults::{Fault, FaultPoint, Faults};
 use super::nodes::{NodeNotice, Nodes};
 use super::port::{ServerOnNode, SimReplySender, WorldPort};
 use super::servers::{SimHandled, SimServers, SimTypes, needs_runtime};
-use super::story::{RunTrace, shown};
 use super::timers::SimTimers;
+use super::trace::{RunTrace, shown};
 
 /// Why a run cannot continue.
 pub(super) enum RunAbort {

@@ -1,6 +1,6 @@
 //! Injects the faults that stop an actor or a node, within the cluster's promised fault tolerance.
 
-use crate::protocol::part::Input;
+use crate::protocol::shard::Input;
 use crate::protocol::types::{Epoch, NodeId};
 
 use super::super::faults::Fault;

@@ -1,0 +1,345 @@
+//! Node shutdown, graceful or after a failure. One task stops the node, whatever the reason, and
+//! frees its name when nothing of the node is left.
+//!
+//! ```text
+//!   Node::leave, or the last Node is dropped ──▶ hand over ──┐
+//!   an internal ractor actor ends ───────────────────────────┤
+//!         ┌──────────────────────────────────────────────────┘
+//!         ▼
+//!   farewell, network closes, last checkpoint ──▶ departed ──▶ actors end, name free ──▶ stopped
+//! ```
+//! Callers only wait for that task. So a caller that gives up changes nothing, and all callers get the same result.
+//!
+//! Once a node has *departed*, the others no longer need it. An application that exits with its
+//! node waits only for that, because stopping 200,000 actors would take longer than handing them
+//! over. A node that has *stopped* has also ended its actors, and another node can start in this
+//! process.
+
+mod disk;
+mod ends;
+
+use std::future::Future;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::alarms;
+use super::platform::Platform;
+use crate::actors::contain;
+use crate::actors::inbox::Wake;
+use crate::actors::messages::{ToMembers, ToShard};
+use crate::actors::shared::Shared;
+use crate::door::AdminSocket;
+use crate::error::{Stopped, TOO_LITTLE_MEMORY};
+use crate::log::blocked::Watchdog;
+use crate::log::{error, warn};
+use crate::net::registry::NameClaim;
+use crate::protocol::durability::ShutdownMode;
+use crate::protocol::membership::{Failure, MembershipRecord, Status};
+
+/// The timeout for a leaving node to drain its open requests and then hand over its data.
+const HAND_OVER_MAX: Duration = Duration::from_secs(7);
+/// How much of that time draining the open requests may take.
+const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
+/// The timeout for saying farewell and closing the network. Anything slower continues in the
+/// background.
+const DEPART_MAX: Duration = Duration::from_secs(1);
+/// The last checkpoint gets the time that the handover and the farewell have left, but at least
+/// this much.
+const CLOSE_MIN: Duration = Duration::from_millis(500);
+
+/// The timeout for stopping the actors and running the destructors of user code. Anything slower
+/// continues in the background.
+const END_MAX: Duration = Duration::from_secs(1);
+/// `docker stop` kills a process 10 s after SIGTERM.
+const _: () = assert!(
+    HAND_OVER_MAX.as_millis()
+        + DEPART_MAX.as_millis()
+        + CLOSE_MIN.as_millis()
+        + END_MAX.as_millis()
+        < 10_000
+);
+
+/// Triggers and observes the shutdown of a node. The node's handles share it. When it is dropped,
+/// the node leaves.
+pub(super) struct ShutdownHandle {
+    /// The parent of the ractor actors that drive the protocol.
+    pub(super) root: ActorCell,
+    leave: Arc<Notify>,
+    for_good: Arc<AtomicBool>,
+    departed: watch::Receiver<Option<Stopped>>,
+    stopped: watch::Receiver<Option<Stopped>>,
+}
+
+impl Drop for ShutdownHandle {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+impl ShutdownHandle {
+    /// Starts the root ractor actor and the shutdown task. A node that listens has a claim to its
+    /// name. The ractor actors that drive the protocol must become children of the root.
+    pub(super) fn begin(
+        shared: Arc<Shared>,
+        claim: Option<Arc<NameClaim>>,
+        platform: &Platform,
+        admin_socket: Arc<OnceLock<AdminSocket>>,
+    ) -> Self {
+        let watch = claim.as_ref().map(|claim| {
+            ends::log_start(&shared, platform, claim);
+            Watchdog::start(shared.name.to_string())
+        });
+        let drain = platform.drain;
+        let root = Root {
+            shared: Arc::clone(&shared),
+        };
+        let (root, started) = ActorRuntime::spawn_instant(None, root, ())
+            .expect("a ractor actor without a name has an id of its own");
+        let root_ended = async move {
+            if let Ok(Ok(running)) = started.await {
+                // It does not matter how the root ended.
+                let _ = running.await;
+            }
+        };
+        let (leave, for_good) = (Arc::new(Notify::new()), Arc::new(AtomicBool::new(false)));
+        let (go, departed) = watch::channel(None);
+        let (end, stopped) = watch::channel(None);
+        let root = root.get_cell();
+        let (top, asked, gone) = (root.clone(), Arc::clone(&leave), Arc::clone(&for_good));
+        tokio::spawn(async move {
+            let (why, for_good, began) = tokio::select! {
+                ended = run(&shared, (&asked, drain), &gone, root_ended) => ended,
+                never = alarms::watch(&shared) => match never {},
+            };
+            shared.begin_leave();
+            let departing = depart(Arc::clone(&shared), why.clone(), for_good);
+            let _ = timeout(DEPART_MAX, tokio::spawn(departing)).await;
+            let until = (began + HAND_OVER_MAX + DEPART_MAX).max(Instant::now() + CLOSE_MIN);
+            let why = disk::close(&shared, why, for_good, until).await;
+            if for_good && let (Some(net), Some(claim)) = (shared.net(), &claim) {
+                let (addr, incarnation) = (net.local_addr(), shared.me().incarnation);
+                if let Err(error) = claim.record(addr, incarnation, &MembershipRecord::default()) {
+                    warn!(node = %shared.name, "{error}; started again, this node looks for its cluster");
+                }
+            }
+            if let Some(claim) = &claim {
+                ends::log_end(&shared, &why);
+                if matches!(why, Stopped::Left(_)) {
+                    claim.leave();
+                }
+            }
+            // Close the admin socket before the name is free: after that, the socket could belong
+            // to a successor.
+            if let Some(admin_socket) = admin_socket.get() {
+                admin_socket.close();
+            }
+            go.send_replace(Some(why.clone()));
+            drop(watch);
+            let _ = timeout(END_MAX, tokio::spawn(end_actors(shared, top))).await;
+            drop(claim);
+            end.send_replace(Some(why));
+        });
+        Self {
+            root,
+            leave,
+            for_good,
+            departed,
+            stopped,
+        }
+    }
+
+    /// Tells the node to leave, if it has not begun to stop.
+    pub(super) fn leave(&self) {
+        self.leave.notify_one();
+    }
+
+    /// Tells the node to leave, and the others not to expect it back.
+    pub(super) fn leave_for_good(&self) {
+        self.for_good.store(true, Ordering::Release);
+        self.leave();
+    }
+
+    /// Waits until no other node needs this process any more.
+    pub(super) fn departed(&self) -> impl Future<Output = Stopped> + Send + use<> {
+        reason(self.departed.clone())
+    }
+
+    /// Waits until the node has stopped.
+    pub(super) fn stopped(&self) -> impl Future<Output = Stopped> + Send + use<> {
+        reason(self.stopped.clone())
+    }
+}
+
+/// Waits for the reason why the node ended.
+async fn reason(mut ended: watch::Receiver<Option<Stopped>>) -> Stopped {
+    let why = ended.wait_for(Option::is_some).await;
+    let why = why.ok().and_then(|why| why.clone());
+    why.unwrap_or_else(|| Stopped::Failed("its tokio runtime has ended".to_owned()))
+}
+
+/// Waits until the node has left, or has failed internally. Returns why it stops, whether it leaves
+/// for good, and when the shutdown began.
+async fn run(
+    shared: &Shared,
+    (asked, drain): (&Notify, Duration),
+    for_good: &AtomicBool,
+    root_ended: impl Future<Output = ()>,
+) -> (Stopped, bool, Instant) {
+    let mut failure = shared.failure.subscribe();
+    let failed = async {
+        let reason = failure.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| reason.clone())
+    };
+    let left = async {
+        tokio::select! {
+            () = drained(shared, asked, drain) => {}
+            () = disk::reached(shared, ShutdownMode::Ordered) => {}
+        }
+        let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
+        let handed_over = tokio::select! {
+            biased;
+            () = disk::reached(shared, ShutdownMode::Together) => Ok(Ok(())),
+            handed_over = timeout(HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
+        };
+        let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
+        (Stopped::Left(handed_over), for_good, began)
+    };
+    let reason = tokio::select! {
+        biased;
+        reason = failed => reason.unwrap_or_default(),
+        () = root_ended => "its root actor ended".to_owned(),
+        left = left => return left,
+    };
+    match reason.starts_with(TOO_LITTLE_MEMORY) {
+        true => error!(node = %shared.name, "this node stops: {reason}"),
+        false => error!(node = %shared.name, "this node stops after an internal failure: {reason}"),
+    }
+    (Stopped::Failed(reason), false, Instant::now())
+}
+
+/// Waits until the node is told to leave, and then for the time `drain` if it is serving.
+async fn drained(shared: &Shared, asked: &Notify, drain: Duration) {
+    asked.notified().await;
+    shared.drains.store(true, Ordering::Release);
+    if !drain.is_zero() && !shared.refuses.load(Ordering::Acquire) {
+        sleep(drain).await;
+    }
+}
+
+async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
+    let has_members = shared.net().is_some() && shared.members.actor().is_some();
+    if !has_members && shared.refuses.load(Ordering::Acquire) {
+        return Ok(()); // the start has failed
+    }
+    shared.begin_leave();
+    if has_members && !for_good && shared.writer().is_some() {
+        disk::announce(shared).await;
+    }
+    // Without a majority, the leave cannot be agreed and the waiting calls cannot be acknowledged.
+    // If the others are only slow, as on a busy machine, they answer within the suspicion timeout.
+    let mut info = shared.info.subscribe();
+    let answered = async {
+        let answered = info.wait_for(|info| info.status != Status::Suspended);
+        answered.await.is_ok()
+    };
+    let suspicion = Duration::from_millis(shared.config.timings.suspicion.0);
+    if !timeout(suspicion, answered).await.unwrap_or(false) {
+        return Err(Failure::NotHandedOver);
+    }
+    let quiet = shared.ask_all_shards(ToShard::Quiesce);
+    if timeout(QUIESCE_MAX, quiet).await.is_err() {
+        warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}");
+    }
+    if !has_members {
+        return Ok(()); // a solo node has nobody to hand over to
+    }
+    let (reply_tx, answer) = oneshot::channel();
+    shared.members.push(ToMembers::Leave { for_good, reply_tx });
+    answer.await.unwrap_or(Err(Failure::NotHandedOver))
+}
+
+/// Says farewell if the leave did not, and closes the network.
+async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
+    if why != Stopped::Left(Ok(())) {
+        let (reply_tx, said) = oneshot::channel();
+        shared
+            .members
+            .push(ToMembers::Farewell { for_good, reply_tx });
+        let _ = timeout(DEPART_MAX / 2, said).await;
+    }
+    if let Some(net) = shared.net() {
+        net.stop().await;
+    }
+    if matches!(why, Stopped::Left(_)) {
+        // Dismiss the guardian only after a leave. After a failure the others may not know that the
+        // node is gone, so the guardian notifies them when the process has exited.
+        shared.dismiss_guardian().await;
+    }
+}
+
+/// Stops everything that runs for the node. Another node can start in this process afterwards.
+async fn end_actors(shared: Arc<Shared>, root: ActorCell) {
+    end_tree(&root, END_MAX / 2).await;
+    shared.shards.iter().for_each(|shard| shard.close());
+    contain::all_dropped().await;
+}
+
+/// Stops a ractor actor and all its descendants. Waits until they have ended, for `time` at most.
+async fn end_tree(root: &ActorCell, time: Duration) {
+    let mut actors = vec![root.clone()];
+    let mut next = 0;
+    while let Some(actor) = actors.get(next) {
+        let children = actor.get_children();
+        actors.extend(children);
+        next += 1;
+    }
+    // The root stops its children when it stops.
+    root.stop(None);
+    let all = async {
+        for actor in actors {
+            let _ = actor.wait(None).await;
+        }
+    };
+    let _ = timeout(time, all).await;
+}
+
+/// The root of a node's supervision tree. Its children drive the protocol, and run as long as the
+/// node. If one of them ends earlier, because of a bug in this crate or because it was killed, the
+/// node stops (fail-stop): a partly working node is worse than none.
+struct Root {
+    shared: Arc<Shared>,
+}
+
+impl Actor for Root {
+    type Msg = Wake;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Wake>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<Wake>,
+        event: SupervisionEvent,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        let (actor, reason) = match event {
+            SupervisionEvent::ActorFailed(actor, reason) => (actor, reason.to_string()),
+            SupervisionEvent::ActorTerminated(actor, _, reason) => {
+                (actor, reason.unwrap_or_else(|| "it ended".to_owned()))
+            }
+            // The other events depend on ractor's features. None of them is an exit.
+            _ => return Ok(()),
+        };
+        self.shared
+            .fail(format!("actor {}: {reason}", actor.get_id()));
+        Ok(())
+    }
+}

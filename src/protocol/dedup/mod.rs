@@ -1,0 +1,518 @@
+//! The dedup window, which makes retries idempotent: the latest requests of an actor, each with its
+//! reply. It is backed up with the state, so it moves with the actor from node to node.
+//!
+//! Rule: **Dedup window** (retries).
+//!
+//! ```text
+//!   Issuer, at the client's node           dedup window, at the actor
+//!      open ids ──── request: id, span ──▶ replies to requests that may be retried
+//!         ▲                                    │     │ no room for the reply
+//!         └─────────────── reply ──────────────┘     ▼
+//!                                          of a client: its id, for minutes
+//!                                          of a node:   its latest id
+//! ```
+//! A node that forwards a request gives it an id, and states how far back its own ids may still be
+//! retried. Older requests were answered or abandoned: the actor evicts their replies, and does not
+//! execute late duplicates. So a window has as many replies as there are requests in flight,
+//! not 32. This follows RIFL's acknowledgements (Lee, Park, Kejriwal, Matsushita and Ousterhout,
+//! 2015), without a session to maintain.
+//!
+//! *Failures are replies.* A duplicate can arrive late in many ways: its node sent the request
+//! twice, or retransmitted it to another node under a new view, or the actor has moved meanwhile.
+//! Only state that moves with the actor recognises all these duplicates. So the window also
+//! remembers failed requests: a duplicate gets the same failure, and is not executed.
+//!
+//! *Eviction is safe.* When there are too many replies, the window evicts the oldest, and of the
+//! long ones all but the latest. It keeps the latest evicted id of each node as a high-water mark.
+//! The ids of a node increase, and its requests reach an actor in that order. So a request with a
+//! later id was never executed, however many requests of other nodes were. A request with an
+//! earlier id may have been executed: it is not executed again, and its outcome is unknown.
+//!
+//! *Client ids outlive their replies.* A first attempt can sit in the input of a hung node, while
+//! the client is answered elsewhere and never asks again. When the node resumes, the attempt is new
+//! to it and gets a new id from the node, so only the client's id shows that it was executed.
+//! Client ids have no order, so the window must keep each one. The number of requests in between
+//! says nothing about how late an attempt can arrive: a busy actor gets 32 within a millisecond. So
+//! an id has a time to live (TTL), and `dedup/old_ids.rs` bounds the memory that this takes. Why
+//! this is enough:
+//!
+//! - Each executed request with a client id adds the id to the entries. An id leaves the entries
+//!   only for the old ids, and leaves those only when it expires, or when more than
+//!   [`REMEMBERED_IDS`] came after it.
+//! - Entries and old ids are one value, which is backed up with the state that the requests
+//!   produced. So no node loss separates a request's change from its id.
+//! - Requests without a client id have their own quota of entries. However many there are, they
+//!   push out no client id.
+
+mod issuer;
+mod old_ids;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::blob::{Blob, Raw};
+use super::codec;
+use super::defect::{Defect, Planted};
+use super::types::RequestId;
+
+use issuer::SPAN_MAX;
+pub use issuer::{INCARNATION_MAX, Issuer};
+use old_ids::OldIds;
+pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
+
+/// The size of the dedup window: how many replies an actor keeps for clients that gave an id, and
+/// as many for nodes that forwarded a request.
+pub const DEDUP_WINDOW_LEN: usize = 32;
+
+/// For how many nodes the latest evicted id is kept. When the list is full, a retransmitted request
+/// from an unlisted node counts as possibly executed.
+const EVICTED_NODES_MAX: usize = 64;
+
+/// How many bytes of short replies are kept. The limit exists because the window is backed up with
+/// every write.
+pub const DEDUP_BYTES_MAX: usize = 256 * 1024;
+
+/// The greatest length of a short reply. Of the longer ones only the latest is kept, and they evict
+/// no short one.
+const SHORT_REPLY_MAX: usize = DEDUP_BYTES_MAX / 4;
+
+/// Whether a reply of this length counts as long.
+pub(crate) fn is_long(reply: usize) -> bool {
+    reply > SHORT_REPLY_MAX
+}
+
+/// The replies to the last [`DEDUP_WINDOW_LEN`] requests of each sort (with and without a client id), and
+/// the client ids before them. An empty window is serialized as two bytes.
+///
+/// The entries are stored in serialized form, since every write serializes them. An entry consists
+/// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
+/// the length of the reply, and the reply.
+#[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
+#[serde(try_from = "SerializedWindow")]
+pub struct DedupWindow {
+    /// Oldest first.
+    entries: Vec<u8>,
+    /// None if no reply was evicted that may still be asked for. This must be the last field: it is
+    /// large, and rarely changes.
+    evicted: Option<Box<EvictedIds>>,
+}
+
+/// The ids of requests whose replies were evicted.
+#[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
+#[serde(from = "(Vec<RequestId>, OldIds)")]
+struct EvictedIds {
+    /// For each node, the latest id whose reply was evicted.
+    of_nodes: Vec<RequestId>,
+    of_clients: OldIds,
+}
+
+/// The ids by which an actor deduplicates a request.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Ids {
+    /// The id from the client (an idempotency key). The client's retries on any node have the same
+    /// id.
+    pub once: Option<RequestId>,
+    /// The id from the first node that forwarded the request.
+    pub id: Option<RequestId>,
+    /// See [`Issuer::span`].
+    pub span: u16,
+    /// The request was sent or handled before.
+    pub again: bool,
+}
+
+/// Marks a length that does not fit into one byte. The next four bytes hold it.
+const LONG: u8 = u8::MAX;
+
+/// Marks, in place of the span, an id from a client. No span is that long.
+const OF_CLIENT: u16 = u16::MAX;
+
+/// Like [`OF_CLIENT`], for a request that a node has forwarded. The id from that node follows.
+const FORWARDED: u16 = u16::MAX - 1;
+
+const _: () = assert!(SPAN_MAX < FORWARDED);
+
+/// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a field, so
+/// it needs no length prefix, which would have to be moved into place with each write. Later
+/// releases add their data as fields of the snapshot.
+#[derive(Deserialize)]
+struct SerializedWindow(Blob, Option<Box<EvictedIds>>);
+
+/// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is truncated.
+#[inline]
+pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
+    codec::take_prefixed(bytes)?;
+    let has_evicted = codec::take_varint(bytes)? > 0;
+    if has_evicted {
+        let of_nodes = usize::try_from(codec::take_varint(bytes)?).ok()?;
+        *bytes = bytes.get(of_nodes.checked_mul(size_of::<RequestId>())?..)?;
+        old_ids::skip(bytes)?;
+    }
+    Some(())
+}
+
+impl Serialize for DedupWindow {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        (Raw(&self.entries), &self.evicted).serialize(to)
+    }
+}
+
+impl Serialize for EvictedIds {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        (&self.of_nodes, &self.of_clients).serialize(to)
+    }
+}
+
+impl From<(Vec<RequestId>, OldIds)> for EvictedIds {
+    fn from((of_nodes, of_clients): (Vec<RequestId>, OldIds)) -> Self {
+        Self {
+            of_nodes,
+            of_clients,
+        }
+    }
+}
+
+impl TryFrom<SerializedWindow> for DedupWindow {
+    type Error = &'static str;
+
+    /// Accepts a window from a peer if all its entries are complete.
+    fn try_from(
+        SerializedWindow(entries, evicted): SerializedWindow,
+    ) -> Result<Self, &'static str> {
+        let mut remaining = &*entries;
+        while !remaining.is_empty() {
+            remaining = first_of(remaining)
+                .ok_or("an entry of the dedup window is truncated")?
+                .1;
+        }
+        Ok(Self {
+            entries: entries.to_vec(),
+            evicted,
+        })
+    }
+}
+
+/// A remembered request.
+#[derive(Clone, Copy)]
+struct DedupEntry<'a> {
+    /// The id from the client.
+    once: Option<RequestId>,
+    /// The id from a node.
+    id: Option<RequestId>,
+    /// See [`Issuer::span`]. It counts only if the client gave no id.
+    span: u16,
+    reply: &'a [u8],
+}
+
+impl DedupEntry<'_> {
+    /// Whether the request failed. The layer above flags that in the lowest bit of the reply's
+    /// first byte.
+    fn has_failed(&self) -> bool {
+        self.reply.first().is_some_and(|first| first & 1 == 1)
+    }
+
+    /// Whether the span of this entry shows that request `id` is finished: its reply has arrived,
+    /// or it was abandoned.
+    fn is_after(&self, id: RequestId) -> bool {
+        let says = self.once.is_none() && self.span > 0;
+        says && self.id.is_some_and(|own| {
+            let over = id.number().saturating_add(self.span.into());
+            id.issuer() == own.issuer() && over <= own.number()
+        })
+    }
+}
+
+/// Splits off the first entry. `None` if there is no complete one.
+fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
+    let (id, remaining) = entries.split_first_chunk::<16>()?;
+    let (span, mut remaining) = remaining.split_first_chunk::<2>()?;
+    let (id, span) = (RequestId::from(*id), u16::from_le_bytes(*span));
+    let (once, id) = match span {
+        OF_CLIENT => (Some(id), None),
+        FORWARDED => {
+            let (of_node, after) = remaining.split_first_chunk::<16>()?;
+            remaining = after;
+            (Some(id), Some(RequestId::from(*of_node)))
+        }
+        _ => (None, Some(id)),
+    };
+    let (&short, mut remaining) = remaining.split_first()?;
+    let mut length = u32::from(short);
+    if short == LONG {
+        let (long, after) = remaining.split_first_chunk::<4>()?;
+        (length, remaining) = (u32::from_le_bytes(*long), after);
+    }
+    let (reply, remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
+    let entry = DedupEntry {
+        once,
+        id,
+        span,
+        reply,
+    };
+    Some((entry, remaining))
+}
+
+/// The result of looking up a request in the dedup window.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DedupResult<'a> {
+    /// The request was not executed yet, so it may be executed now.
+    New,
+    /// The request was executed, with this reply.
+    Replied(&'a [u8]),
+    /// The request was executed and its reply is evicted, or it is no longer known whether it was
+    /// executed. It must not be executed now.
+    Forgotten,
+}
+
+impl DedupWindow {
+    /// Looks up a request, to decide whether it may be executed.
+    pub fn lookup(&self, ids: Ids, planted: Planted) -> DedupResult<'_> {
+        let mut is_over = false;
+        for entry in self.entries() {
+            let is_it = match ids.once {
+                Some(_) => entry.once == ids.once,
+                None => entry.once.is_none() && ids.id.is_some() && entry.id == ids.id,
+            };
+            if is_it {
+                return DedupResult::Replied(entry.reply);
+            }
+            is_over |= ids.id.is_some_and(|id| entry.is_after(id));
+        }
+        let is_old = || self.has_failed(ids).is_some() && !planted.has(Defect::IdForgottenEarly);
+        let is_over = is_over && !planted.has(Defect::LateRequest);
+        if is_over || self.may_have_forgotten(ids) || is_old() {
+            return DedupResult::Forgotten;
+        }
+        DedupResult::New
+    }
+
+    /// Whether a client's request failed, given that its reply is [evicted](DedupResult::Forgotten). None
+    /// if it is unknown whether the request was executed.
+    pub fn has_failed(&self, ids: Ids) -> Option<bool> {
+        self.evicted.as_ref()?.of_clients.has_failed(ids.once?)
+    }
+
+    /// Whether a request that is not in the window may have been executed.
+    fn may_have_forgotten(&self, Ids { id, again, .. }: Ids) -> bool {
+        // A node gives an id to each request that it forwards, unless it has handled the request before.
+        let Some(id) = id else { return again };
+        let Some(evicted) = &self.evicted else {
+            return false;
+        };
+        match evicted.latest_of_node(id) {
+            Some(at) => id.number() <= evicted.of_nodes[at].number(),
+            None => again && evicted.of_nodes.len() >= EVICTED_NODES_MAX,
+        }
+    }
+
+    /// Advances the clock to this Unix time in milliseconds, and drops expired client ids. A window
+    /// whose clock is never advanced drops them only when there are too many.
+    pub fn advance_clock(&mut self, now: u64) {
+        if let Some(evicted) = &mut self.evicted {
+            evicted.of_clients.advance_clock(now);
+            if evicted.of_nodes.is_empty() && evicted.of_clients.is_empty() {
+                self.evicted = None;
+            }
+        }
+    }
+
+    /// Whether the window has ids that can expire, so that its clock must be advanced.
+    pub fn has_expiring_ids(&self) -> bool {
+        let evicted = self.evicted.as_ref();
+        evicted.is_some_and(|evicted| !evicted.of_clients.is_empty())
+    }
+
+    /// Remembers the reply to a new request, if the request has an id. Evicts the replies that its
+    /// span shows to be finished, and the oldest ones if there are more than `most` of one sort.
+    ///
+    /// # Panics
+    /// If the reply is 4 GiB or longer. The limit for serialized replies is far lower.
+    pub fn remember(&mut self, ids: Ids, reply: &[u8], most: usize) {
+        let Ids { once, id, span, .. } = ids;
+        if once.or(id).is_none() {
+            return;
+        }
+        let now = DedupEntry {
+            once,
+            id,
+            span,
+            reply,
+        };
+        // A client may retry under its own id, even if its node has received the reply.
+        let is_acknowledged = |entry: &DedupEntry<'_>| {
+            entry.once.is_none() && entry.id.is_some_and(|id| now.is_after(id))
+        };
+        // Short replies evict only short ones, and long replies only long ones.
+        let of_like = |len: usize| match is_long(len) == is_long(reply.len()) {
+            true => len,
+            false => 0,
+        };
+        let room = match is_long(reply.len()) {
+            true => 0,
+            false => DEDUP_BYTES_MAX - reply.len(),
+        };
+        let (mut count, mut bytes, mut has_acknowledged) = (0, 0, false);
+        for entry in self.entries() {
+            if is_acknowledged(&entry) {
+                has_acknowledged = true;
+            } else {
+                count += usize::from(entry.once.is_some() == once.is_some());
+                bytes += of_like(entry.reply.len());
+            }
+        }
+        if has_acknowledged {
+            self.retain(|entry| !is_acknowledged(&entry));
+        }
+        // A loop, since a window from a peer may have more entries than it should.
+        while count >= most
+            && let Some(forgotten) =
+                self.evict_oldest(|entry| entry.once.is_some() == once.is_some())
+        {
+            count -= 1;
+            bytes -= of_like(forgotten);
+        }
+        while bytes > room
+            && let Some(forgotten) = self.evict_oldest(|entry| of_like(entry.reply.len()) > 0)
+        {
+            bytes -= forgotten;
+        }
+        self.push(now);
+    }
+
+    /// Evicts the oldest reply of a sort, and records its ids. Returns the length of the reply.
+    fn evict_oldest(&mut self, is_of_sort: impl Fn(&DedupEntry<'_>) -> bool) -> Option<usize> {
+        let mut remaining = &self.entries[..];
+        loop {
+            let from = self.entries.len() - remaining.len();
+            let (entry, younger) = first_of(remaining)?;
+            if is_of_sort(&entry) {
+                let evicted = self.evicted.get_or_insert_default();
+                if let Some(id) = entry.id {
+                    evicted.forget_node(id);
+                }
+                if let Some(once) = entry.once {
+                    evicted.of_clients.push(once, entry.has_failed());
+                }
+                let forgotten = entry.reply.len();
+                let to = self.entries.len() - younger.len();
+                self.entries.drain(from..to);
+                return Some(forgotten);
+            }
+            remaining = younger;
+        }
+    }
+
+    fn push(&mut self, entry: DedupEntry<'_>) {
+        let (first, second, span) = match (entry.once, entry.id) {
+            (Some(once), None) => (once, None, OF_CLIENT),
+            (Some(once), Some(id)) => (once, Some(id), FORWARDED),
+            (None, Some(id)) => (id, None, entry.span.min(SPAN_MAX)),
+            (None, None) => return,
+        };
+        self.entries.extend(<[u8; 16]>::from(first));
+        self.entries.extend(span.to_le_bytes());
+        if let Some(second) = second {
+            self.entries.extend(<[u8; 16]>::from(second));
+        }
+        match u8::try_from(entry.reply.len()) {
+            Ok(length) if length != LONG => self.entries.push(length),
+            _ => {
+                let length = u32::try_from(entry.reply.len());
+                let length = length.expect("a reply is shorter than 4 GiB");
+                self.entries.push(LONG);
+                self.entries.extend(length.to_le_bytes());
+            }
+        }
+        self.entries.extend_from_slice(entry.reply);
+    }
+
+    /// An upper bound for the serialized length of this window after one more reply of `reply`
+    /// bytes.
+    pub(crate) fn weight_with(&self, reply: usize) -> usize {
+        const OVERHEAD: usize = 128;
+        if is_long(reply) {
+            // A long reply replaces the other long ones.
+            return self.weight_with(0) - self.long_bytes() + reply;
+        }
+        let of_evicted = |evicted: &EvictedIds| {
+            evicted.of_nodes.len() * size_of::<RequestId>() + evicted.of_clients.weight()
+        };
+        let evicted = self.evicted.as_deref().map_or(0, of_evicted);
+        evicted + self.entries.len() + reply + OVERHEAD
+    }
+
+    /// The total size of the long replies.
+    fn long_bytes(&self) -> usize {
+        let lens = self.entries().map(|entry| entry.reply.len());
+        lens.filter(|len| is_long(*len)).sum()
+    }
+
+    /// Keeps only the entries for which `keep` is true.
+    fn retain(&mut self, keep: impl Fn(DedupEntry<'_>) -> bool) {
+        let (mut from, mut to) = (0, 0);
+        while let Some((entry, remaining)) = first_of(&self.entries[from..]) {
+            let next = self.entries.len() - remaining.len();
+            if keep(entry) {
+                self.entries.copy_within(from..next, to);
+                to += next - from;
+            }
+            from = next;
+        }
+        self.entries.truncate(to);
+    }
+
+    /// How many requests are remembered.
+    pub fn len(&self) -> usize {
+        self.entries().count()
+    }
+
+    /// Whether no request is remembered.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The remembered requests and their replies, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = (RequestId, &[u8])> {
+        self.entries()
+            .filter_map(|entry| Some((entry.once.or(entry.id)?, entry.reply)))
+    }
+
+    fn entries(&self) -> impl Iterator<Item = DedupEntry<'_>> {
+        let mut remaining = &self.entries[..];
+        std::iter::from_fn(move || {
+            let (entry, younger) = first_of(remaining)?;
+            remaining = younger;
+            Some(entry)
+        })
+    }
+}
+
+impl EvictedIds {
+    /// The index of the latest evicted id from the same node.
+    fn latest_of_node(&self, id: RequestId) -> Option<usize> {
+        let mut latest = self.of_nodes.iter();
+        latest.position(|latest| latest.issuer() == id.issuer())
+    }
+
+    fn forget_node(&mut self, id: RequestId) {
+        match self.latest_of_node(id) {
+            Some(at) => self.of_nodes[at] = self.of_nodes[at].max(id),
+            None => {
+                // A loop, since a window from a peer may have more entries than it should.
+                while self.of_nodes.len() >= EVICTED_NODES_MAX {
+                    self.of_nodes.remove(0);
+                }
+                self.of_nodes.push(id);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for DedupWindow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,584 @@
+//! One shard of the key space on one node, as a pure state machine. Production, the models and the
+//! simulations all drive this one type, and add only what is not pure: links, actors and clocks.
+//!
+//! ```text
+//!                          ┌───────────────── Shard ──────────────────┐
+//!   handle(input) ───────▶ │ hints ─▶          ─▶ casts, watchers, …  │ ──▶ next_effect
+//!                          │           Engine                         │ ──▶ next_deadline
+//!   receive_frame(frame) ▶ │ early ─▶          ─▶ exchange            │ ──▶ next_frame
+//!                          └──────────────────────────────────────────┘
+//! ```
+//!
+//! The [`Engine`] decides who owns and keeps each actor. The files of `shard/` implement the rules
+//! around it, each with its own state. This file fixes the order in which they see an input, and is
+//! the only one that interprets the effects of the engine.
+//!
+//! An actor runs outside its shard, on any thread. It counts its versions and deduplicates retries
+//! with its [`Backup`].
+//!
+//! Rule: **Install** (views).
+//!
+//! A new view voids everything that is queued for peers. Then the engine installs the view, and
+//! retransmits what is still needed. Frames that arrived before their view are read last. A shard
+//! skips a view that waits for stores.
+
+mod acks;
+mod backup;
+mod casts;
+mod deleted;
+mod early;
+mod effect;
+mod exchange;
+mod fire_timers;
+mod frame;
+mod hints;
+mod input;
+mod keys;
+mod out;
+mod outbox;
+mod repair_pacing;
+pub mod requests;
+mod schedule;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod watchers;
+
+use std::convert::Infallible;
+
+use super::defect::Defect;
+use super::durability::Checkpoint;
+use super::engine::{
+    self, CallAnswer, CheckpointEnd, CompactionShare, Engine, Msg, Ran, RecordSink,
+    RecoveredRecords, Request,
+};
+use super::types::{Epoch, Key, NodeId};
+use super::view::View;
+use casts::{Casts, Unbacked};
+use deleted::Stateless;
+use early::EarlyFrames;
+use fire_timers::TimerDispatcher;
+use out::Out;
+use watchers::Watchers;
+
+pub use backup::{Backup, FailureKind, FinalSnapshot, Retry, StateChange};
+pub use effect::{Cast, Deadline, Effect};
+pub use exchange::{FrameLinks, OpenLinks};
+pub use frame::{
+    FRAME_BYTES, FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies, ShardFrame,
+};
+pub use input::{Input, Leased};
+pub use schedule::{TIMERS_MAX, TimerChange};
+pub use settings::{Settings, TICK_MS};
+pub use watchers::WATCH_POLL_MS;
+
+/// One shard of the key space on one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Shard {
+    me: NodeId,
+    settings: Settings,
+    engine: Engine,
+    out: Out,
+    early: EarlyFrames,
+    casts: Casts,
+    watchers: Watchers,
+    timers: TimerDispatcher,
+    stateless: Stateless,
+    /// The epoch in which it is this shard's turn to send its possible poison messages.
+    probation_turn: Option<Epoch>,
+    /// The peers that were sent our view, or asked for theirs, since the last tick.
+    view_exchanged_with: Vec<NodeId>,
+    /// The records recovered from disk, for the next view.
+    recovered: Option<Box<RecoveredRecords>>,
+}
+
+impl Shard {
+    /// Creates a shard without actors. The barrier of `view` counts as complete.
+    pub fn new(me: NodeId, view: View, settings: Settings) -> Self {
+        Self {
+            engine: settings.engine(me.clone(), view),
+            out: Out::new(settings.bytes_max),
+            early: EarlyFrames::default(),
+            casts: Casts::default(),
+            watchers: Watchers::default(),
+            timers: TimerDispatcher::default(),
+            stateless: Stateless::default(),
+            probation_turn: None,
+            view_exchanged_with: Vec::new(),
+            recovered: None,
+            me,
+            settings,
+        }
+    }
+
+    /// Handles one input.
+    // When this is inlined, a caller with a literal input jumps straight to that arm, and copies no
+    // `Input`.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    pub fn handle(&mut self, lease: Leased, input: Input) {
+        let leased = lease.is_in(self.engine.view());
+        match input {
+            Input::Call {
+                token,
+                key,
+                request,
+                is_inside,
+            } => self.call(token, key, request, is_inside),
+            Input::Locate { token, key } => self.step(leased, engine::Input::Locate { token, key }),
+            Input::List {
+                token,
+                kind,
+                from,
+                selection,
+            } => self.step(
+                leased,
+                engine::Input::List {
+                    token,
+                    kind,
+                    from,
+                    selection,
+                },
+            ),
+            Input::Cancel { token, key } => self.step(leased, engine::Input::Cancel { key, token }),
+
+            Input::Ran {
+                key,
+                gen_,
+                ran,
+                direct,
+            } => self.ran(leased, key, gen_, ran, direct),
+            Input::AnsweredEarly {
+                key,
+                gen_,
+                request,
+                reply,
+            } => {
+                self.engine
+                    .answered_early((&key, gen_), &request, reply, &mut self.out);
+            }
+            Input::Casts {
+                key,
+                gen_,
+                ver,
+                casts,
+            } => self.hold(leased, key, Unbacked::casts(gen_, ver, casts)),
+            Input::AwaitBackup {
+                token,
+                key,
+                gen_,
+                ver,
+            } => self.hold(leased, key, Unbacked::handler(gen_, ver, token)),
+            Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            } => {
+                self.engine
+                    .remember((&key, gen_), snapshot.ver, snapshot.data);
+            }
+            Input::Exited { key, gen_, again } => {
+                self.stateless.recheck(&key, &self.engine);
+                self.step(leased, engine::Input::Exited { key, gen_, again });
+            }
+            Input::Restart { key, gen_ } => self.step(leased, engine::Input::Restart { key, gen_ }),
+            Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            } => self.passivate(leased, key, gen_, snapshot),
+            Input::Move { key, gen_, to } => {
+                self.step(leased, engine::Input::Move { key, gen_, to })
+            }
+            Input::Room(room) => self.step(leased, engine::Input::Room(room)),
+            Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
+
+            Input::LinkUp => self.step(leased, engine::Input::Linked),
+            Input::LinkDown(peer) => {
+                self.out.exchange.disconnected(&peer);
+                self.engine.unlinked(&peer);
+            }
+            Input::NotSent(peer) => self.out.exchange.disconnected(&peer),
+
+            // Skip views that await recovery: a request that ran in one would get a generation that
+            // supersedes the records on disk.
+            Input::Install { view, .. } if view.waits() => {}
+            Input::Install { view, left } => self.install(lease, view, left),
+            Input::Restore(recovered) => self.recovered = Some(recovered),
+            Input::Purged(epoch) => self.engine.record_purged(epoch),
+            Input::Reset { me, view } => self.reset(me, view),
+            Input::Synced(epoch) => {
+                self.probation_turn = Some(epoch);
+                self.step(leased, engine::Input::Synced(epoch));
+            }
+            Input::Leased => {
+                self.step(leased, engine::Input::Leased);
+                self.release(leased);
+            }
+            Input::Refuse => self.step(leased, engine::Input::Refuse),
+            Input::Quiesce => self.step(leased, engine::Input::Quiesce),
+            Input::StopTimers => self.timers.stop(),
+
+            Input::Tick { now_ms } => self.tick(leased, now_ms),
+            Input::Repair => self.step(leased, engine::Input::Repair),
+        }
+        self.follow_up();
+    }
+
+    /// Handles a frame from a peer. A frame is not an [`Input`], since its copies borrow from the
+    /// received bytes.
+    ///
+    /// # Errors
+    /// Returns the error of the first message that cannot be deserialized. The messages before it
+    /// may have taken effect.
+    pub fn receive_frame<'a, E>(
+        &mut self,
+        lease: Leased,
+        frame: ShardFrame<'_, impl IntoIterator<Item = Result<FrameMessage<'a>, E>>>,
+    ) -> Result<(), E> {
+        if frame.cluster != self.engine.view().cluster {
+            return self.early.keep(frame);
+        }
+        let leased = lease.is_in(self.engine.view());
+        // Check only the casts and watchers of the acknowledged keys: many others may be waiting
+        // for another keeper that hangs.
+        let is_awaited = !self.casts.is_empty() || self.watchers.have_changes();
+        let on_ack = |key: &Key, engine: &Engine, out: &mut Out| {
+            if !is_awaited {
+                return;
+            }
+            self.casts.release_of(key, engine, leased, &mut out.effects);
+            if let Some(notice) = self.watchers.notice_of(key, engine) {
+                notice.send(&self.me, engine.view(), out);
+            }
+        };
+        let read = acks::receive_frame(&mut self.engine, &mut self.out, leased, frame, on_ack);
+        self.follow_up();
+        read
+    }
+
+    /// The next action for the driver. The driver must take all effects before it gives the next
+    /// input, since an effect may stop the actor that this input comes from.
+    #[inline]
+    pub fn next_effect(&mut self) -> Option<Effect> {
+        self.out.next_effect()
+    }
+
+    /// Fills `frame`, which must be empty, for the next peer that may get one. Returns that peer
+    /// and the frame's header. The later the driver asks, the larger the batch.
+    pub fn next_frame(
+        &mut self,
+        links: &mut impl FrameLinks,
+        frame: &mut impl FrameWriter,
+    ) -> Option<(&NodeId, FrameHead)> {
+        self.out.exchange.next_frame(&self.engine, links, frame)
+    }
+
+    /// When the shard needs its next input, even if nothing happens.
+    pub fn next_deadline(&self) -> Deadline {
+        match self.engine.is_repairing() && self.out.exchange.has_room_for_repair() {
+            true => Deadline::Now,
+            false => Deadline::Tick,
+        }
+    }
+
+    /// Begins a checkpoint, unless it is meant for another incarnation of the node.
+    /// [`Engine::is_checkpointing`] reports whether it began.
+    pub fn begin_checkpoint(&mut self, checkpoint: &Checkpoint, walk: Option<CompactionShare>) {
+        if checkpoint.incarnation == self.me.incarnation {
+            let numbers = (checkpoint.number, checkpoint.released);
+            self.engine
+                .begin_checkpoint(numbers, walk, &checkpoint.manifest.off_disk);
+        }
+    }
+
+    /// Copies a few records of the checkpoint in progress. Returns its outcome once no records are
+    /// left.
+    pub fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
+        self.engine.copy_next(to)
+    }
+
+    /// Whether no client request and no cast is pending. A leaving node waits for this.
+    pub fn is_quiet(&self) -> bool {
+        self.casts.is_empty() && self.engine.is_quiet()
+    }
+
+    /// Whether watchers or casts keep an actor active. After passivation it may change on another
+    /// node, which knows of neither. Only a move proceeds despite watchers, and notifies them to
+    /// ask again.
+    pub fn keeps_active(&self, key: &Key) -> bool {
+        let is_watched = self.watchers.has(key) && !self.engine.is_moving(key);
+        is_watched && !self.settings.planted.has(Defect::WatchedPassivates) || self.casts.has(key)
+    }
+
+    /// The engine, for reading what this node owns and keeps.
+    pub fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    fn call(&mut self, token: u64, key: Key, request: Request, is_inside: bool) {
+        // The home of a key knows its owner, and needs no hint.
+        let hint = match self.engine.has_authority(&key) {
+            true => None,
+            false => self.out.hints.of(&key).cloned(),
+        };
+        match is_inside {
+            true => self
+                .engine
+                .ask_inside(token, key, request, hint, &mut self.out),
+            false => self.engine.ask(token, key, request, hint, &mut self.out),
+        }
+    }
+
+    /// Handles the outcome of a request: see [`Input::Ran`].
+    fn ran(
+        &mut self,
+        leased: bool,
+        key: Key,
+        gen_: Epoch,
+        ran: Ran,
+        direct: Option<(u64, Request)>,
+    ) {
+        let is_change = ran.data().is_some();
+        let is_direct_read = direct.is_some() && matches!(ran, Ran::Done { data: None, .. });
+        self.stateless.on_outcome(&key, &ran, &self.engine);
+        let (engine, out) = (&mut self.engine, &mut self.out);
+        match direct {
+            Some(call) => engine.served(leased, (&key, gen_), call, ran, out),
+            None => engine.ran(leased, (&key, gen_), ran, out),
+        }
+        if is_change && let Some(notice) = self.watchers.changed(&key, &self.engine) {
+            notice.send(&self.me, self.engine.view(), &mut self.out);
+        }
+        if is_direct_read && let Some(ver) = self.engine.readable_version(&key) {
+            self.out
+                .effects
+                .push_back(Effect::Readable { key, gen_, ver });
+        }
+    }
+
+    fn hold(&mut self, leased: bool, key: Key, unbacked: Unbacked) {
+        self.casts
+            .hold(key, unbacked, &self.engine, leased, &mut self.out.effects);
+    }
+
+    /// Releases the casts, handlers and change notifications that waited for the keepers or for the
+    /// lease.
+    fn release(&mut self, leased: bool) {
+        self.casts
+            .release(&self.engine, leased, &mut self.out.effects);
+        for notice in self.watchers.take_notices(&self.engine) {
+            notice.send(&self.me, self.engine.view(), &mut self.out);
+        }
+    }
+
+    fn passivate(&mut self, leased: bool, key: Key, gen_: Epoch, snapshot: Option<FinalSnapshot>) {
+        if self.keeps_active(&key) {
+            return;
+        }
+        let is_moving = self.engine.is_moving(&key);
+        // The engine rejects the final snapshot unless it has seen all outcomes of the actor.
+        if snapshot.is_none_or(|snapshot| {
+            self.engine
+                .remember((&key, gen_), snapshot.ver, snapshot.data)
+        }) {
+            self.step(
+                leased,
+                engine::Input::Passivate {
+                    key: key.clone(),
+                    gen_,
+                },
+            );
+            self.stateless.recheck(&key, &self.engine);
+        }
+        let notifies = is_moving && !self.settings.planted.has(Defect::MoveForgetsWatchers);
+        if notifies && !self.engine.is_moving(&key) {
+            let notice = self.watchers.moved(&key);
+            notice.send(&self.me, self.engine.view(), &mut self.out);
+        }
+    }
+
+    fn install(&mut self, lease: Leased, view: View, left: Vec<NodeId>) {
+        self.probation_turn = None;
+        self.out.exchange.clear();
+        self.engine.record_leavers(left);
+        let leased = lease.is_in(&view);
+        match self.recovered.take() {
+            Some(recovered) => self.engine.restore(leased, view, *recovered, &mut self.out),
+            None => self
+                .engine
+                .handle(leased, engine::Input::Install(view), &mut self.out),
+        }
+        self.interpret_all();
+        self.out.exchange.keep_members(self.engine.view());
+        self.release(lease.is_in(self.engine.view()));
+        for frame in self.early.take() {
+            let Ok(()) = self.receive_frame::<Infallible>(lease, frame.arrived());
+        }
+    }
+
+    /// Resets the shard for a new incarnation, and fails all pending requests of the old one.
+    fn reset(&mut self, me: NodeId, view: View) {
+        let mut previous = std::mem::replace(self, Self::new(me, view, self.settings));
+        self.out.effects = std::iter::from_fn(|| previous.next_effect()).collect();
+        previous.casts.abandon(&mut self.out.effects);
+        for (token, maybe) in previous.engine.into_pending_tokens() {
+            let answer = if maybe {
+                CallAnswer::Unknown
+            } else {
+                CallAnswer::NotServing
+            };
+            if !previous.timers.answered(token) {
+                self.out.effects.push_back(Effect::Answer { token, answer });
+            }
+        }
+    }
+
+    fn tick(&mut self, leased: bool, now_ms: u64) {
+        self.view_exchanged_with.clear();
+        self.out.exchange.tick(&mut self.out.effects);
+        self.out.hints.tick();
+        self.watchers.tick();
+        for (token, key) in self.timers.take_overdue(self.settings.timeout_ticks) {
+            self.step(leased, engine::Input::Cancel { key, token });
+        }
+        self.step(leased, engine::Input::Tick);
+        if self.engine.wants_view() {
+            self.out
+                .effects
+                .push_back(Effect::Renew(self.engine.epoch()));
+        }
+        self.timers
+            .fire_due(now_ms, &mut self.engine, &mut self.out);
+        self.release(leased);
+        self.stateless.tick(&self.engine, &mut self.out.effects);
+    }
+
+    fn step(&mut self, leased: bool, input: engine::Input) {
+        self.engine.handle(leased, input, &mut self.out);
+        self.interpret_all();
+    }
+
+    /// Runs at the end of every input.
+    #[inline]
+    fn follow_up(&mut self) {
+        self.interpret_all();
+        if let Some(epoch) = self
+            .probation_turn
+            .take_if(|_| !self.engine.has_requests_on_probation())
+        {
+            self.out.effects.push_back(Effect::TurnOver(epoch));
+        }
+    }
+
+    #[inline]
+    fn interpret_all(&mut self) {
+        while let Some(effect) = self.out.next_of_engine() {
+            self.interpret(effect);
+        }
+    }
+
+    /// Executes an effect of the engine, or passes it on to the driver.
+    #[inline(never)]
+    fn interpret(&mut self, effect: engine::Effect) {
+        use engine::Effect as Of;
+        let effect = match effect {
+            Of::Send { to, msg } => return self.out.send(&to, msg),
+            Of::Copy { to, key, awaited } => {
+                return self.out.exchange.outbox(&to).copy(&key, awaited);
+            }
+            Of::Answer { token, .. } if self.timers.answered(token) => return,
+            Of::Answer { token, answer } => Effect::Answer { token, answer },
+            Of::Found { token, found } => Effect::Found { token, found },
+            Of::Listed { token, page } => Effect::Listed { token, page },
+            Of::Start { key, gen_, data } => {
+                let ver = self.engine.owned_state(&key).map_or(0, |(_, ver, _)| ver);
+                Effect::Start {
+                    key,
+                    gen_,
+                    ver,
+                    data,
+                }
+            }
+            Of::Run { key, gen_, request } => {
+                self.watchers.read(&key, &request, self.engine.view());
+                Effect::Run { key, gen_, request }
+            }
+            Of::Stop { key, gen_ } => {
+                self.out.exchange.forget_base(&key);
+                Effect::Stop { key, gen_ }
+            }
+            Of::Changed(key) => Effect::Changed(key),
+            Of::ShowView(peer) | Of::WantView(peer) if self.view_exchanged_with.contains(&peer) => {
+                return;
+            }
+            Of::ShowView(peer) => {
+                self.view_exchanged_with.push(peer.clone());
+                Effect::ShowView(peer)
+            }
+            Of::WantView(peer) => {
+                self.view_exchanged_with.push(peer.clone());
+                Effect::WantView(peer)
+            }
+            Of::Progress(epoch, progress) => Effect::Progress(epoch, progress),
+            Of::Broken(invariant) => Effect::Broken(invariant),
+            Of::Refused { from, reason } => Effect::Refused { from, reason },
+        };
+        self.out.effects.push_back(effect);
+    }
+}
+
+/// Functions that only models and simulations need.
+impl Shard {
+    /// The peers for which a frame is ready.
+    pub fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
+        self.out.exchange.ready_peers()
+    }
+
+    /// The answers to peers that are not sent yet, oldest first for each peer.
+    pub fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
+        self.out.exchange.queued_answers()
+    }
+
+    /// The node to which a call of this key would be forwarded without asking its home.
+    pub fn hint(&self, key: &Key) -> Option<&NodeId> {
+        self.out.hints.of(key)
+    }
+
+    /// Replaces all hints by this one, or by none. For a model that chooses the hint of each call.
+    pub fn set_hint(&mut self, key: &Key, owner: Option<&NodeId>) {
+        self.out.hints = hints::Hints::default();
+        if let Some(owner) = owner {
+            self.out.hints.learn(key, owner);
+        }
+    }
+
+    /// Takes the next message that waits for a frame, and leaves the copies queued. For a model in
+    /// which only copies are queued.
+    pub fn next_message(&mut self) -> Option<(NodeId, Msg)> {
+        self.out.exchange.next_message()
+    }
+
+    /// Times out the frame in flight to a peer, while no time passes for the other rules. Returns
+    /// whether there was such a frame.
+    pub fn give_up_frame(&mut self, peer: &NodeId) -> bool {
+        self.out.exchange.outbox(peer).give_up()
+    }
+
+    /// Forgets the frames that were sent. For a model that delivers their messages one by one, and
+    /// acknowledges no frame.
+    pub fn forget_frames(&mut self) {
+        self.out.exchange.tidy(outbox::Outbox::forget_frames);
+    }
+
+    /// Clears the state that no later step depends on, in a model that has only this key and one
+    /// shard, and that chooses hints, passivations and installs itself. Two shards that are equal
+    /// afterwards behave alike in that model.
+    pub fn forget_history(&mut self, key: &Key) {
+        self.engine.forget_history(key);
+        self.out.exchange.tidy(|outbox| _ = outbox.was_expected());
+        self.set_hint(key, None);
+        self.stateless = Stateless::default();
+        self.probation_turn = None;
+        self.view_exchanged_with.clear();
+    }
+}

@@ -1,0 +1,418 @@
+//! The timers of one actor, ordered by due time. They are stored in its backup.
+//!
+//! Rule: **Schedule** (casts and timers).
+//!
+//! No two timers are due in the same millisecond, so a request identifies the timer that it fires
+//! by its time. The version with the changes of the call also ends the timer, or moves it to its
+//! next round. So duplicate requests fire nothing, however many the home has sent, and each round
+//! changes the state once. The next round does not depend on the handler, and so survives its
+//! failure.
+//!
+//! No timer blocks the others. A timer that must be retried goes behind those that are due. Of the
+//! timers that want the same millisecond, the one that has waited longest is first, so frequent
+//! rounds starve no other timer. A new timer is never due in the past, since it would overtake the
+//! others.
+//!
+//! `engine/timers.rs` treats the first timer as a possible cause of each node loss since it became
+//! due. A timer that has waited behind others records when it became the first, and so is not
+//! blamed for earlier losses.
+//!
+//! This file touches no other state. All times are Unix time in milliseconds.
+
+use std::collections::BTreeMap;
+
+use smol_str::SmolStr;
+
+use super::super::dedup::REMEMBERED_MS;
+use super::super::snapshot::StoredTimer;
+
+/// The most named timers that an actor can have: see [`Context::timer`](crate::Context::timer).
+pub const TIMERS_MAX: usize = 1_000;
+
+/// The retry window of a timer whose handler could not reach another actor. The ids of the
+/// handler's calls are deduplicated for as long.
+const RETRY_WINDOW_MS: u64 = REMEMBERED_MS;
+
+/// The retry delay (a fixed backoff) of a timer.
+const RETRY_DELAY_MS: u64 = 1_000;
+
+/// Tolerance for clock skew: a timer that is this much further away than requested was set by a
+/// wrong clock.
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
+
+/// The most bytes that the numbers and lengths of a serialized timer take.
+const TIMER_BYTES: usize = 66;
+
+/// What a handler does to one timer of its actor.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TimerChange {
+    /// The handler sets this timer, replacing any with the same name.
+    Set(StoredTimer),
+    /// The handler cancels the timer with this name.
+    Cancel(SmolStr),
+}
+
+/// The outcome of the first timer's call.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum TimerOutcome {
+    /// No handler ran, since this release cannot deserialize the call or the state. The timer stays
+    /// for a release that can.
+    Unread,
+    /// The handler ran, and succeeded or failed.
+    Handled,
+    /// The handler could not reach another actor.
+    Unfinished,
+    /// The call is a poison message: nodes died with it. The timer ends, even a repeating one.
+    Quarantined,
+}
+
+/// The timers of one actor, ordered by due time. Their names are unique.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Schedule(Vec<StoredTimer>);
+
+impl Schedule {
+    /// The timers of a snapshot.
+    pub(super) fn new(unnamed: Option<StoredTimer>, named: Vec<StoredTimer>) -> Self {
+        let mut schedule = Self(named);
+        schedule.0.extend(unnamed);
+        // The due times stay as the home sees them.
+        schedule.0.sort_by_key(|timer| timer.due);
+        schedule.0.shrink_to_fit();
+        schedule
+    }
+
+    pub(super) fn all(&self) -> &[StoredTimer] {
+        &self.0
+    }
+
+    pub(super) fn unnamed(&self) -> Option<&StoredTimer> {
+        self.0.iter().find(|timer| timer.name.is_empty())
+    }
+
+    pub(super) fn named(&self) -> impl Iterator<Item = &StoredTimer> {
+        self.0.iter().filter(|timer| !timer.name.is_empty())
+    }
+
+    /// The first timer, if a request for the time `due`, made at `now`, fires it. A home of release
+    /// 0.2.2 knows only the unnamed timer, and sends its own time as `due`. So any later time fires
+    /// that timer.
+    pub(super) fn fired_by(&self, due: u64, now: u64) -> Option<&StoredTimer> {
+        let first = self.0.first()?;
+        (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)
+    }
+
+    /// How many bytes the timers take in a backup, at most.
+    pub(super) fn weight(&self) -> usize {
+        let weight =
+            |it: &StoredTimer| TIMER_BYTES + it.name.len() + it.call.len() + it.later.len();
+        self.0.iter().map(weight).sum()
+    }
+
+    /// The schedule after a request, which may have fired the first timer.
+    ///
+    /// # Errors
+    /// The handler has set too many timers.
+    pub(super) fn after(
+        &self,
+        outcome: Option<TimerOutcome>,
+        changes: Vec<TimerChange>,
+        now: u64,
+    ) -> Result<Self, String> {
+        let mut next = self.clone();
+        let again = outcome.and_then(|outcome| next.fire(outcome, now));
+        let new = next.change(again, changes, now);
+        // A later release may allow more.
+        let count = next.named().count() + new.iter().filter(|it| !it.name.is_empty()).count();
+        if count > TIMERS_MAX.max(self.named().count()) {
+            return Err(format!(
+                "it would have {count} timers, the limit is {TIMERS_MAX}; cancel some, or spread them over more actors"
+            ));
+        }
+        new.into_iter().for_each(|timer| next.insert(timer));
+        // Most actors have one timer, and should not keep capacity for four.
+        next.0.shrink_to_fit();
+        if let Some(first) = next.0.first_mut().filter(|it| it.due <= now)
+            && self
+                .0
+                .iter()
+                .skip(1)
+                .any(|it| (&it.name, it.due) == (&first.name, first.due))
+        {
+            // The timer must not be blamed for a loss that was noticed in this same millisecond.
+            first.first_since = now.saturating_add(1);
+        }
+        Ok(next)
+    }
+
+    /// Removes the first timer. Returns it if it will fire again.
+    fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<StoredTimer> {
+        let mut timer = self.0.remove(0);
+        let stays = match outcome {
+            TimerOutcome::Unread => true,
+            TimerOutcome::Unfinished => may_retry(&timer, now),
+            TimerOutcome::Handled | TimerOutcome::Quarantined => false,
+        };
+        // `engine/timers.rs` sees only the first timer, and would never correct the others.
+        self.0.iter_mut().for_each(|other| correct_skew(other, now));
+        self.0.sort_by_key(|timer| timer.due);
+        self.spread();
+        if stays {
+            // A sole timer needs no new version: its home fires it again shortly.
+            if !self.0.is_empty() {
+                postpone(&mut timer, now.saturating_add(RETRY_DELAY_MS));
+            }
+            return Some(timer);
+        }
+        if outcome == TimerOutcome::Quarantined || timer.every == 0 {
+            return None;
+        }
+        timer.due = timer.time().saturating_add(timer.every);
+        (timer.after, timer.late, timer.first_since) = (timer.every, 0, 0);
+        catch_up(&mut timer, now.saturating_add(1));
+        correct_skew(&mut timer, now);
+        Some(timer)
+    }
+
+    /// Removes the timers that are changed. Returns the timers to insert, including the one that
+    /// fires `again`. Of several changes to one name, the last wins.
+    fn change(
+        &mut self,
+        again: Option<StoredTimer>,
+        changes: Vec<TimerChange>,
+        now: u64,
+    ) -> Vec<StoredTimer> {
+        let mut last = BTreeMap::new();
+        for change in changes {
+            match change {
+                TimerChange::Set(timer) => last.insert(timer.name.clone(), Some(timer)),
+                TimerChange::Cancel(name) => last.insert(name, None),
+            };
+        }
+        self.0.retain(|timer| !last.contains_key(&timer.name));
+        let again = again.filter(|timer| !last.contains_key(&timer.name));
+        let mut new: Vec<StoredTimer> = last.into_values().flatten().collect();
+        // Timers that are already late keep their order.
+        new.sort_by_key(|timer| timer.due);
+        new.iter_mut().for_each(|timer| catch_up(timer, now));
+        again.into_iter().chain(new).collect()
+    }
+
+    /// Inserts a timer. If its millisecond is taken, it goes behind the timers that were requested
+    /// for no later.
+    fn insert(&mut self, mut timer: StoredTimer) {
+        let wanted = timer.due;
+        let mut at = self.0.partition_point(|it| it.due < wanted);
+        while self
+            .0
+            .get(at)
+            .is_some_and(|it| it.due == timer.due && it.time() <= wanted)
+        {
+            let next = timer.due.saturating_add(1);
+            postpone(&mut timer, next);
+            at += 1;
+        }
+        self.0.insert(at, timer);
+        self.spread();
+    }
+
+    /// Gives each timer a millisecond of its own.
+    fn spread(&mut self) {
+        let mut free = 0;
+        for timer in &mut self.0 {
+            postpone(timer, free);
+            free = timer.due.saturating_add(1);
+        }
+    }
+}
+
+/// Whether there is time for a retry: before the ids of the handler's calls expire, and before the
+/// next round.
+fn may_retry(timer: &StoredTimer, now: u64) -> bool {
+    let age = now.saturating_sub(timer.time());
+    age < RETRY_WINDOW_MS && (timer.every == 0 || age + RETRY_DELAY_MS < timer.every)
+}
+
+/// Postpones a timer to `earliest` or later. Its handler sees the same time as before.
+fn postpone(timer: &mut StoredTimer, earliest: u64) {
+    let due = timer.due.max(earliest);
+    (timer.due, timer.late) = (due, due - timer.time());
+}
+
+/// Moves a timer out of the past: to `now`, or to its first round from then on.
+fn catch_up(timer: &mut StoredTimer, now: u64) {
+    let (behind, step) = (now.saturating_sub(timer.due), timer.every.max(1));
+    timer.due = timer
+        .due
+        .saturating_add(behind.div_ceil(step).saturating_mul(step));
+    if behind > 0 {
+        timer.after = timer.every;
+    }
+}
+
+/// Restarts the wait of a timer that was set by a wrong clock. A repeating timer keeps its phase.
+fn correct_skew(timer: &mut StoredTimer, now: u64) {
+    let longest = now.saturating_add(timer.after);
+    if timer.due > longest.saturating_add(CLOCK_SKEW_MAX_MS) {
+        let step = timer.every.max(1);
+        let ahead = timer.time().saturating_sub(longest).div_ceil(step);
+        (timer.due, timer.late) = (timer.time().saturating_sub(ahead.saturating_mul(step)), 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Sets a timer at time 0.
+    fn set(name: &str, due: u64, every: u64) -> TimerChange {
+        TimerChange::Set(StoredTimer {
+            name: name.into(),
+            due,
+            after: due,
+            every,
+            ..StoredTimer::default()
+        })
+    }
+
+    fn schedule(changes: impl IntoIterator<Item = TimerChange>, now: u64) -> Schedule {
+        let changes = changes.into_iter().collect();
+        Schedule::default()
+            .after(None, changes, now)
+            .expect("they are few")
+    }
+
+    fn fire(schedule: &Schedule, outcome: TimerOutcome, now: u64) -> Schedule {
+        schedule
+            .after(Some(outcome), Vec::new(), now)
+            .expect("none is new")
+    }
+
+    fn dues(schedule: &Schedule) -> Vec<(&str, u64)> {
+        schedule.0.iter().map(|it| (&*it.name, it.due)).collect()
+    }
+
+    #[test]
+    fn the_last_change_of_a_name_counts() {
+        let before = schedule([set("a", 30, 0), set("b", 20, 0), set("", 25, 0)], 0);
+        let changes = vec![
+            set("b", 5, 0),
+            set("a", 10, 0),
+            TimerChange::Cancel("b".into()),
+        ];
+        let after = before.after(None, changes, 0).expect("they are few");
+        assert_eq!(dues(&after), [("a", 10), ("", 25)]);
+    }
+
+    #[test]
+    fn a_second_request_for_one_timer_fires_no_other() {
+        let before = schedule([set("a", 10, 0), set("b", 10, 0)], 0);
+        assert!(before.fired_by(10, 500).is_some());
+        let after = fire(&before, TimerOutcome::Handled, 500);
+        assert_eq!(after.fired_by(10, 500), None);
+        assert_eq!(after.fired_by(11, 500).map(StoredTimer::time), Some(10));
+    }
+
+    #[test]
+    fn timers_that_are_set_too_late_keep_their_order() {
+        let late = schedule([set("close", 20, 0), set("warn", 10, 0)], 1_000);
+        assert_eq!(dues(&late), [("warn", 1_000), ("close", 1_001)]);
+    }
+
+    #[test]
+    fn rounds_do_not_drift_and_missed_ones_are_left_out() {
+        let first = schedule([set("a", 100, 100)], 0);
+        for (now, next) in [(95, 200), (130, 200), (200, 300), (1_050, 1_100)] {
+            assert_eq!(
+                dues(&fire(&first, TimerOutcome::Handled, now)),
+                [("a", next)]
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_timer_is_not_due_in_the_past() {
+        let late = schedule([set("once", 7, 0), set("rounds", 7, 100)], 1_000);
+        assert_eq!(dues(&late), [("once", 1_000), ("rounds", 1_007)]);
+    }
+
+    #[test]
+    fn a_retried_timer_lets_the_others_pass_and_keeps_its_time() {
+        for outcome in [TimerOutcome::Unread, TimerOutcome::Unfinished] {
+            let after = fire(
+                &schedule([set("a", 10, 0), set("b", 20, 0)], 0),
+                outcome,
+                50,
+            );
+            assert_eq!(dues(&after), [("b", 20), ("a", 1_050)]);
+            assert_eq!(after.0[1].time(), 10);
+        }
+    }
+
+    #[test]
+    fn an_unfinished_round_is_retried_until_the_next_one_is_near() {
+        let first = schedule([set("a", 10, 5_000)], 0);
+        assert_eq!(fire(&first, TimerOutcome::Unfinished, 3_000), first);
+        assert_eq!(
+            dues(&fire(&first, TimerOutcome::Unfinished, 4_500)),
+            [("a", 5_010)]
+        );
+    }
+
+    #[test]
+    fn a_poison_timer_ends_and_those_behind_it_are_not_blamed() {
+        let before = schedule([set("a", 10, 10), set("b", 20, 0), set("c", 9_000, 0)], 0);
+        let after = fire(&before, TimerOutcome::Quarantined, 5_000);
+        assert_eq!(dues(&after), [("b", 20), ("c", 9_000)]);
+        assert_eq!(after.0[0].first_since, 5_001);
+    }
+
+    #[test]
+    fn a_timer_stays_on_probation_while_it_is_the_first() {
+        let before = schedule([set("a", 10, 0), set("b", 20, 0)], 0);
+        let since = |change| {
+            let after = before
+                .after(None, vec![change], 5_000)
+                .expect("they are few");
+            after.0[0].first_since
+        };
+        assert_eq!(since(set("c", 10, 0)), 0);
+        assert_eq!(since(TimerChange::Cancel("a".into())), 5_001);
+    }
+
+    #[test]
+    fn more_rounds_than_milliseconds_starve_no_timer() {
+        let rounds = (0..60).map(|n| set(&n.to_string(), 20, 20));
+        let mut timers = schedule(rounds.chain([set("once", 100, 0), set("", 100, 0)]), 0);
+        let mut firings = BTreeMap::new();
+        while timers.0[0].due < 1_000 {
+            *firings.entry(timers.0[0].name.clone()).or_insert(0) += 1;
+            timers = fire(&timers, TimerOutcome::Handled, timers.0[0].due);
+        }
+        assert_eq!(
+            (firings.remove("once"), firings.remove("")),
+            (Some(1), Some(1))
+        );
+        assert!(
+            firings.len() == 60 && firings.values().all(|count| *count > 12),
+            "{firings:?}"
+        );
+    }
+
+    #[test]
+    fn timers_that_a_wrong_clock_has_set_are_corrected_at_the_next_firing() {
+        let mut wrong = schedule([set("a", 100, 100), set("b", 500, 0)], 0);
+        wrong.0.iter_mut().for_each(|timer| timer.due += 86_400_000);
+        assert_eq!(
+            dues(&fire(&wrong, TimerOutcome::Handled, 7)),
+            [("a", 100), ("b", 507)]
+        );
+    }
+
+    #[test]
+    fn a_full_schedule_takes_changes_but_no_new_name() {
+        let full = schedule((0..TIMERS_MAX).map(|n| set(&n.to_string(), 10, 0)), 0);
+        let takes = |outcome, name| full.after(outcome, vec![set(name, 20, 0)], 0).is_ok();
+        assert!(takes(None, "7") && takes(None, "") && takes(Some(TimerOutcome::Handled), "new"));
+        assert!(!takes(None, "new"));
+    }
+}

@@ -1,0 +1,54 @@
+//! The storage engine: keeps the records of a node in an append-only log of checksummed files, with
+//! compaction.
+//!
+//! ```text
+//!   memory ── dirty records ──▶ write ──▶ file 7 │ file 8 │ file 9 ──▶ read, oldest first
+//!          ── all records, in a compaction ───────────────▶ │   (then files 7 and 8 are deleted)
+//! ```
+//!
+//! Memory is the index: a serving node never reads its disk. So the [`Store`] only appends.
+//! Embedded key-value stores spend most of their time on keeping keys sorted, which is not needed
+//! here: the best of them took twenty times the CPU time.
+//!
+//! - After a power loss, everything up to the last [`sync`](Store::sync) is there, and perhaps the
+//!   next batches.
+//! - A batch is atomic: it is there completely or not at all, unless the disk corrupts it.
+//! - A reader detects corrupted bytes, and distinguishes them from the torn tail that a power loss
+//!   leaves.
+//! - Damage costs only the entries that it touches.
+//!
+//! `protocol/durability/mod.rs` decides what is written when. This module has no cluster logic.
+
+mod batch;
+mod dir;
+mod error;
+mod file;
+mod layout;
+mod limit;
+mod newest;
+mod refusal;
+mod restores;
+mod stopped;
+mod store;
+mod store_dir;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use batch::{StoreEntry, WriteBatch};
+pub(crate) use error::Error;
+pub(crate) use layout::old_stores;
+pub(crate) use limit::Limit;
+pub(crate) use refusal::RefusedMarker;
+pub(crate) use restores::{store_of_old_name, unused_stores};
+pub(crate) use stopped::{find_stores, id_of_store, read_store};
+pub(crate) use store::{Contents, Damage, Store};
+pub(crate) use store_dir::StoreDir;
+
+/// The advice for an operator who needs to get the records of stopped stores into a cluster.
+pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE' on the stopped or copied data directories of all nodes, then 'import FILE'";
+
+/// Formats directories for a message.
+pub(crate) fn listed(dirs: &[std::path::PathBuf]) -> String {
+    let names = dirs.iter().map(|dir| dir.display().to_string());
+    names.collect::<Vec<_>>().join(", ")
+}
