@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use crate::clock::{self, Utc};
 use crate::log::{one_line, unlinked};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;
+use crate::util::clock::{self, Utc};
 
 /// The cluster as one node sees it. Its `Display` output also explains why this node has no link to
 /// others, as of the moment of formatting.

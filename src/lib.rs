@@ -75,7 +75,6 @@ extern crate self as statekeeper;
 
 mod actors;
 mod call;
-mod clock;
 pub mod config;
 mod crash_file;
 pub mod door;
@@ -86,18 +85,17 @@ mod error;
 mod gen_server;
 pub mod guardian;
 pub mod guide;
+mod host;
 #[cfg(feature = "http")]
 pub mod http;
 mod info;
 mod log;
 mod net;
 mod node;
-mod panics;
 #[doc(hidden)]
 pub mod protocol;
 mod storage;
 mod supervisor;
-mod sync;
 pub mod testing;
 mod trace;
 #[doc(hidden)]
@@ -105,6 +103,7 @@ pub mod transfer;
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 #[doc(hidden)]
 pub mod untyped;
+mod util;
 mod vitals;
 mod wire;
 
@@ -120,10 +119,10 @@ pub use error::{
 pub use gen_server::handle::Server;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
+#[doc(hidden)]
+pub use host::permissions::is_mounted_secret;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
-#[doc(hidden)]
-pub use net::rights::is_mounted_secret;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::{Node, NodeBuilder};

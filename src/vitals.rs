@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock::{self, Utc};
+use crate::util::clock::{self, Utc};
 
 /// The metrics of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counters start
 /// at zero when the node starts.

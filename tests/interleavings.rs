@@ -2,7 +2,7 @@
 //! runs each scenario once for every interleaving with up to three preemptions. The source files
 //! are those of the library, with loom's locks and atomics in place of the usual ones.
 
-/// In place of `src/sync.rs`.
+/// In place of `src/util/sync.rs`.
 mod sync {
     pub(crate) use loom::sync::atomic::{AtomicBool, Ordering};
     pub(crate) use loom::sync::{Mutex, MutexGuard};

@@ -2,7 +2,7 @@
 //! at a time takes all items at once. `tests/interleavings.rs` explores all interleavings of a few
 //! senders and readers.
 
-use crate::sync::{AtomicBool, Mutex, Ordering, lock};
+use crate::util::sync::{AtomicBool, Mutex, Ordering, lock};
 
 /// The buffer.
 pub(crate) struct BatchBuffer<T> {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use slab::Slab;
 use tokio::sync::oneshot;
 
-use crate::panics::caught;
 use crate::protocol::engine::{CallAnswer, Located, Page};
 use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::Key;
+use crate::util::panics::caught;
 
 use super::load::{ShardLoad, WaitingGuard};
 

@@ -13,7 +13,7 @@ use crate::protocol::load::NodeLoad;
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::memory::MemoryCounts;
 use super::messages::ToShard;

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, watch};
 use crate::call::Version;
 use crate::protocol::shard::WATCH_POLL_MS;
 use crate::protocol::types::Key;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The longest interval between two polls of a version.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(WATCH_POLL_MS);

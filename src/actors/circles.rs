@@ -30,7 +30,7 @@ use serde::{Deserialize, Serialize};
 use crate::call::{self, CALL_CHAIN_MAX, CallTransport, DeadlockProbe, HandlersCall};
 use crate::encoding;
 use crate::protocol::types::Key;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// How long a call waits before the first deadlock probe. The pause then doubles (exponential
 /// backoff).

@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::call;
-use crate::panics::caught;
+use crate::util::panics::caught;
 
 /// The bound of the destructor queue. Beyond it, [`discard`] runs the destructor inline
 /// (backpressure).

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use crate::clock::Utc;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{DiskStatus, Effect, Input};
 use crate::protocol::engine::RecoveredRecords;
 use crate::protocol::types::{ActorKind, Epoch, NodeId};
 use crate::protocol::view::{Restored, View};
+use crate::util::clock::Utc;
 
 use super::journal::TARGET;
 use super::messages::{Loaded, ToDisks, ToMembers, ToShard};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use crate::protocol::balance::{CallHistory, Caller, Callers};
 use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::idle::WheelTime;
 use super::lease::SharedLease;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::error::waits_for;
+use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
 use crate::log::unlinked::{self, Reason, Why};
 use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
 use crate::net::incarnation::{self, is_credible};
-use crate::net::registry::NameClaim;
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{self, Absence};
 use crate::protocol::membership::{
@@ -756,8 +756,8 @@ mod tests {
     use super::*;
     use crate::actors::client::WeakNodeTransport;
     use crate::config::Config;
+    use crate::host::registry::Registry;
     use crate::net::Arrival;
-    use crate::net::registry::Registry;
     use crate::net::{incarnation, until};
     use crate::protocol::defect::Planted;
     use crate::protocol::types::ClusterId;

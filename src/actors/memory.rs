@@ -16,7 +16,7 @@ use crate::protocol::engine::Room;
 use crate::protocol::memory::{Gauge, MemoryLedger, NoRoom, Usage};
 use crate::protocol::types::{Key, NodeId};
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
 const RESERVE_PER_RECORD: u64 = 80;

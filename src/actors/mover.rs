@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::protocol::balance::Affinity;
 use crate::protocol::types::NodeId;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::instance::Instance;
 use super::servers::Servers;

@@ -3,9 +3,9 @@
 
 use std::collections::HashMap;
 
+use crate::host::names::PeerSpec;
+use crate::host::registry::{ProcessState, Registry, RegistryEntry};
 use crate::log::info;
-use crate::net::names::PeerSpec;
-use crate::net::registry::{ProcessState, Registry, RegistryEntry};
 use crate::net::resolve::{DialTarget, host_and_port, resolve};
 use crate::protocol::membership::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};

@@ -9,12 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::clock;
 use crate::protocol::balance::{self, Affinity, Caller};
 use crate::protocol::dedup::Issuer;
 use crate::protocol::load::Activity;
 use crate::protocol::types::{ActorKind, Member, NodeId};
 use crate::protocol::view::View;
+use crate::util::clock;
 
 /// After a member has gone, the stabilization delay is multiplied by this, because the member may
 /// be about to return.

@@ -12,9 +12,9 @@ use std::sync::{Arc, Mutex};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 
-use crate::panics::caught;
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::panics::caught;
+use crate::util::sync::lock;
 
 use super::driver::Driver;
 use super::inbox::Wake;

@@ -16,7 +16,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{ActorKind, Epoch, Key};
 use crate::supervisor::{Exit, FailedStarts, RestartDecision};
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::hosted::Start;
 use super::idle::IdleWheel;

@@ -21,7 +21,7 @@ use crate::protocol::engine::SCANS_MAX;
 use crate::protocol::membership::Msg;
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName};
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::sync::lock;
 use crate::vitals::LargestState;
 use crate::wire::{self, DecodeError};
 

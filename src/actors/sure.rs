@@ -7,11 +7,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::clock;
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
 use crate::protocol::durability::DiskStatus;
 use crate::protocol::types::{Epoch, NodeName};
+use crate::util::clock;
 
 use super::messages::{ToDisks, ToMembers};
 use super::shared::Shared;

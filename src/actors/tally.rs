@@ -7,7 +7,7 @@ use std::sync::{Mutex, OnceLock};
 use crate::call::meter::Meters;
 use crate::protocol::types::NodeId;
 use crate::protocol::view::View;
-use crate::sync::lock;
+use crate::util::sync::lock;
 use crate::vitals::Alarm;
 
 use super::journal::{self, Departure};

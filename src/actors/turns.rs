@@ -2,7 +2,7 @@
 //! calls are handled in order. `tests/interleavings.rs` explores all interleavings of a few tasks.
 
 use crate::protocol::engine::Queue;
-use crate::sync::{Mutex, MutexGuard, lock};
+use crate::util::sync::{Mutex, MutexGuard, lock};
 
 /// An actor `P` with its queue of calls `C`. A suspended handler holds the actor, and `W`
 /// represents that handler.

@@ -23,14 +23,14 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use tokio::sync::watch;
 
-use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::{Cast, requests};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, RequestId};
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 
 pub use id::CallId;
 pub(crate) use outcome::{

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clock;
 use crate::info::TimerInfo;
 use crate::protocol::snapshot::StoredTimer;
+use crate::util::clock;
 
 /// A timer in that answer. The field names are serialized, so they must not change.
 #[derive(Serialize, Deserialize)]

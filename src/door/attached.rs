@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use super::protocol::{Answer, ProxyRequest, Question, encode, with_socket_path};
 use crate::error::AttachError;
-use crate::net::names::PeerSpec;
-use crate::net::registry::{Registry, RegistryEntry};
+use crate::host::names::PeerSpec;
+use crate::host::registry::{Registry, RegistryEntry};
 use crate::protocol::types::NodeName;
 
 /// The maximum size of a response, in bytes: enough for a list of millions of actors. The shell

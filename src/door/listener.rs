@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use super::protocol::{
     ACK, Answer, PROXY_PREFIX, ProxyRequest, Question, encode, file_name, with_socket_path,
 };
+use crate::host::registry::Registry;
 use crate::log::warn;
-use crate::net::registry::Registry;
 use crate::net::{Answerer, Net, QUESTION_MAX};
 use crate::protocol::types::NodeName;
 

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::net::rights::is_mounted_secret;
+use crate::host::permissions::is_mounted_secret;
 use crate::node::Node;
 
 const FILE: &str = ".erlang.cookie";

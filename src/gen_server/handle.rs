@@ -15,7 +15,6 @@ use smol_str::SmolStr;
 
 use crate::call::meter::Meter;
 use crate::call::{self, CallId, CallTransport, Handler, ListedTimer};
-use crate::clock;
 use crate::encoding;
 use crate::error::CallError;
 use crate::info::TimerInfo;
@@ -24,6 +23,7 @@ use crate::protocol::engine::Request;
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Key, KeyRef, RequestId};
 use crate::trace::Trace;
+use crate::util::clock;
 
 use super::retry::{self, InFlightTry, RETRIES_MAX, Tries};
 use super::{Context, GenServer, ReplyTo};

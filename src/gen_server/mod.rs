@@ -19,12 +19,12 @@ use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 
 use crate::call::{CallChain, CallTransport, Handler, Version};
-use crate::clock;
 use crate::error::CallError;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
 use crate::supervisor::Restart;
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 
 pub use reply::{Answer, BoxError, ReplyTo};
 

@@ -6,12 +6,12 @@ use std::time::{Duration, SystemTime};
 
 use smol_str::SmolStr;
 
-use crate::clock;
 use crate::encoding;
 use crate::protocol::shard::TimerChange;
 use crate::protocol::snapshot;
 use crate::protocol::types::Key;
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 
 use super::{BoxError, Context, GenServer};
 

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use super::repeats::Repeats;
 use super::warn;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The time between two beats.
 const BEAT: Duration = Duration::from_millis(250);

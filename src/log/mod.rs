@@ -10,7 +10,7 @@ pub(crate) mod repeats;
 pub(crate) mod throttle;
 pub(crate) mod unlinked;
 
-use crate::panics::caught;
+use crate::util::panics::caught;
 
 /// Passes an event to the application's subscriber, and catches its panics.
 pub(crate) fn pass(event: impl FnOnce()) {

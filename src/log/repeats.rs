@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The initial backoff and its cap. The backoff doubles each time.
 const BACKOFF_MIN: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Mutex;
 
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// How many peers can have a reason. At this limit all reasons are dropped, and the next dials
 /// record them again.

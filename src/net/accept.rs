@@ -17,11 +17,11 @@ use super::event::NetEvent;
 use super::handshake::{self, ConnectionPurpose, HandshakeVerdict};
 use super::hub::{Hub, Registered};
 use super::life::PendingLink;
-use super::names::loopback;
 use super::refusal::{HandshakeError, HandshakeRefusal};
 use super::unproven::{HandshakeSlot, Unproven};
 use super::{ask, detour, noise, obituary};
 use crate::error::StartError;
+use crate::host::names::loopback;
 use crate::log;
 use crate::log::throttle::Throttle;
 

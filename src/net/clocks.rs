@@ -13,10 +13,10 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use crate::clock::Utc;
 use crate::log;
 use crate::protocol::types::NodeName;
-use crate::sync::lock;
+use crate::util::clock::Utc;
+use crate::util::sync::lock;
 
 /// The smallest skew that is logged, in milliseconds.
 const SKEW_MIN_MS: u64 = 1_000;

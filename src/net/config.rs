@@ -17,9 +17,9 @@ pub(crate) struct NetConfig {
     /// The ports to choose from.
     pub(crate) ports: RangeInclusive<u16>,
     /// The address that this name had before. We take it again if it is free: see
-    /// [`Claim::before`](super::registry::Claim::before).
+    /// [`Claim::before`](crate::host::registry::Claim::before).
     pub(crate) before: Option<SocketAddr>,
-    /// The ports to leave to other names: see [`Registry::ports_of_others`](super::registry::Registry::ports_of_others).
+    /// The ports to leave to other names: see [`Registry::ports_of_others`](crate::host::registry::Registry::ports_of_others).
     pub(crate) avoid: Vec<u16>,
     /// The shared secret.
     pub(crate) cookie: Cookie,

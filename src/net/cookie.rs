@@ -18,8 +18,8 @@ use ring::hmac;
 use rustix::process::geteuid;
 
 use super::noise::Binding;
-use super::rights;
 use crate::error::StartError;
+use crate::host::permissions;
 
 /// The default file, in the home directory.
 const FILE: &str = ".statekeeper.cookie";
@@ -147,7 +147,7 @@ impl Cookie {
         let mut file = File::open(path).map_err(unreadable)?;
         let meta = file.metadata().map_err(unreadable)?;
         let ours = geteuid().as_raw() == meta.uid();
-        rights::secure_cookie(path, ours, meta.mode()).map_err(|why| failed(path, why))?;
+        permissions::secure_cookie(path, ours, meta.mode()).map_err(|why| failed(path, why))?;
         let mut secret = Vec::new();
         Read::by_ref(&mut file)
             .take(FILE_MAX + 1)

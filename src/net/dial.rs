@@ -16,14 +16,14 @@ use super::handshake::{self, ConnectionPurpose};
 use super::hub::{Hub, Registered};
 use super::life::PendingLink;
 use super::link::Stage;
-use super::names;
 use super::noise::{self, Binding, Channel};
 use super::reach::{broken, reach, reach_there};
 use super::refusal::{HandshakeError, HandshakeRefusal};
+use crate::host::names;
 use crate::log;
 use crate::log::unlinked::{Reason, Why};
 use crate::protocol::types::{Member, NodeName};
-use crate::sync::lock;
+use crate::util::sync::lock;
 use crate::wire::IncompatibleRelease;
 
 /// The limit on concurrent dials.

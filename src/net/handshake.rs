@@ -22,9 +22,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::cookie::BoundCookie;
 use super::incarnation::is_credible;
-use super::names;
 use super::noise::Channel;
 use super::refusal::{HandshakeError, HandshakeRefusal};
+use crate::host::names;
 use crate::protocol::codec;
 use crate::protocol::types::{Member, NodeName};
 use crate::wire::Release;

@@ -21,11 +21,11 @@ use super::outgoing::EnqueueError;
 use super::passenger::Tunnel;
 use super::refusal::HandshakeRefusal;
 use super::seen::SeenAddresses;
-use crate::clock;
 use crate::log;
 use crate::log::repeats::Repeats;
 use crate::log::throttle::Throttle;
 use crate::protocol::types::{Member, NodeId, NodeName};
+use crate::util::clock;
 
 /// The data that all tasks of the network layer share.
 pub(super) struct Hub {

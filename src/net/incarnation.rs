@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::clock;
+use crate::util::clock;
 
 /// How far an incarnation may be ahead of our clock. One that is further ahead is refused, and not
 /// remembered. A clock that was never set, or was reset to its epoch, is wrong by less than a

@@ -25,7 +25,7 @@ use super::frames::AckFlags;
 use super::groups::{Groups, Lanes};
 use super::halves::WriteHalf;
 use super::queue::SendQueue;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// How many records a thread writes in one turn, since others may keep adding frames. Then the
 /// writer task takes over.

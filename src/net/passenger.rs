@@ -247,11 +247,11 @@ mod tests {
     use ractor_cluster::RactorClusterMessage;
 
     use super::*;
+    use crate::host::names::loopback;
     use crate::net::cookie::Cookie;
     use crate::net::halves;
     use crate::net::handshake::NodeIdentity;
     use crate::net::hub::Hub;
-    use crate::net::names::loopback;
     use crate::net::reader::LinkReader;
     use crate::net::{NetConfig, until};
     use crate::protocol::types::{Member, NodeId};

@@ -203,14 +203,14 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::host::names::loopback;
     use crate::net::cookie::Cookie;
     use crate::net::event::NetEvent;
     use crate::net::halves::{self, WriteHalf};
     use crate::net::handshake::NodeIdentity;
-    use crate::net::names::loopback;
     use crate::net::{NetConfig, until};
     use crate::protocol::types::{Member, NodeId};
-    use crate::sync::lock;
+    use crate::util::sync::lock;
 
     const LIMIT: Duration = Duration::from_secs(30);
     /// Two shard lanes and the control lane. The lane of the clocks comes after them.
@@ -418,7 +418,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_of_the_clocks_goes_to_nobody_else() {
         let mut f = Fixture::start().await;
-        let now = crate::clock::now_ms();
+        let now = crate::util::clock::now_ms();
         for message in [&[1][..], &[now.to_be_bytes(), [0; 8]].concat()] {
             f.say(&whole(LANES, message)).await;
         }

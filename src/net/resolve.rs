@@ -1,13 +1,13 @@
 //! Resolves a node's name to an address.
 
-use super::names::{PeerSpec, is_loopback};
-use super::registry::Registry;
 use crate::config::PORTS;
+use crate::host::names::{PeerSpec, is_loopback};
+use crate::host::registry::Registry;
 
 /// The address of a node, and the name that must answer there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DialTarget {
-    /// A full name, or only the text before its `@`; see [`matches`](super::names::matches).
+    /// A full name, or only the text before its `@`; see [`matches`](crate::host::names::matches).
     pub(crate) expect: String,
     /// `HOST:PORT`.
     pub(crate) addr: String,
@@ -83,8 +83,8 @@ pub(crate) fn host_and_port(host: &str, port: u16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::names::{loopback, short_host};
     use super::*;
+    use crate::host::names::{loopback, short_host};
     use crate::protocol::membership::MembershipRecord;
 
     #[test]

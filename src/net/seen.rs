@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The capacity of the cache. At this limit it is cleared, and the next links refill it.
 const PEERS_MAX: usize = 1_024;

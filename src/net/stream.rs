@@ -19,7 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use super::frames::{AckFlags, Form};
 use super::outgoing::Outgoing;
 use super::queue::WINDOW;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The size of the pipe, and of each read from it.
 pub(super) const PIPE: usize = 16 * 1024;

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::task::AbortHandle;
 
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The unauthenticated connections of one listener.
 pub(crate) struct Unproven(Arc<Mutex<HandshakeList>>);

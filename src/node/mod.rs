@@ -50,12 +50,12 @@ use crate::error::{CallError, ConnectError, StartError, Stopped};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::guardian::Guardian;
+use crate::host::boot;
+use crate::host::names::PeerSpec;
+use crate::host::registry::{NameClaim, Registry};
 use crate::info::{LocalServer, ViewInfo, Whereis};
 use crate::log::warn;
-use crate::net::boot;
 use crate::net::cookie::Cookie;
-use crate::net::names::PeerSpec;
-use crate::net::registry::{NameClaim, Registry};
 use crate::net::resolve::resolve;
 use crate::net::{Counters, DialError, Net, NetConfig, Partitions, incarnation};
 use crate::protocol::defect::Planted;
@@ -580,10 +580,10 @@ impl Node {
                 machine = machine.with_store(node.start_writer(opened)?);
             }
             if let Some(timeout) = platform.store_timeout {
-                machine = machine.with_store_timeout(Millis(crate::clock::ms_of(timeout)));
+                machine = machine.with_store_timeout(Millis(crate::util::clock::ms_of(timeout)));
             }
             if let Some(limit) = platform.give_up_after {
-                machine = machine.with_give_up_after(Millis(crate::clock::ms_of(limit)));
+                machine = machine.with_give_up_after(Millis(crate::util::clock::ms_of(limit)));
             }
             Box::pin(node.begin(machine, runners, address_book, claim)).await
         };

@@ -11,9 +11,9 @@ use crate::actors::shared::Shared;
 use crate::config::memory::{self, BUDGET_MIN, Mib};
 use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
-use crate::net::names;
+use crate::host::names;
 use crate::protocol::types::NodeName;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The default stabilization delay before rebalancing. It is longer than the pause between two
 /// nodes of a usual rolling restart.

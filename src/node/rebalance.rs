@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::actors::rebalancer::RebalanceStatus;
 use crate::actors::shared::Shared;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::Node;
 

@@ -7,13 +7,13 @@ use base64::prelude::BASE64_STANDARD;
 
 use crate::actors::writer::DiskWriter;
 use crate::call::meter::Meters;
-use crate::clock;
 use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
 use crate::protocol::engine::Holdings;
 use crate::protocol::types::NodeName;
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 use crate::vitals::{Alarm, Vitals};
 
 use super::Node;

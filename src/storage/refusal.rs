@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 
 use super::dir::{delete, private_file, sync_dir};
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 const NAME: &str = "refused";
 

@@ -25,7 +25,7 @@ use crate::net::Partitions;
 use crate::node::{Node, NodeBuilder};
 use crate::protocol::membership::Status;
 use crate::protocol::types::NodeName;
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The timeout for the nodes to form one cluster. They need less than a second on a machine that is
 /// not overloaded.

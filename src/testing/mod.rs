@@ -14,11 +14,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::call::{CallChain, CallTransport};
-use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime};
 use crate::protocol::types::{ActorKind, Key};
+use crate::util::clock;
 use no_others::NoOthers;
 
 pub use cluster::Cluster;

@@ -15,11 +15,11 @@ use tokio::sync::oneshot;
 use crate::actors::contain::contained;
 use crate::actors::server::Hosting;
 use crate::call::CallTransport;
-use crate::clock;
 use crate::error::CallError;
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
+use crate::util::clock;
 
 use super::world::{
     NO_RUNTIME, STEPS_MAX, SimJob, SimTypes, World, WorldCommand, WorldPort, needs_runtime,

@@ -34,10 +34,10 @@ use tracing_subscriber::registry::LookupSpan;
 
 use crate::call::Operation;
 use crate::log::one_line;
-use crate::panics::caught;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
+use crate::util::panics::caught;
 
 use fields::{CALL_TARGET, SpanFields, TEXT_BYTES_MAX};
 

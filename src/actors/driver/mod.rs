@@ -19,7 +19,6 @@ use ractor::{ActorCell, ActorId};
 use slab::Slab;
 use tokio::sync::oneshot;
 
-use crate::clock;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
 use crate::protocol::dedup::REMEMBERED_MS;
@@ -30,7 +29,8 @@ use crate::protocol::shard::{
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::supervisor::RestartDecision;
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 use crate::wire::{self, FrameBuffer};
 
 use super::calls::{PendingReplies, ReplySender, in_ticks};

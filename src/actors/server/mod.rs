@@ -20,7 +20,6 @@ use serde::Serialize;
 use crate::call::{
     self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX, Version,
 };
-use crate::clock;
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::error::Crash;
@@ -32,6 +31,7 @@ use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
+use crate::util::clock;
 
 use self::admission::WriteAdmission;
 use self::done::Done;

@@ -16,7 +16,7 @@ use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName, RequestId};
-use crate::sync::{Mutex, lock};
+use crate::util::sync::{Mutex, lock};
 
 /// Calls another actor the first time, and counts how often it is called.
 struct Asking(AtomicUsize);

@@ -24,9 +24,9 @@ use tokio::task::AbortHandle;
 
 use crate::call::{self, DeadlockProbe};
 use crate::gen_server::GenServer;
-use crate::panics::caught;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
+use crate::util::panics::caught;
 
 use super::calls::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use super::contain::discard;

@@ -30,7 +30,7 @@ use crate::protocol::types::NodeName;
 use crate::storage::{
     Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
 };
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 use super::cutting::{CheckpointJob, JobOutcome};
 use super::inbox::Inbox;

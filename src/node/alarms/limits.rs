@@ -6,7 +6,7 @@ use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::protocol::SHARDS;
 use crate::protocol::memory::{GROW, PASSIVATE};
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The alarm threshold, as a percentage of a limit.
 const NEAR: u64 = 80;

@@ -18,7 +18,7 @@ use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{Millis, NodeName};
-use crate::sync::lock;
+use crate::util::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};
 
 /// The log target of these lines, for filters.

@@ -10,8 +10,8 @@ use crate::actors::shared::Shared;
 use crate::actors::terms::options;
 use crate::config::Config;
 use crate::error::Stopped;
+use crate::host::registry::NameClaim;
 use crate::log::{info, warn};
-use crate::net::registry::NameClaim;
 use crate::protocol::types::{ClusterConfig, NodeName};
 use crate::storage::Limit;
 

@@ -35,9 +35,9 @@ use crate::actors::messages::{ToMembers, ToShard};
 use crate::actors::shared::Shared;
 use crate::door::AdminSocket;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
+use crate::host::registry::NameClaim;
 use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
-use crate::net::registry::NameClaim;
 use crate::protocol::durability::ShutdownMode;
 use crate::protocol::membership::{Failure, MembershipRecord, Status};
 

@@ -420,10 +420,10 @@ impl Backup {
 mod tests {
     use super::*;
     use crate::call::{self, CallFailure};
-    use crate::clock;
     use crate::protocol::dedup::Issuer;
     use crate::protocol::delta::Delta;
     use crate::protocol::types::{NodeId, RequestId};
+    use crate::util::clock;
 
     /// Commits a request with this client id, which changes the state.
     fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {

@@ -19,7 +19,7 @@ use super::limit::Limit;
 use super::newest::Newest;
 use super::refusal::RefusedMarker;
 use super::store_dir::StoreDir;
-use crate::clock;
+use crate::util::clock;
 use files::Files;
 
 pub(crate) use read::{Contents, Damage};

@@ -29,10 +29,10 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
-use crate::panics::caught;
 use crate::protocol::defect::Planted;
 use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::FixedTables;
+use crate::util::panics::caught;
 
 use driver::{RunAbort, SimDriver};
 use event_queue::EventQueue;

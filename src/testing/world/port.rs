@@ -14,12 +14,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::actors::circles::{self, OpenCalls};
 use crate::call::{self, CallTransport, StartedCall, Version};
-use crate::clock;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{Key, KeyRef, NodeId};
-use crate::sync::lock;
+use crate::util::clock;
+use crate::util::sync::lock;
 
 use super::event_queue::BEGIN_MS;
 

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tokio::task::coop::unconstrained;
 
-use crate::sync::lock;
+use crate::util::sync::lock;
 
 /// The id of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

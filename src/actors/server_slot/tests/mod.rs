@@ -34,7 +34,7 @@ use crate::protocol::types::{
     ActorKind, ClusterId, Epoch, Key, KeyRef, Member, Millis, NodeId, NodeName, RequestId,
 };
 use crate::protocol::view::View;
-use crate::sync::{Mutex, lock};
+use crate::util::sync::{Mutex, lock};
 
 /// Each test runs twice: with one ractor actor per actor (false), and with a shared one (true).
 const SHARING_MODES: [bool; 2] = [false, true];

@@ -18,8 +18,8 @@ use rustix::process::geteuid;
 
 use super::boot::Boot;
 use super::names;
+use super::permissions;
 use super::record::{self, LEFT, RUNS, RegistryRecord, SUFFIX, boot_of, first_line};
-use super::rights;
 use crate::error::StartError;
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
@@ -153,11 +153,11 @@ impl Registry {
             return Err(failed(format!(
                 "belongs to the user with the id {}; run this as that user, or {}",
                 meta.uid(),
-                rights::subdirectory_advice(&dir)
+                permissions::subdirectory_advice(&dir)
             )));
         }
         if meta.mode() & 0o022 != 0 {
-            rights::secure_dir(&real, meta.mode()).map_err(failed)?;
+            permissions::secure_dir(&real, meta.mode()).map_err(failed)?;
         }
         Ok(Self { dir: real })
     }

@@ -36,7 +36,7 @@ impl Boot {
     /// The current boot. None if the kernel does not report it, as on Linux without `/proc`. A free
     /// lock then proves nothing: after all nodes of this machine have crashed, the first one to
     /// restart waits for the others, as if they could still be running elsewhere.
-    pub(super) fn current() -> Option<&'static Self> {
+    pub(crate) fn current() -> Option<&'static Self> {
         static CURRENT: OnceLock<Option<Boot>> = OnceLock::new();
         let current = CURRENT.get_or_init(|| {
             let machine = fs::read_to_string(MACHINE).unwrap_or_default();
@@ -46,7 +46,7 @@ impl Boot {
     }
 
     /// Builds the identifier from the contents of the two id files.
-    pub(super) fn of(boot: &str, machine: &str) -> Option<Self> {
+    pub(crate) fn of(boot: &str, machine: &str) -> Option<Self> {
         let word = |text: &str| text.split_whitespace().next().map(str::to_owned);
         let machine = word(machine).unwrap_or_default();
         Self::parse(&format!("{}/{machine}", word(boot)?))
@@ -54,13 +54,13 @@ impl Boot {
 
     /// Parses the identifier. None if it is implausible: each of the two ids has about 36
     /// characters.
-    pub(super) fn parse(word: &str) -> Option<Self> {
+    pub(crate) fn parse(word: &str) -> Option<Self> {
         let is_one = word.len() <= 128 && word.contains('/') && !word.starts_with('/');
         is_one.then(|| Self(word.to_owned()))
     }
 
     /// The identifier as text.
-    pub(super) fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }

@@ -19,7 +19,7 @@ const MOUNTS: &str = "/proc/self/mountinfo";
 /// which Kubernetes grants at each mount of a volume. If we cannot, or if another user owns the
 /// file, the group may read it: that is how containers get secrets. The file may be world-readable
 /// only if a platform has mounted it into a container as a secret.
-pub(super) fn secure_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
+pub(crate) fn secure_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
     let file = path.display();
     if mode & 0o007 != 0 {
         if is_mounted_secret(path) {

@@ -87,7 +87,7 @@ impl PeerSpec {
     }
 
     /// Whether the host is this machine.
-    pub(super) fn is_local(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         match self.host.as_deref() {
             None => true,
             Some(host) => is_loopback(host) || host.eq_ignore_ascii_case(&short_host()),
@@ -164,7 +164,7 @@ pub(crate) fn parse_host(text: &str) -> Result<(String, Option<u16>), &'static s
     Ok((host.to_owned(), port))
 }
 
-pub(super) fn is_loopback(host: &str) -> bool {
+pub(crate) fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }

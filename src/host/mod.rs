@@ -1,0 +1,8 @@
+//! The machine of a node: host names, its boot id, the registry in the data directory, and file
+//! permissions.
+
+pub(crate) mod boot;
+pub(crate) mod names;
+pub(crate) mod permissions;
+mod record;
+pub(crate) mod registry;
