@@ -3,12 +3,14 @@
 //! are those of the library, with loom's locks and atomics in place of the usual ones.
 
 /// In place of `src/util/sync.rs`.
-mod sync {
-    pub(crate) use loom::sync::atomic::{AtomicBool, Ordering};
-    pub(crate) use loom::sync::{Mutex, MutexGuard};
+mod util {
+    pub(crate) mod sync {
+        pub(crate) use loom::sync::atomic::{AtomicBool, Ordering};
+        pub(crate) use loom::sync::{Mutex, MutexGuard};
 
-    pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-        mutex.lock().expect("no scene panics")
+        pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+            mutex.lock().expect("no scene panics")
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::log::repeats::Repeats;
 use crate::log::unlinked::{self, Reason, Why};
 use crate::log::{debug, error, info, warn};
 use crate::net::DialError;
-use crate::net::incarnation::{self, is_credible};
+use crate::net::auth::incarnation::{self, is_credible};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{self, Absence};
 use crate::protocol::membership::{
@@ -758,7 +758,8 @@ mod tests {
     use crate::config::Config;
     use crate::host::registry::Registry;
     use crate::net::Arrival;
-    use crate::net::{incarnation, until};
+    use crate::net::auth::incarnation;
+    use crate::net::until;
     use crate::protocol::defect::Planted;
     use crate::protocol::types::ClusterId;
 

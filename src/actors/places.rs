@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use crate::host::names::PeerSpec;
 use crate::host::registry::{ProcessState, Registry, RegistryEntry};
 use crate::log::info;
-use crate::net::resolve::{DialTarget, host_and_port, resolve};
+use crate::net::connect::resolve::{DialTarget, host_and_port, resolve};
 use crate::protocol::membership::Neighbour;
 use crate::protocol::types::{Member, NodeId, NodeName};
 

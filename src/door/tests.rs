@@ -21,7 +21,7 @@ use super::*;
 use crate::error::AttachError;
 use crate::host::names::loopback;
 use crate::host::registry::{NameClaim, Registry};
-use crate::net::cookie::Cookie;
+use crate::net::auth::cookie::Cookie;
 use crate::net::{IDLE_TIMEOUT, Net, NetConfig};
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::wire::tests::recorded::check;

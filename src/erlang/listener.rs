@@ -19,7 +19,7 @@ use super::names::RegisteredNames;
 use super::session::Session;
 use crate::log::throttle::Throttle;
 use crate::log::{debug, one_line, warn};
-use crate::net::unproven::{HandshakeSlot, Unproven};
+use crate::net::auth::pending_handshakes::{HandshakeSlot, Unproven};
 use crate::node::Node;
 
 /// The connection limit for Erlang nodes. Further nodes are refused.

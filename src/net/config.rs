@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cookie::Cookie;
-use super::cuts::Partitions;
+use super::auth::cookie::Cookie;
+use super::partitions::Partitions;
 use crate::config::PORTS;
 
 /// The configuration of the network layer.

@@ -28,7 +28,7 @@ pub(crate) enum NetEvent {
         /// The content of the frame.
         bytes: Arrival,
     },
-    /// A shard that had to hold back an [ack-eliciting](super::frames::AckFlags::asks) frame may now
+    /// A shard that had to hold back an [ack-eliciting](super::framing::frames::AckFlags::asks) frame may now
     /// send it.
     MayAsk {
         /// The shard's lane.

@@ -17,53 +17,24 @@
 //!
 //!   hub: the links by peer name, and the other shared state
 //! ```
-//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the [`clocks`],
-//! and one for the [stream](self::stream) of ractor_cluster. The thread that sends a frame also
+//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the [`link::clock_skew`],
+//! and one for the [stream](self::framing::stream) of ractor_cluster. The thread that sends a frame also
 //! writes it to the socket, and the task that reads a frame also handles it. So a replicated write
 //! wakes each node once.
 //!
 //! Requests that are proxied from a shell to a remote node do not travel over a link. They use
-//! [separate connections](self::ask).
+//! [separate connections](self::connect::remote_shell).
 
-mod accept;
-mod answerer;
-mod arbiter;
 mod arrival;
-mod ask;
-mod clocks;
+pub(crate) mod auth;
 mod config;
-pub(crate) mod cookie;
+pub(crate) mod connect;
 mod counters;
-mod cuts;
-mod detour;
-mod dial;
 mod event;
-mod frames;
-mod groups;
-mod halves;
-mod handshake;
-mod hub;
-pub(crate) mod incarnation;
-mod life;
+mod find_peer;
+mod framing;
 mod link;
-mod noise;
-mod obituary;
-mod outgoing;
-#[cfg(feature = "ractor_cluster")]
-mod passenger;
-mod probe;
-mod queue;
-mod reach;
-mod reader;
-mod refusal;
-pub(crate) mod resolve;
-mod seek;
-mod seen;
-#[cfg(feature = "ractor_cluster")]
-mod stream;
-mod tell_time;
-pub(crate) mod unproven;
-mod vigil;
+mod partitions;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -76,29 +47,29 @@ use tokio::io::AsyncWrite;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use self::dial::Dials;
-use self::frames::PAYLOAD_MAX;
-use self::hub::Hub;
-use self::link::{Link, Stage};
+use self::connect::dial::Dials;
+use self::framing::frames::PAYLOAD_MAX;
+use self::link::hub::Hub;
 #[cfg(feature = "ractor_cluster")]
-use self::passenger::Tunnel;
+use self::link::ractor_tunnel::Tunnel;
+use self::link::state::{Link, Stage};
 use crate::error::StartError;
 use crate::log::{self, unlinked};
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::util::sync::lock;
 
-pub(crate) use self::answerer::Answerer;
 pub(crate) use self::arrival::Arrival;
-#[cfg(test)]
-pub(crate) use self::ask::IDLE_TIMEOUT;
-pub(crate) use self::ask::{AskError, QUESTION_MAX};
 pub(crate) use self::config::NetConfig;
+pub(crate) use self::connect::dial::DialError;
+pub(crate) use self::connect::path_monitor::PathMonitor;
+#[cfg(test)]
+pub(crate) use self::connect::remote_shell::IDLE_TIMEOUT;
+pub(crate) use self::connect::remote_shell::{AskError, QUESTION_MAX};
 pub use self::counters::Counters;
-pub(crate) use self::cuts::Partitions;
-pub(crate) use self::dial::DialError;
 pub(crate) use self::event::{Events, NetEvent};
-pub(crate) use self::frames::AckFlags;
-pub(crate) use self::vigil::PathMonitor;
+pub(crate) use self::framing::frames::AckFlags;
+pub(crate) use self::link::answerer::Answerer;
+pub(crate) use self::partitions::Partitions;
 
 /// How long graceful shutdown waits for the peers to read everything and close their links.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -133,8 +104,8 @@ impl Net {
         lanes: usize,
         events: Events,
     ) -> Result<Self, StartError> {
-        debug_assert!(lanes > 0 && lanes < frames::LANES_MAX);
-        let listener = accept::bind(&config).await?;
+        debug_assert!(lanes > 0 && lanes < framing::frames::LANES_MAX);
+        let listener = connect::accept::bind(&config).await?;
         let addr = listener.local_addr();
         let addr =
             addr.map_err(|e| StartError::Other(format!("the listener has no address: {e}")))?;
@@ -142,8 +113,8 @@ impl Net {
         #[cfg(feature = "ractor_cluster")]
         let hub = hub.with_tunnel(Tunnel::start().await);
         let hub = Arc::new(hub);
-        let accept = tokio::spawn(accept::run(Arc::clone(&hub), listener));
-        let clocks = tokio::spawn(tell_time::run(Arc::clone(&hub)));
+        let accept = tokio::spawn(connect::accept::run(Arc::clone(&hub), listener));
+        let clocks = tokio::spawn(link::clock_reports::run(Arc::clone(&hub)));
         log::debug!(node = %hub.name, %addr, "listening");
         Ok(Self {
             hub,
@@ -183,7 +154,7 @@ impl Net {
     /// # Errors
     /// See [`DialError`].
     pub(crate) async fn dial(&self, expect: Option<&str>, addr: &str) -> Result<Member, DialError> {
-        dial::dial(&self.hub, &self.dials, expect, addr).await
+        connect::dial::dial(&self.hub, &self.dials, expect, addr).await
     }
 
     /// Finds out which node answers at `addr`, without creating a link.
@@ -191,7 +162,7 @@ impl Net {
     /// # Errors
     /// See [`DialError`].
     pub(crate) async fn identify(&self, addr: &str) -> Result<Member, DialError> {
-        dial::identify(&self.hub, addr).await
+        connect::dial::identify(&self.hub, addr).await
     }
 
     /// Returns the linked nodes that match `name`, which is a full or a short name.
@@ -199,7 +170,7 @@ impl Net {
     /// # Errors
     /// The reason why there is no link, if dials to such a node are failing.
     pub(crate) fn find(&self, name: &str) -> Result<Vec<NodeName>, String> {
-        ask::find(&self.hub, name)
+        connect::remote_shell::find(&self.hub, name)
     }
 
     /// Sends a request to the [`Answerer`] of a linked node, and streams the response to `to`. If
@@ -213,7 +184,7 @@ impl Net {
         question: &[u8],
         to: &mut W,
     ) -> Result<(), AskError> {
-        ask::ask(&self.hub, name, question, to).await
+        connect::remote_shell::ask(&self.hub, name, question, to).await
     }
 
     /// Serves the requests that other nodes proxy to this one, as long as `answerer` is alive.
@@ -224,7 +195,7 @@ impl Net {
     /// Builds the death notice that this node's guardian sends to the members when this process has
     /// ended.
     pub(crate) fn death_notice(&self, me: &NodeId) -> Option<Vec<u8>> {
-        obituary::write(&self.hub.config.cookie, me).ok()
+        auth::death_notice::write(&self.hub.config.cookie, me).ok()
     }
 
     /// Whether the cookie has this secret.

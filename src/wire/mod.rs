@@ -4,7 +4,7 @@
 //!   shard frame:    version, header, message, message, …    each with a length prefix
 //!   control frame:  version, message
 //! ```
-//! One more control frame has no version. It carries the times of two clocks: see `net/clocks.rs`.
+//! One more control frame has no version. It carries the times of two clocks: see `net/link/clock_skew.rs`.
 //!
 //! The decoder returns errors, never panics, and never allocates according to a length that the
 //! sender claims.

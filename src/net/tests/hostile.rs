@@ -9,14 +9,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::timeout;
 
 use crate::log::unlinked::{Reason, Why};
-use crate::net::cookie::Cookie;
-use crate::net::frames::{Form, Frame};
-use crate::net::halves::{ReadHalf, WriteHalf, split};
-use crate::net::handshake::{
+use crate::net::auth::cookie::Cookie;
+use crate::net::auth::halves::{ReadHalf, WriteHalf, split};
+use crate::net::auth::handshake::{
     ConnectionPurpose, HandshakeAcceptance, NodeIdentity, go, propose, refuse,
 };
-use crate::net::noise::{self, Binding, Channel};
-use crate::net::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::auth::noise::{self, Binding, Channel};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::framing::frames::{Form, Frame};
 use crate::net::*;
 
 pub(super) const LIMIT: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub(super) fn mallory(incarnation: u64, boot: u64) -> NodeIdentity {
 pub(super) async fn start() -> (Net, UnboundedReceiver<NetEvent>) {
     let (sink, events) = tokio::sync::mpsc::unbounded_channel();
     let mut config = NetConfig::new(cookie());
-    config.listen = Some(names::loopback(0));
+    config.listen = Some(crate::host::names::loopback(0));
     let me = |addr: SocketAddr| Member::new(NodeId::new("alice@h", 1), addr.to_string());
     // The receiver lives as long as the test.
     let events_to = Arc::new(move |event| drop(sink.send(event)));
@@ -299,9 +299,9 @@ async fn no_incarnation_locks_its_name_out() {
     }
 
     // The greatest credible incarnation leaves room for the next one.
-    let furthest = mallory(incarnation::latest(), 3);
+    let furthest = mallory(crate::net::auth::incarnation::latest(), 3);
     proposed(&net, &furthest).await.unwrap();
-    let ended = proposed(&net, &mallory(incarnation::now(), 4)).await;
+    let ended = proposed(&net, &mallory(crate::net::auth::incarnation::now(), 4)).await;
     let Err(HandshakeError::Refused(HandshakeRefusal::Stale(known))) = ended else {
         panic!("{ended:?}");
     };

@@ -6,8 +6,8 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::timeout;
 
-use crate::net::cookie::Cookie;
-use crate::net::cuts::Partitions;
+use crate::net::auth::cookie::Cookie;
+use crate::net::partitions::Partitions;
 use crate::net::*;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ impl Node {
     async fn start(name: &str, partitions: &Arc<Partitions>) -> Self {
         let (sink, events) = unbounded_channel();
         let config = NetConfig {
-            listen: Some(names::loopback(0)),
+            listen: Some(crate::host::names::loopback(0)),
             partitions: Some(Arc::clone(partitions)),
             ..NetConfig::new(Cookie::of(b"secret"))
         };

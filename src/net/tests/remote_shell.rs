@@ -7,13 +7,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use crate::net::handshake::{
+use crate::net::auth::handshake::ConnectionPurpose;
+use crate::net::auth::handshake::{
     HandshakeVerdict, answer, go, propose, ready, receive_request, refuse,
 };
-use crate::net::noise::{self, Channel, MARK, PLAIN_MAX};
-use crate::net::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::auth::noise::{self, Channel, MARK, PLAIN_MAX};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
 use crate::net::tests::hostile::{LIMIT, Peer, cookie, encrypted, is_closed, mallory, start};
-use crate::net::{handshake::ConnectionPurpose, *};
+use crate::net::*;
 
 const PERMITS: usize = 2;
 
@@ -140,7 +141,7 @@ enum Treats {
 /// Accepts one connection, and treats its request as `how` says.
 async fn treat(
     listener: &TcpListener,
-    us: &handshake::NodeIdentity,
+    us: &crate::net::auth::handshake::NodeIdentity,
     how: Treats,
 ) -> Result<(), HandshakeError> {
     let (mut stream, _) = listener.accept().await?;
@@ -184,7 +185,9 @@ async fn treat(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_does_not_answer_leaves_the_outcome_open_only_if_it_had_the_question() {
     let (net, _events) = start().await;
-    let listener = TcpListener::bind(names::loopback(0)).await.unwrap();
+    let listener = TcpListener::bind(crate::host::names::loopback(0))
+        .await
+        .unwrap();
     let mut identity = mallory(5, 1);
     identity.member.addr = listener.local_addr().unwrap().to_string().into();
     let _link = Peer::link(&net, &identity).await;

@@ -21,15 +21,15 @@ use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 
-use super::answerer::Answerer;
-use super::cookie::BoundCookie;
 use super::dial::{DialError, encrypt, explain, find_path, timed_out};
-use super::handshake::{self, ConnectionPurpose, HandshakeRequest, HandshakeVerdict};
-use super::hub::Hub;
-use super::link::Stage;
-use super::noise::{Channel, PLAIN_MAX};
-use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::log::unlinked;
+use crate::net::auth::cookie::BoundCookie;
+use crate::net::auth::handshake::{self, ConnectionPurpose, HandshakeRequest, HandshakeVerdict};
+use crate::net::auth::noise::{Channel, PLAIN_MAX};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::link::answerer::Answerer;
+use crate::net::link::hub::Hub;
+use crate::net::link::state::Stage;
 use crate::protocol::types::NodeName;
 
 /// The maximum size of a request, in bytes: enough for an import of the largest actor, as text.
@@ -84,7 +84,7 @@ pub(crate) enum AskError {
 ///
 /// # Errors
 /// The reason why there is no link, if dials to such a node are failing.
-pub(super) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
+pub(crate) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
     let links = hub.links().into_iter();
     let links = links.filter(|link| link.stage() <= Stage::Up);
     let linked: BTreeSet<NodeName> = links.map(|link| link.peer_id().name.clone()).collect();
@@ -99,7 +99,7 @@ pub(super) fn find(hub: &Hub, name: &str) -> Result<Vec<NodeName>, String> {
 
 /// Sends a request to a linked node, and streams its response to `to`. If the connection breaks,
 /// `to` gets a truncated response.
-pub(super) async fn ask<W: AsyncWrite + Unpin>(
+pub(crate) async fn ask<W: AsyncWrite + Unpin>(
     hub: &Hub,
     name: &NodeName,
     question: &[u8],
@@ -172,7 +172,7 @@ async fn agree(hub: &Hub, name: &NodeName, addr: &str) -> Result<Channel<TcpStre
 
 /// Accepts a request from another node. The handshake completes once a permit is free, and the
 /// request then runs in its own task.
-pub(super) async fn answer(
+pub(crate) async fn answer(
     hub: &Hub,
     mut channel: Channel<TcpStream>,
     cookie: &BoundCookie<'_>,

@@ -10,13 +10,13 @@ use smallvec::SmallVec;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::counters::count;
-use super::frames::{AckFlags, Form, Frame, PAYLOAD_MAX};
-use super::groups::Lanes;
-use super::halves::ReadHalf;
 use super::hub::Hub;
-use super::link::{Link, Stage};
+use super::state::{Link, Stage};
 use crate::log;
+use crate::net::auth::halves::ReadHalf;
+use crate::net::counters::count;
+use crate::net::framing::coalesce::Lanes;
+use crate::net::framing::frames::{AckFlags, Form, Frame, PAYLOAD_MAX};
 
 /// The limit for inline handling: up to this many bytes, the task that has read the frames also
 /// handles them, since waking other threads would take longer. Larger batches are spread over all
@@ -32,7 +32,7 @@ pub(super) struct LinkReader {
     hub: Arc<Hub>,
     link: Arc<Link>,
     socket: ReadHalf,
-    /// The peer's listening address, for [`Cuts`](super::cuts::Cuts).
+    /// The peer's listening address, for [`Cuts`](crate::net::partitions::Cuts).
     peer: Option<SocketAddr>,
     /// The reassembly buffer of each lane.
     large: Vec<Vec<u8>>,
@@ -159,7 +159,7 @@ impl LinkReader {
         Ok(())
     }
 
-    /// Delivers frames that arrived together. [`Outgoing`](super::outgoing::Outgoing) must learn of
+    /// Delivers frames that arrived together. [`Outgoing`](crate::net::framing::outgoing::Outgoing) must learn of
     /// all of them before a shard handles the first.
     fn deliver(&self, arrived: ReceivedFrames) {
         if arrived.is_empty() || self.link.stage() != Stage::Up {
@@ -204,10 +204,10 @@ mod tests {
 
     use super::*;
     use crate::host::names::loopback;
-    use crate::net::cookie::Cookie;
+    use crate::net::auth::cookie::Cookie;
+    use crate::net::auth::halves::{self, WriteHalf};
+    use crate::net::auth::handshake::NodeIdentity;
     use crate::net::event::NetEvent;
-    use crate::net::halves::{self, WriteHalf};
-    use crate::net::handshake::NodeIdentity;
     use crate::net::{NetConfig, until};
     use crate::protocol::types::{Member, NodeId};
     use crate::util::sync::lock;

@@ -16,7 +16,7 @@ use super::noise::{Channel, HEAD_BYTES, Opener, Sealer};
 const RECORD_MAX: usize = HEAD_BYTES + u16::MAX as usize;
 
 /// Splits a connection.
-pub(super) fn split(channel: Channel<TcpStream>) -> (ReadHalf, WriteHalf) {
+pub(crate) fn split(channel: Channel<TcpStream>) -> (ReadHalf, WriteHalf) {
     let (read, write) = channel.io.into_split();
     let read = ReadHalf {
         socket: read,
@@ -36,7 +36,7 @@ pub(super) fn split(channel: Channel<TcpStream>) -> (ReadHalf, WriteHalf) {
 }
 
 /// The reading half.
-pub(super) struct ReadHalf {
+pub(crate) struct ReadHalf {
     socket: OwnedReadHalf,
     opener: Opener,
     sealed: Box<[u8]>,
@@ -47,7 +47,7 @@ pub(super) struct ReadHalf {
 
 impl ReadHalf {
     /// Reads the bytes that are available on the socket. Returns false at EOF.
-    pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let Range { start, end } = self.unopened;
         self.sealed.copy_within(start..end, 0);
         self.unopened = 0..end - start;
@@ -62,7 +62,7 @@ impl ReadHalf {
     ///
     /// # Errors
     /// The record fails authentication.
-    pub(super) fn next(&mut self) -> io::Result<Option<&[u8]>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<&[u8]>> {
         let unopened = &self.sealed[self.unopened.clone()];
         let Some((head, remainder)) = unopened.split_first_chunk() else {
             return Ok(None);
@@ -77,11 +77,11 @@ impl ReadHalf {
 }
 
 /// The writing half. Dropping it ends the stream.
-pub(super) struct WriteHalf {
+pub(crate) struct WriteHalf {
     socket: OwnedWriteHalf,
     sealer: Sealer,
     /// The next record. It is filled only when the previous one [is written](Self::is_done).
-    pub(super) record: Vec<u8>,
+    pub(crate) record: Vec<u8>,
     /// The current record, encrypted, and how many of its bytes are written.
     sealed: Vec<u8>,
     written: usize,
@@ -89,23 +89,23 @@ pub(super) struct WriteHalf {
 
 impl WriteHalf {
     /// Whether the current record is completely written.
-    pub(super) fn is_done(&self) -> bool {
+    pub(crate) fn is_done(&self) -> bool {
         self.written == self.sealed.len()
     }
 
     /// Makes all further records invalid.
     #[cfg(test)]
-    pub(super) fn forge(&mut self) {
+    pub(crate) fn forge(&mut self) {
         self.sealer.skip();
     }
 
     /// Waits until the socket has room.
-    pub(super) async fn writable(&self) -> io::Result<()> {
+    pub(crate) async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
     }
 
     /// Writes the next record, or resumes a partial write. Returns false if the socket would block.
-    pub(super) fn write(&mut self) -> io::Result<bool> {
+    pub(crate) fn write(&mut self) -> io::Result<bool> {
         if self.is_done() {
             self.sealed.clear();
             self.written = 0;
@@ -126,7 +126,7 @@ impl WriteHalf {
 
 /// Creates the two ends of an encrypted connection.
 #[cfg(test)]
-pub(super) async fn sockets() -> (Channel<TcpStream>, Channel<TcpStream>) {
+pub(crate) async fn sockets() -> (Channel<TcpStream>, Channel<TcpStream>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     let (ours, theirs) = tokio::join!(TcpStream::connect(addr), listener.accept());

@@ -13,9 +13,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::sleep;
 
-use super::hub::Hub;
-use super::probe::is_self_connection;
 use crate::log::unlinked::Why;
+use crate::net::link::hub::Hub;
+use crate::net::link::probe::is_self_connection;
 
 /// How many addresses of one host name are tried at most.
 const ADDRESSES_MAX: usize = 8;

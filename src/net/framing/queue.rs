@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 
 use super::frames::{AckFlags, Form, Frame, HEAD_BYTES, SMALL_MAX};
-use super::noise::PLAIN_MAX;
+use crate::net::auth::noise::PLAIN_MAX;
 
 /// The hard limit on queued bytes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -17,7 +17,7 @@
 use super::frames::AckFlags;
 
 /// A set of lanes.
-pub(super) type Lanes = u64;
+pub(crate) type Lanes = u64;
 
 /// The groups of one link, in both directions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -37,7 +37,7 @@ pub(super) struct Groups {
 impl Groups {
     /// Whether a shard may send an ack-eliciting frame now. If not, it waits, and
     /// [`arrived`](Self::arrived) reports when it may.
-    pub(super) fn may_ask(&mut self, lane: usize) -> bool {
+    pub(crate) fn may_ask(&mut self, lane: usize) -> bool {
         // The shard's own frame does not count: the shard has given it up.
         let may = self.unacked & !(1 << lane) == 0;
         if !may {
@@ -47,7 +47,7 @@ impl Groups {
     }
 
     /// Records that a shard sends a frame, or passes.
-    pub(super) fn sends(&mut self, lane: usize, ack_flags: AckFlags) {
+    pub(crate) fn sends(&mut self, lane: usize, ack_flags: AckFlags) {
         self.asking |= u64::from(ack_flags.asks) << lane;
         self.expected &= !(1 << lane);
         self.owed &= !(u64::from(ack_flags.answers) << lane);
@@ -59,14 +59,14 @@ impl Groups {
     }
 
     /// Records that all queued frames are written. No shard is expected after that.
-    pub(super) fn written(&mut self) {
+    pub(crate) fn written(&mut self) {
         self.unacked |= std::mem::take(&mut self.asking);
         (self.expected, self.owed) = (0, 0);
     }
 
     /// Records frames that arrived from the peer. Returns the shards that waited for others, and
     /// may send now.
-    pub(super) fn arrived(&mut self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
+    pub(crate) fn arrived(&mut self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
         let mut answers = 0;
         for (lane, ack_flags) in frames {
             self.owed |= u64::from(ack_flags.asks) << lane;

@@ -8,8 +8,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::handshake::{HandshakeVerdict, NodeIdentity};
-use super::refusal::HandshakeRefusal;
+use crate::net::auth::handshake::{HandshakeVerdict, NodeIdentity};
+use crate::net::auth::refusal::HandshakeRefusal;
 use crate::protocol::types::NodeName;
 
 /// How many names have their incarnation remembered. Beyond that, the oldest entry is dropped.
@@ -17,11 +17,11 @@ const KNOWN_MAX: usize = 1024;
 
 /// A link that this end already has to the peer's name. It need not be ready yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Existing {
+pub(crate) struct Existing {
     /// The link's id.
-    pub(super) id: u64,
+    pub(crate) id: u64,
     /// Whether it is ready.
-    pub(super) up: bool,
+    pub(crate) up: bool,
     /// Whether this end initiated it.
     pub(super) outbound: bool,
     /// Whether it was registered after the new attempt began. If so, the other end may not have
@@ -31,7 +31,7 @@ pub(super) struct Existing {
 
 /// What to do with a new link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Choice {
+pub(crate) enum Choice {
     /// The new link replaces the existing one.
     Take,
     /// The existing one stays.
@@ -40,7 +40,7 @@ pub(super) enum Choice {
 
 /// The acceptor's first decision. `existing` must be a link to the same incarnation of the peer: a
 /// link to an older incarnation never stays.
-pub(super) fn verdict(
+pub(crate) fn verdict(
     me: &NodeName,
     peer: &NodeName,
     existing: Option<Existing>,
@@ -57,7 +57,7 @@ pub(super) fn verdict(
 }
 
 /// The initiator's decision. `have` is the link that the acceptor reported.
-pub(super) fn commit(
+pub(crate) fn commit(
     me: &NodeName,
     peer: &NodeName,
     existing: Option<Existing>,
@@ -81,7 +81,7 @@ pub(super) fn commit(
 
 /// The acceptor's decision after the initiator has committed. `have` is the link that the acceptor
 /// reported to the initiator.
-pub(super) fn accept(
+pub(crate) fn accept(
     me: &NodeName,
     peer: &NodeName,
     existing: Option<Existing>,
@@ -117,7 +117,7 @@ impl KnownIncarnations {
     ///
     /// # Errors
     /// The known incarnation, if the peer's is lower, or equal but from another process.
-    pub(super) fn admit(&mut self, identity: &NodeIdentity) -> Result<(), u64> {
+    pub(crate) fn admit(&mut self, identity: &NodeIdentity) -> Result<(), u64> {
         let id = &identity.member.id;
         if let Some((incarnation, boot)) = self.incarnations.get_mut(&id.name) {
             if id.incarnation < *incarnation

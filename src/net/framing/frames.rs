@@ -7,16 +7,16 @@
 //! interleaved with them.
 
 /// The maximum payload that a sender may send, and that a receiver reassembles.
-pub(super) const PAYLOAD_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const PAYLOAD_MAX: usize = 16 * 1024 * 1024;
 /// The largest payload that is not fragmented.
 pub(super) const SMALL_MAX: usize = 16 * 1024;
 /// The size of the frame header.
-pub(super) const HEAD_BYTES: usize = 4;
+pub(crate) const HEAD_BYTES: usize = 4;
 /// The maximum number of lanes: each has one bit in a `u64`.
-pub(super) const LANES_MAX: usize = 64;
+pub(crate) const LANES_MAX: usize = 64;
 
 /// The acknowledgement flags of a shard's frame. They drive the coalescing in
-/// [`groups`](super::groups).
+/// [`groups`](super::coalesce).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AckFlags {
     /// Whether the frame is ack-eliciting: the peer must acknowledge it. Until the acknowledgement
@@ -28,7 +28,7 @@ pub(crate) struct AckFlags {
 
 impl AckFlags {
     /// The flags of a frame that acknowledges, and needs no acknowledgement itself.
-    pub(super) const ANSWERS: Self = Self {
+    pub(crate) const ANSWERS: Self = Self {
         asks: false,
         answers: true,
     };
@@ -36,7 +36,7 @@ impl AckFlags {
 
 /// The frame type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Form {
+pub(crate) enum Form {
     /// A complete payload.
     Whole(AckFlags),
     /// A piece of a large payload. More follow on this lane.
@@ -84,15 +84,15 @@ impl Form {
 
 /// One frame of a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Frame<'a> {
-    pub(super) lane: usize,
-    pub(super) form: Form,
-    pub(super) body: &'a [u8],
+pub(crate) struct Frame<'a> {
+    pub(crate) lane: usize,
+    pub(crate) form: Form,
+    pub(crate) body: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
     /// Appends the frame to a record, which must have room for it.
-    pub(super) fn write(self, record: &mut Vec<u8>) {
+    pub(crate) fn write(self, record: &mut Vec<u8>) {
         let Self { lane, form, body } = self;
         debug_assert!(lane < LANES_MAX && body.len() <= usize::from(u16::MAX));
         let [high, low] = (body.len() as u16).to_be_bytes();
@@ -101,7 +101,7 @@ impl<'a> Frame<'a> {
     }
 
     /// Parses and removes the first frame of a record. None if the record is malformed.
-    pub(super) fn read(record: &mut &'a [u8]) -> Option<Self> {
+    pub(crate) fn read(record: &mut &'a [u8]) -> Option<Self> {
         let (&[lane, form, high, low], remainder) = record.split_first_chunk()?;
         let (body, remainder) =
             remainder.split_at_checked(u16::from_be_bytes([high, low]).into())?;

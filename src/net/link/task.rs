@@ -7,36 +7,36 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::counters::count;
-use super::event::NetEvent;
-use super::halves::{self, ReadHalf};
 use super::hub::Hub;
-use super::link::{Link, Stage};
-use super::noise::Channel;
 use super::probe::is_refused;
 use super::reader::LinkReader;
+use super::state::{Link, Stage};
 use crate::log::{self, unlinked};
+use crate::net::auth::halves::{self, ReadHalf};
+use crate::net::auth::noise::Channel;
+use crate::net::counters::count;
+use crate::net::event::NetEvent;
 
 /// The timeout for probing whether a lost peer's port is closed.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A registered link whose handshake is not finished. Dropping it unregisters the link.
-pub(super) struct PendingLink {
+pub(crate) struct PendingLink {
     hub: Arc<Hub>,
     /// The link.
-    pub(super) link: Arc<Link>,
+    pub(crate) link: Arc<Link>,
     is_open: bool,
 }
 
 impl PendingLink {
     /// Wraps a link that was just registered.
-    pub(super) fn new(hub: &Arc<Hub>, link: Arc<Link>) -> Self {
+    pub(crate) fn new(hub: &Arc<Hub>, link: Arc<Link>) -> Self {
         let (hub, is_open) = (Arc::clone(hub), false);
         Self { hub, link, is_open }
     }
 
     /// Opens the link, and delivers `LinkUp`. Returns false if another link has replaced it.
-    pub(super) fn open(mut self, channel: Channel<TcpStream>) -> bool {
+    pub(crate) fn open(mut self, channel: Channel<TcpStream>) -> bool {
         let (hub, link) = (Arc::clone(&self.hub), Arc::clone(&self.link));
         if link.stage() != Stage::Joining {
             return false;

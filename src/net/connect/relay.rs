@@ -16,14 +16,14 @@ use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::cookie::BoundCookie;
-use super::handshake::{self, ConnectionPurpose, HandshakeRequest, HandshakeVerdict};
-use super::hub::Hub;
-use super::link::{Link, Stage};
-use super::noise::{self, Channel};
 use super::reach::{self, reach};
-use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::log;
+use crate::net::auth::cookie::BoundCookie;
+use crate::net::auth::handshake::{self, ConnectionPurpose, HandshakeRequest, HandshakeVerdict};
+use crate::net::auth::noise::{self, Channel};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::link::hub::Hub;
+use crate::net::link::state::{Link, Stage};
 use crate::protocol::types::NodeName;
 
 /// The timeout for a relay to connect.

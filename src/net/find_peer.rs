@@ -9,9 +9,10 @@ use futures_util::future::join_all;
 use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
-use super::dial::DialError;
-use super::resolve::DialTarget;
-use super::{Net, hub::Hub};
+use super::Net;
+use super::connect::dial::DialError;
+use super::connect::resolve::DialTarget;
+use super::link::hub::Hub;
 use crate::log::unlinked::{self, Why};
 use crate::log::{debug, warn};
 use crate::protocol::types::{Member, NodeName};

@@ -21,10 +21,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
+use super::coalesce::{Groups, Lanes};
 use super::frames::AckFlags;
-use super::groups::{Groups, Lanes};
-use super::halves::WriteHalf;
 use super::queue::SendQueue;
+use crate::net::auth::halves::WriteHalf;
 use crate::util::sync::lock;
 
 /// How many records a thread writes in one turn, since others may keep adding frames. Then the
@@ -38,7 +38,7 @@ const YIELDS_MAX: usize = 4;
 
 /// Why a frame was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EnqueueError {
+pub(crate) enum EnqueueError {
     /// The link is not up.
     Closed,
     /// The send queue is full.
@@ -60,7 +60,7 @@ enum WriteTurn {
 }
 
 /// The send side of one link.
-pub(super) struct Outgoing {
+pub(crate) struct Outgoing {
     state: Mutex<OutgoingState>,
     /// Wakes the writer task when it has the turn, or when the link is closed.
     task: Notify,
@@ -78,7 +78,7 @@ struct OutgoingState {
 
 impl Outgoing {
     /// Creates a send side that is still closed.
-    pub(super) fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         let state = OutgoingState {
             turn: WriteTurn::Closed,
             is_held: false,
@@ -94,19 +94,19 @@ impl Outgoing {
 
     /// Opens the send side, so that any thread may send. Spawns the writer task, which writes when
     /// no other thread can. [`close`](Self::close) ends the task.
-    pub(super) fn open(self: &Arc<Self>, socket: WriteHalf) {
+    pub(crate) fn open(self: &Arc<Self>, socket: WriteHalf) {
         lock(&self.state).turn = WriteTurn::Free(socket);
         tokio::spawn(Arc::clone(self).run());
     }
 
     /// Refuses further frames, drops the queued ones, and ends the stream.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         lock(&self.state).close();
         self.task.notify_one();
     }
 
     /// Refuses further frames, and ends the stream when the queue is flushed.
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         let mut state = lock(&self.state);
         state.is_ending = true;
         self.write_or_wait(state, false);
@@ -114,12 +114,12 @@ impl Outgoing {
 
     /// Whether a shard may send an ack-eliciting frame. If not, [`arrived`](Self::arrived) reports
     /// when it may.
-    pub(super) fn may_ask(&self, lane: usize) -> bool {
+    pub(crate) fn may_ask(&self, lane: usize) -> bool {
         lock(&self.state).groups.may_ask(lane)
     }
 
     /// Adds a frame. Writes it at once, if the socket has room and the frame need not wait for others.
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         lane: usize,
         ack_flags: AckFlags,
@@ -144,7 +144,7 @@ impl Outgoing {
     /// Adds bytes of a stream. They stay in order, and are subject to their lane's flow control
     /// window.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) fn stream(&self, lane: usize, bytes: Vec<u8>) {
+    pub(crate) fn stream(&self, lane: usize, bytes: Vec<u8>) {
         let mut state = lock(&self.state);
         if !matches!(state.turn, WriteTurn::Closed) {
             state.queue.add_large(lane, AckFlags::default(), bytes);
@@ -153,7 +153,7 @@ impl Outgoing {
     }
 
     /// Records that a shard has nothing to send, so that other frames need not wait for it.
-    pub(super) fn pass(&self, lane: usize) {
+    pub(crate) fn pass(&self, lane: usize) {
         let mut state = lock(&self.state);
         state.groups.sends(lane, AckFlags::default());
         if let WriteTurn::Soon(_) = state.turn {
@@ -163,12 +163,12 @@ impl Outgoing {
 
     /// Records frames that arrived from the peer. Returns the shards that waited for others, and
     /// may send now.
-    pub(super) fn arrived(&self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
+    pub(crate) fn arrived(&self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
         lock(&self.state).groups.arrived(frames)
     }
 
     /// Grants the peer flow control credit for bytes of pieces that this side has read.
-    pub(super) fn grant(&self, lane: usize, bytes: usize) {
+    pub(crate) fn grant(&self, lane: usize, bytes: usize) {
         let mut state = lock(&self.state);
         if state.queue.grant(lane, bytes) {
             self.write_or_wait(state, false);
@@ -176,20 +176,20 @@ impl Outgoing {
     }
 
     /// Adds flow control credit from the peer, and sends more pieces.
-    pub(super) fn credit(&self, lane: usize, bytes: usize) {
+    pub(crate) fn credit(&self, lane: usize, bytes: usize) {
         let mut state = lock(&self.state);
         state.queue.credit(lane, bytes);
         self.write_or_wait(state, false);
     }
 
     /// Corks the socket: frames are only queued until the returned guard is dropped.
-    pub(super) fn hold(&self) -> Held<'_> {
+    pub(crate) fn hold(&self) -> Held<'_> {
         lock(&self.state).is_held = true;
         Held(self)
     }
 
     /// Backpressure: whether the queue is short enough for more frames.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         lock(&self.state).queue.has_room()
     }
 
@@ -302,7 +302,7 @@ impl Outgoing {
 }
 
 /// A cork: while this guard exists, frames are queued. When it is dropped, they leave together.
-pub(super) struct Held<'a>(&'a Outgoing);
+pub(crate) struct Held<'a>(&'a Outgoing);
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
@@ -337,8 +337,8 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::net::frames::{Form, Frame};
-    use crate::net::halves::{self, ReadHalf};
+    use crate::net::auth::halves::{self, ReadHalf};
+    use crate::net::framing::frames::{Form, Frame};
     use crate::net::until;
 
     const LIMIT: Duration = Duration::from_secs(30);

@@ -37,7 +37,7 @@ pub(super) async fn is_refused(addr: &str) -> bool {
 
 /// Whether this is a TCP self-connection. That happens when the kernel chooses the dialled port for
 /// our end as well.
-pub(super) fn is_self_connection(stream: &TcpStream) -> bool {
+pub(crate) fn is_self_connection(stream: &TcpStream) -> bool {
     let ends: (io::Result<SocketAddr>, io::Result<SocketAddr>) =
         (stream.local_addr(), stream.peer_addr());
     matches!(ends, (Ok(local), Ok(peer)) if local == peer)

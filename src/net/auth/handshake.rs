@@ -403,8 +403,8 @@ mod tests {
     use tokio::io::{DuplexStream, duplex};
 
     use super::*;
-    use crate::net::cookie::Cookie;
-    use crate::net::noise::{self, Binding};
+    use crate::net::auth::cookie::Cookie;
+    use crate::net::auth::noise::{self, Binding};
     use crate::protocol::types::NodeId;
     use crate::wire::tests::recorded::{check_all_variants, check_codec};
 

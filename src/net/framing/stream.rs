@@ -1,5 +1,5 @@
 //! An ordered, flow-controlled byte stream beside the frames of a link, for the
-//! [tunnel](super::tunnel). It is an in-memory pipe whose bytes travel on their own lane.
+//! [tunnel](crate::net::tunnel). It is an in-memory pipe whose bytes travel on their own lane.
 //!
 //! ```text
 //!   tunnel ──▶ pipe ──▶ at most one window that the peer's tunnel has not read ──▶ the peer
@@ -22,11 +22,11 @@ use super::queue::WINDOW;
 use crate::util::sync::lock;
 
 /// The size of the pipe, and of each read from it.
-pub(super) const PIPE: usize = 16 * 1024;
+pub(crate) const PIPE: usize = 16 * 1024;
 
 /// Receives the stream's frames from the link's reader. Without a tunnel, they are dropped.
 #[derive(Debug, Default)]
-pub(super) struct Inlet(Mutex<Option<InletState>>);
+pub(crate) struct Inlet(Mutex<Option<InletState>>);
 
 /// The state of a stream that the link's reader needs.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ enum StreamInput {
 
 impl Inlet {
     /// Handles a frame of the stream's lane.
-    pub(super) fn take(&self, form: Form, body: &[u8]) {
+    pub(crate) fn take(&self, form: Form, body: &[u8]) {
         let mut open = lock(&self.0);
         let Some(InletState {
             sink,
@@ -77,7 +77,7 @@ impl Inlet {
 }
 
 /// This side's end of the stream of one link.
-pub(super) struct Stream {
+pub(crate) struct Stream {
     out: Arc<Outgoing>,
     lane: usize,
     arrived: UnboundedReceiver<StreamInput>,
@@ -89,7 +89,7 @@ pub(super) struct Stream {
 
 impl Stream {
     /// Sets up the stream of a link, on that lane.
-    pub(super) fn new(out: Arc<Outgoing>, lane: usize, inlet: &Inlet) -> Self {
+    pub(crate) fn new(out: Arc<Outgoing>, lane: usize, inlet: &Inlet) -> Self {
         let (sink, arrived) = unbounded_channel();
         let (credit, unread) = (Arc::new(Semaphore::new(WINDOW)), Arc::default());
         *lock(&inlet.0) = Some(InletState {
@@ -108,7 +108,7 @@ impl Stream {
 
     /// Waits until both sides have joined. This side joins when the peer does, or when `wanted`
     /// completes.
-    pub(super) async fn begin(&mut self, wanted: impl Future<Output = ()>) {
+    pub(crate) async fn begin(&mut self, wanted: impl Future<Output = ()>) {
         let is_asked = tokio::select! {
             _ = self.arrived.recv() => true,
             () = wanted => false,
@@ -121,7 +121,7 @@ impl Stream {
     }
 
     /// Copies bytes between the pipe and the peer, until one of the two ends.
-    pub(super) async fn carry(mut self, pipe: DuplexStream) {
+    pub(crate) async fn carry(mut self, pipe: DuplexStream) {
         let (mut from, mut to) = split(pipe);
         let inward = async {
             while let Some(StreamInput::Bytes(bytes)) = self.arrived.recv().await

@@ -167,12 +167,12 @@ impl Cookie {
     /// Whether this is one of the secrets. The comparison is not constant-time, so use it only on
     /// an operator's input.
     #[cfg(feature = "erlang")]
-    pub(super) fn has(&self, secret: &[u8]) -> bool {
+    pub(crate) fn has(&self, secret: &[u8]) -> bool {
         self.0.iter().any(|own| own == secret)
     }
 
     /// Binds the cookie to one connection.
-    pub(super) fn on(&self, binding: Binding) -> BoundCookie<'_> {
+    pub(crate) fn on(&self, binding: Binding) -> BoundCookie<'_> {
         BoundCookie {
             cookie: self,
             binding,

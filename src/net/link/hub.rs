@@ -8,52 +8,52 @@ use tokio::sync::watch;
 
 use super::answerer::Answerer;
 use super::arbiter::{Choice, Existing, KnownIncarnations};
-use super::clocks::{Clocks, Times};
-use super::config::NetConfig;
-use super::counters::{Tally, count};
-use super::event::{Events, NetEvent};
-use super::frames::AckFlags;
-use super::groups::Lanes;
-use super::handshake::NodeIdentity;
-use super::link::{Link, Stage};
-use super::outgoing::EnqueueError;
+use super::clock_skew::{Clocks, Times};
+use super::peer_addresses::SeenAddresses;
 #[cfg(feature = "ractor_cluster")]
-use super::passenger::Tunnel;
-use super::refusal::HandshakeRefusal;
-use super::seen::SeenAddresses;
+use super::ractor_tunnel::Tunnel;
+use super::state::{Link, Stage};
 use crate::log;
 use crate::log::repeats::Repeats;
 use crate::log::throttle::Throttle;
+use crate::net::auth::handshake::NodeIdentity;
+use crate::net::auth::refusal::HandshakeRefusal;
+use crate::net::config::NetConfig;
+use crate::net::counters::{Tally, count};
+use crate::net::event::{Events, NetEvent};
+use crate::net::framing::coalesce::Lanes;
+use crate::net::framing::frames::AckFlags;
+use crate::net::framing::outgoing::EnqueueError;
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::util::clock;
 
 /// The data that all tasks of the network layer share.
-pub(super) struct Hub {
+pub(crate) struct Hub {
     /// The configuration.
-    pub(super) config: NetConfig,
+    pub(crate) config: NetConfig,
     /// The address on which this node listens.
     addr: SocketAddr,
     /// The name of this node, in all its incarnations.
-    pub(super) name: NodeName,
+    pub(crate) name: NodeName,
     /// A random id of this process, the same in all its incarnations.
-    pub(super) boot: u64,
+    pub(crate) boot: u64,
     /// The counters.
-    pub(super) tally: Tally,
+    pub(crate) tally: Tally,
     /// How many lanes the layers above us have. The last of them carries control messages.
     lanes: usize,
     /// The tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) tunnel: Option<Tunnel>,
+    pub(crate) tunnel: Option<Tunnel>,
     /// Deduplicates the log lines about refused links and wrong addresses.
-    pub(super) refusals: Repeats,
+    pub(crate) refusals: Repeats,
     /// Rate limits the log lines about floods of connections.
-    pub(super) flood_log: Throttle,
+    pub(crate) flood_log: Throttle,
     /// The callback for events.
-    pub(super) events: Events,
+    pub(crate) events: Events,
     /// The clock skews of the peers that have been logged.
     clocks: Clocks,
     /// The addresses at which peers were seen.
-    pub(super) seen: SeenAddresses,
+    pub(crate) seen: SeenAddresses,
     /// The handler for proxied admin requests. Whoever has set it keeps it alive.
     answerer: OnceLock<Weak<Answerer>>,
     table: RwLock<LinkTable>,
@@ -76,21 +76,21 @@ struct LinkTable {
 }
 
 /// A handshake in progress.
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     /// The identity that we present.
-    pub(super) us: NodeIdentity,
+    pub(crate) us: NodeIdentity,
     /// The count of our incarnations when the handshake began.
     identity_changes: u64,
     /// The serial number of the latest link when the handshake began.
     serial: u64,
     /// Whether the connection runs through a relay.
-    pub(super) is_relayed: bool,
+    pub(crate) is_relayed: bool,
     /// The id of the link that this one is to replace.
-    pub(super) replaces: Option<u64>,
+    pub(crate) replaces: Option<u64>,
 }
 
 /// The result of registering a link.
-pub(super) enum Registered {
+pub(crate) enum Registered {
     /// The new link is now the current one for its peer name.
     Taken(Arc<Link>),
     /// The existing link stays.
@@ -101,7 +101,7 @@ pub(super) enum Registered {
 
 impl Hub {
     /// Creates a hub without links.
-    pub(super) fn new(
+    pub(crate) fn new(
         config: NetConfig,
         addr: SocketAddr,
         me: Member,
@@ -139,34 +139,34 @@ impl Hub {
 
     /// Sets the tunnel for ractor_cluster, if this node has it.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) fn with_tunnel(self, tunnel: Option<Tunnel>) -> Self {
+    pub(crate) fn with_tunnel(self, tunnel: Option<Tunnel>) -> Self {
         Self { tunnel, ..self }
     }
 
     /// Sets the handler for proxied admin requests.
-    pub(super) fn set_answerer(&self, answerer: &Arc<Answerer>) {
+    pub(crate) fn set_answerer(&self, answerer: &Arc<Answerer>) {
         let _ = self.answerer.set(Arc::downgrade(answerer));
     }
 
     /// Returns the handler for proxied admin requests, if it is set and alive.
-    pub(super) fn answerer(&self) -> Option<Arc<Answerer>> {
+    pub(crate) fn answerer(&self) -> Option<Arc<Answerer>> {
         self.answerer.get()?.upgrade()
     }
 
     /// Our identity in this incarnation.
-    pub(super) fn me(&self) -> Member {
+    pub(crate) fn me(&self) -> Member {
         self.read().me.clone()
     }
 
     /// Waits while a test has partitioned this node from the one at that address.
-    pub(super) async fn reaches(&self, peer: SocketAddr) {
+    pub(crate) async fn reaches(&self, peer: SocketAddr) {
         if let Some(partitions) = &self.config.partitions {
             partitions.healed(self.addr, peer).await;
         }
     }
 
     /// Waits until a test partitions this node from any of these peers.
-    pub(super) async fn partitioned_from(&self, peers: &[Arc<str>]) {
+    pub(crate) async fn partitioned_from(&self, peers: &[Arc<str>]) {
         match &self.config.partitions {
             Some(partitions) => {
                 let peers = peers.iter().filter_map(|addr| addr.parse().ok());
@@ -179,31 +179,31 @@ impl Hub {
     }
 
     /// Waits until this node stops.
-    pub(super) async fn stops(&self) {
+    pub(crate) async fn stops(&self) {
         let mut changes = self.changes();
         while !self.read().stopped && changes.changed().await.is_ok() {}
     }
 
     /// Whether the link is up and direct, and its peer was heard from recently.
-    pub(super) fn hears_directly(&self, link: &Link) -> bool {
+    pub(crate) fn hears_directly(&self, link: &Link) -> bool {
         let is_heard = link.silence() < self.config.silence;
         is_heard && !link.is_relayed && link.stage() == Stage::Up
     }
 
     /// How many lanes a link has: those of the layers above us, then one for the clocks and one for
     /// the stream.
-    pub(super) fn lanes(&self) -> usize {
+    pub(crate) fn lanes(&self) -> usize {
         self.lanes + 2
     }
 
-    /// The lane of the [stream](super::stream).
+    /// The lane of the [stream](crate::net::framing::stream).
     pub(super) fn stream_lane(&self) -> usize {
         self.lanes + 1
     }
 
     /// Begins a handshake. The result has the identity to present, and a snapshot of the table's
     /// counters.
-    pub(super) fn begin(&self) -> Attempt {
+    pub(crate) fn begin(&self) -> Attempt {
         let table = self.read();
         let us = NodeIdentity {
             member: table.me.clone(),
@@ -224,7 +224,7 @@ impl Hub {
     /// # Errors
     /// [`HandshakeRefusal::NameInUse`] while a node of that name is linked from another address, since that
     /// node may well be alive. [`HandshakeRefusal::Stale`] if the incarnation is stale.
-    pub(super) fn admit(&self, identity: &NodeIdentity) -> Result<(), HandshakeRefusal> {
+    pub(crate) fn admit(&self, identity: &NodeIdentity) -> Result<(), HandshakeRefusal> {
         let mut table = self.write();
         let elsewhere = |link: &Arc<Link>| {
             link.stage() == Stage::Up && link.peer.member.addr != identity.member.addr
@@ -240,12 +240,12 @@ impl Hub {
     }
 
     /// Returns the link to that incarnation, if there is one that is not ending.
-    pub(super) fn existing(&self, peer: &NodeId) -> Option<Existing> {
+    pub(crate) fn existing(&self, peer: &NodeId) -> Option<Existing> {
         current(&self.read(), peer).map(|link| link.existing(u64::MAX))
     }
 
     /// Returns a matching node whose link is up.
-    pub(super) fn up(&self, matches: impl Fn(&Member) -> bool) -> Option<Member> {
+    pub(crate) fn up(&self, matches: impl Fn(&Member) -> bool) -> Option<Member> {
         let table = self.read();
         let up = |link: &&Arc<Link>| link.stage() == Stage::Up && matches(&link.peer.member);
         table
@@ -257,7 +257,7 @@ impl Hub {
 
     /// Makes a new link the current one for its peer name, if `decide` agrees and our incarnation
     /// has not changed since the attempt began. Closes the link that it replaces.
-    pub(super) fn register(
+    pub(crate) fn register(
         &self,
         attempt: &Attempt,
         peer: &NodeIdentity,
@@ -294,7 +294,7 @@ impl Hub {
 
     /// Waits until all earlier links to that name are gone. Otherwise their `LinkDown` would come
     /// after the `LinkUp` of this one.
-    pub(super) async fn await_earlier_links(&self, link: &Link) {
+    pub(crate) async fn await_earlier_links(&self, link: &Link) {
         let name = &link.peer_id().name;
         let is_former =
             |other: &Arc<Link>| other.peer_id().name == *name && other.serial < link.serial;
@@ -305,17 +305,17 @@ impl Hub {
     }
 
     /// All links that are not gone.
-    pub(super) fn links(&self) -> Vec<Arc<Link>> {
+    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.read().all.values().cloned().collect()
     }
 
     /// Subscribes to changes of the links.
-    pub(super) fn changes(&self) -> watch::Receiver<u64> {
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
     /// Ends a link. Frames that still arrive are dropped, and `LinkDown` follows.
-    pub(super) fn hang_up(&self, peer: &NodeId) {
+    pub(crate) fn hang_up(&self, peer: &NodeId) {
         if let Some(link) = self.current(peer) {
             link.close();
         }
@@ -334,7 +334,7 @@ impl Hub {
 
     /// Sends a frame to a linked peer. Returns false if the frame is not queued. If the queue is full, the link ends, since the
     /// peer does not read.
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         to: &NodeId,
         lane: usize,
@@ -364,7 +364,7 @@ impl Hub {
     }
 
     /// Requests a peer's time. This serves as a ping, since the peer has to reply.
-    pub(super) fn ask_for_time(&self, link: &Link) {
+    pub(crate) fn ask_for_time(&self, link: &Link) {
         self.send_times(link, Vec::new());
     }
 
@@ -388,7 +388,7 @@ impl Hub {
 
     /// Reports which shards have new frames (`arrived`), and which shards may now send an
     /// ack-eliciting frame (`may_ask`).
-    pub(super) fn due(&self, arrived: Lanes, may_ask: Lanes, here: bool) {
+    pub(crate) fn due(&self, arrived: Lanes, may_ask: Lanes, here: bool) {
         for lane in (0..self.control_lane()).filter(|lane| may_ask & 1 << lane != 0) {
             (self.events)(NetEvent::MayAsk { lane });
         }
@@ -404,7 +404,7 @@ impl Hub {
     }
 
     /// Records that a shard no longer waits for a peer's acknowledgement.
-    pub(super) fn give_up(&self, to: &NodeId, lane: usize) {
+    pub(crate) fn give_up(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
             // Act as if the acknowledgement had arrived.
             let answer = std::iter::once((lane, AckFlags::ANSWERS));
@@ -414,12 +414,12 @@ impl Hub {
 
     /// Whether a shard may send an ack-eliciting frame to a peer now. If not, [`NetEvent::MayAsk`]
     /// reports when it may.
-    pub(super) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
+    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
         self.current(to).is_none_or(|link| link.out.may_ask(lane))
     }
 
     /// Records that a shard has nothing to send after a peer's acknowledgement.
-    pub(super) fn pass(&self, to: &NodeId, lane: usize) {
+    pub(crate) fn pass(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
             link.out.pass(lane);
         }
@@ -427,13 +427,13 @@ impl Hub {
 
     /// Backpressure: whether the send queue to a peer is short enough for more frames. True if the
     /// peer is not linked.
-    pub(super) fn has_room(&self, to: &NodeId) -> bool {
+    pub(crate) fn has_room(&self, to: &NodeId) -> bool {
         self.current(to).is_none_or(|link| link.out.has_room())
     }
 
     /// Begins a new incarnation of this node. From now on, the links of the old one deliver nothing
     /// but `LinkDown`.
-    pub(super) fn set_identity(&self, me: Member) {
+    pub(crate) fn set_identity(&self, me: Member) {
         let mut table = self.write();
         table.me = me;
         table.identity_changes += 1;
@@ -446,13 +446,13 @@ impl Hub {
     }
 
     /// Refuses all further links.
-    pub(super) fn set_stopped(&self) {
+    pub(crate) fn set_stopped(&self) {
         self.write().stopped = true;
         self.changed();
     }
 
     /// Forgets a link that has ended.
-    pub(super) fn remove(&self, link: &Arc<Link>) {
+    pub(crate) fn remove(&self, link: &Arc<Link>) {
         let mut table = self.write();
         table.all.remove(&link.serial);
         let name = &link.peer_id().name;
@@ -474,7 +474,7 @@ impl Hub {
     }
 
     /// Wakes the tasks that wait for a change.
-    pub(super) fn changed(&self) {
+    pub(crate) fn changed(&self) {
         self.changes.send_modify(|n| *n = n.wrapping_add(1));
     }
 

@@ -1,5 +1,5 @@
 //! Periodically sends our wall clock to the peers, so that they can detect clock skew: see
-//! [`clocks`](super::clocks).
+//! [`clocks`](super::clock_skew).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::hub::Hub;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Sends our time to all peers at each interval. Never returns.
-pub(super) async fn run(hub: Arc<Hub>) {
+pub(crate) async fn run(hub: Arc<Hub>) {
     let mut every = interval(INTERVAL);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {

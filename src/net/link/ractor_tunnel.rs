@@ -22,13 +22,13 @@ use tokio::io::{DuplexStream, duplex, split};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::link::{Link, Stage};
-use super::stream::{PIPE, Stream};
+use super::state::{Link, Stage};
 use crate::log;
+use crate::net::framing::stream::{PIPE, Stream};
 
 /// The tunnel of one node, which runs a ractor_cluster session on each link.
 #[derive(Debug)]
-pub(super) struct Tunnel {
+pub(crate) struct Tunnel {
     watcher: ActorRef<Nothing>,
     /// Whether this process has a remotable ractor actor.
     is_wanted: watch::Receiver<bool>,
@@ -36,7 +36,7 @@ pub(super) struct Tunnel {
 
 impl Tunnel {
     /// Starts the tunnel of this process. None if another node has it.
-    pub(super) async fn start() -> Option<Self> {
+    pub(crate) async fn start() -> Option<Self> {
         let claim = TunnelClaim::take()?;
         let (wanted, is_wanted) = watch::channel(false);
         let (watcher, _) = Actor::spawn(None, RemotableWatcher, (claim, wanted))
@@ -47,7 +47,7 @@ impl Tunnel {
 
     /// Joins the stream of a link, and runs a session on it until the link ends. `node` is unique
     /// in the cluster.
-    pub(super) fn attach(&self, node: String, link: Arc<Link>, lane: usize) {
+    pub(crate) fn attach(&self, node: String, link: Arc<Link>, lane: usize) {
         let mut is_wanted = self.is_wanted.clone();
         let mut stream = Stream::new(Arc::clone(&link.out), lane, &link.stream);
         tokio::spawn(async move {
@@ -79,12 +79,12 @@ impl Tunnel {
 
     /// Links the watcher to that supervisor. If the watcher ended unnoticed, no further session
     /// would begin.
-    pub(super) fn watch(&self, supervisor: ActorCell) {
+    pub(crate) fn watch(&self, supervisor: ActorCell) {
         self.watcher.link(supervisor);
     }
 
     /// Releases the tunnel for the next node that starts in this process.
-    pub(super) async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         if let Some(supervisor) = self.watcher.try_get_supervisor() {
             self.watcher.unlink(supervisor);
         }
@@ -248,11 +248,11 @@ mod tests {
 
     use super::*;
     use crate::host::names::loopback;
-    use crate::net::cookie::Cookie;
-    use crate::net::halves;
-    use crate::net::handshake::NodeIdentity;
-    use crate::net::hub::Hub;
-    use crate::net::reader::LinkReader;
+    use crate::net::auth::cookie::Cookie;
+    use crate::net::auth::halves;
+    use crate::net::auth::handshake::NodeIdentity;
+    use crate::net::link::hub::Hub;
+    use crate::net::link::reader::LinkReader;
     use crate::net::{NetConfig, until};
     use crate::protocol::types::{Member, NodeId};
 
@@ -295,7 +295,7 @@ mod tests {
     fn end(
         name: &str,
         outbound: bool,
-        channel: crate::net::noise::Channel<tokio::net::TcpStream>,
+        channel: crate::net::auth::noise::Channel<tokio::net::TcpStream>,
     ) -> Arc<Link> {
         let member = Member::new(NodeId::new(name, 1), "h:1");
         let (boot, tag) = (1, 2);

@@ -25,7 +25,7 @@ const DEATH_NOTICE: u8 = 8;
 
 /// Builds the death notice of that incarnation. Anyone who has these bytes can send them, so only
 /// that node's own guardian gets them.
-pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
+pub(crate) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
     let mut body = Vec::new();
     codec::write(who, &mut body).map_err(io::Error::other)?;
     let signed = cookie.sign("obituary", &[], &body);
@@ -35,7 +35,7 @@ pub(super) fn write(cookie: &Cookie, who: &NodeId) -> io::Result<Vec<u8>> {
 
 /// Receives and verifies a death notice whose length has been read. Returns the incarnation that
 /// has ended.
-pub(super) async fn receive<S>(
+pub(crate) async fn receive<S>(
     io: &mut S,
     length: [u8; 2],
     cookie: &Cookie,

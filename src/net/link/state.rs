@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::arbiter::Existing;
-use super::arrival::Arrival;
-use super::event::NetEvent;
-use super::handshake::NodeIdentity;
-use super::outgoing::Outgoing;
+use crate::net::arrival::Arrival;
+use crate::net::auth::handshake::NodeIdentity;
+use crate::net::event::NetEvent;
+use crate::net::framing::outgoing::Outgoing;
 #[cfg(feature = "ractor_cluster")]
-use super::stream::Inlet;
+use crate::net::framing::stream::Inlet;
 use crate::protocol::types::NodeId;
 
 /// The backpressure limit: while more received bytes than this are unhandled, we stop reading, and
@@ -29,7 +29,7 @@ const UNHANDLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The state of a link. It never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// The handshake is in progress.
     Joining,
     /// Ready.
@@ -44,17 +44,17 @@ pub(super) enum Stage {
 }
 
 /// One link.
-pub(super) struct Link {
+pub(crate) struct Link {
     /// The link's id at both ends: the initiator's tag.
-    pub(super) id: u64,
+    pub(crate) id: u64,
     /// The serial number of this link among all links of this node.
     pub(super) serial: u64,
     /// The peer.
-    pub(super) peer: NodeIdentity,
+    pub(crate) peer: NodeIdentity,
     /// Whether we initiated it.
     pub(super) outbound: bool,
     /// Whether it runs through a relay.
-    pub(super) is_relayed: bool,
+    pub(crate) is_relayed: bool,
     /// When it was created.
     begun: Instant,
     /// When the peer was last heard from, in milliseconds since `begun`.
@@ -62,10 +62,10 @@ pub(super) struct Link {
     /// Whether a search for another path to the peer is running.
     is_searching: AtomicBool,
     /// The send side, with its queue.
-    pub(super) out: Arc<Outgoing>,
+    pub(crate) out: Arc<Outgoing>,
     /// The receiving end of the tunnel for ractor's session.
     #[cfg(feature = "ractor_cluster")]
-    pub(super) stream: Inlet,
+    pub(crate) stream: Inlet,
     stage: watch::Sender<Stage>,
     /// The size of the received frames that are not handled yet.
     unhandled: Arc<AtomicUsize>,
@@ -73,7 +73,7 @@ pub(super) struct Link {
 
 impl Link {
     /// Creates a link whose handshake is in progress. `tag` is ours.
-    pub(super) fn new(
+    pub(crate) fn new(
         serial: u64,
         peer: NodeIdentity,
         outbound: bool,
@@ -98,17 +98,17 @@ impl Link {
     }
 
     /// The name and incarnation of the peer.
-    pub(super) fn peer_id(&self) -> &NodeId {
+    pub(crate) fn peer_id(&self) -> &NodeId {
         &self.peer.member.id
     }
 
     /// The current stage.
-    pub(super) fn stage(&self) -> Stage {
+    pub(crate) fn stage(&self) -> Stage {
         *self.stage.borrow()
     }
 
     /// Waits until the link has reached that stage, or a later one.
-    pub(super) async fn reaches(&self, wanted: Stage) {
+    pub(crate) async fn reaches(&self, wanted: Stage) {
         // This fails only if the sender is dropped, and the link owns it.
         let _ = self.stage.subscribe().wait_for(|now| *now >= wanted).await;
     }
@@ -123,14 +123,14 @@ impl Link {
     }
 
     /// Ends the link.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.advance(Stage::Closing);
         self.out.close();
     }
 
     /// Describes this link to the arbiter, for an attempt that began when `since` was the latest
     /// serial number.
-    pub(super) fn existing(&self, since: u64) -> Existing {
+    pub(crate) fn existing(&self, since: u64) -> Existing {
         Existing {
             id: self.id,
             up: self.stage() == Stage::Up,
@@ -140,7 +140,7 @@ impl Link {
     }
 
     /// The time since this link was created.
-    pub(super) fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         self.begun.elapsed()
     }
 
@@ -150,24 +150,24 @@ impl Link {
     }
 
     /// The time since the peer was last heard from.
-    pub(super) fn silence(&self) -> Duration {
+    pub(crate) fn silence(&self) -> Duration {
         let heard = Duration::from_millis(self.heard_ms.load(Relaxed));
         self.age().saturating_sub(heard)
     }
 
     /// Tries to start a search for another path to the peer. Returns false if one is already
     /// running.
-    pub(super) fn begins_search(&self) -> bool {
+    pub(crate) fn begins_search(&self) -> bool {
         !self.is_searching.swap(true, Relaxed)
     }
 
     /// Ends the search, so that the next one can start.
-    pub(super) fn ends_search(&self) {
+    pub(crate) fn ends_search(&self) {
         self.is_searching.store(false, Relaxed);
     }
 
     /// Wraps a received frame in an event. Its bytes count as unhandled until it is dropped.
-    pub(super) fn frame(&self, lane: usize, bytes: Vec<u8>) -> NetEvent {
+    pub(crate) fn frame(&self, lane: usize, bytes: Vec<u8>) -> NetEvent {
         NetEvent::Frame {
             from: self.peer_id().clone(),
             lane,

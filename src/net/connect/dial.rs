@@ -9,19 +9,19 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::arbiter;
-use super::counters::count;
-use super::detour::find_relay;
-use super::handshake::{self, ConnectionPurpose};
-use super::hub::{Hub, Registered};
-use super::life::PendingLink;
-use super::link::Stage;
-use super::noise::{self, Binding, Channel};
 use super::reach::{broken, reach, reach_there};
-use super::refusal::{HandshakeError, HandshakeRefusal};
+use super::relay::find_relay;
 use crate::host::names;
 use crate::log;
 use crate::log::unlinked::{Reason, Why};
+use crate::net::auth::handshake::{self, ConnectionPurpose};
+use crate::net::auth::noise::{self, Binding, Channel};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::counters::count;
+use crate::net::link::arbiter;
+use crate::net::link::hub::{Hub, Registered};
+use crate::net::link::state::Stage;
+use crate::net::link::task::PendingLink;
 use crate::protocol::types::{Member, NodeName};
 use crate::util::sync::lock;
 use crate::wire::IncompatibleRelease;
@@ -37,7 +37,7 @@ type Target = (Option<String>, String);
 
 /// The dials in progress.
 #[derive(Default)]
-pub(super) struct Dials(Mutex<HashMap<Target, watch::Receiver<DialOutcome>>>);
+pub(crate) struct Dials(Mutex<HashMap<Target, watch::Receiver<DialOutcome>>>);
 
 /// Why a dial failed. An existing link that works at both ends is not affected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -91,7 +91,7 @@ impl DialError {
     }
 
     /// The reason that an operator can act on. None if a retry may succeed by itself.
-    pub(super) fn reason(&self) -> Option<&Reason> {
+    pub(crate) fn reason(&self) -> Option<&Reason> {
         match self {
             Self::Unlinked(reason) | Self::Cookie(reason) => Some(reason),
             Self::Myself(_)
@@ -104,7 +104,7 @@ impl DialError {
 }
 
 /// Dials, or joins a dial to the same target that is in progress.
-pub(super) async fn dial(
+pub(crate) async fn dial(
     hub: &Arc<Hub>,
     dials: &Arc<Dials>,
     expect: Option<&str>,
@@ -151,7 +151,7 @@ pub(super) async fn dial(
 }
 
 /// Finds out which node answers at `addr`, without creating a link.
-pub(super) async fn identify(hub: &Arc<Hub>, addr: &str) -> Result<Member, DialError> {
+pub(crate) async fn identify(hub: &Arc<Hub>, addr: &str) -> Result<Member, DialError> {
     let ask = async {
         // Dial only `addr` itself. A later incarnation can advertise that address while it is seen
         // elsewhere, which proves nothing.
@@ -222,7 +222,7 @@ pub(super) async fn find_path(
 
 /// Runs the initiator's handshake on a connection, and opens the link. `replaces` is the id of a
 /// link that this one is to replace, and that the arbiter therefore ignores.
-pub(super) async fn agree(
+pub(crate) async fn agree(
     hub: &Arc<Hub>,
     expect: Option<&str>,
     addr: &str,
@@ -332,7 +332,7 @@ async fn send_refusal(stream: &mut Channel<TcpStream>, refusal: HandshakeRefusal
 }
 
 /// Runs the Noise handshake on a connection.
-pub(super) async fn encrypt(
+pub(crate) async fn encrypt(
     hub: &Hub,
     addr: &str,
     socket: TcpStream,

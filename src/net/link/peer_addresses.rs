@@ -13,11 +13,11 @@ const PEERS_MAX: usize = 1_024;
 
 /// Maps the address that a peer advertises (`HOST:PORT`) to the one at which it was last seen.
 #[derive(Debug, Default)]
-pub(super) struct SeenAddresses(Mutex<HashMap<String, SocketAddr>>);
+pub(crate) struct SeenAddresses(Mutex<HashMap<String, SocketAddr>>);
 
 impl SeenAddresses {
     /// Records that the peer that advertises `addr` was reached at `at`, or is known to be there.
-    pub(super) fn record(&self, addr: &str, at: SocketAddr) {
+    pub(crate) fn record(&self, addr: &str, at: SocketAddr) {
         let mut seen = lock(&self.0);
         if seen.len() >= PEERS_MAX && !seen.contains_key(addr) {
             seen.clear();
@@ -28,7 +28,7 @@ impl SeenAddresses {
     /// Records the IP address from which the peer that advertises `addr` has connected. It usually
     /// listens there on its advertised port. `own` is the address at which it reached us. Two nodes
     /// of one machine can advertise the same port, so a result equal to `own` is ignored.
-    pub(super) fn record_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
+    pub(crate) fn record_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
         let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
         let at = port.map(|port| SocketAddr::new(from.to_canonical(), port));
         let own = own.map(|own| SocketAddr::new(own.ip().to_canonical(), own.port()));
@@ -39,7 +39,7 @@ impl SeenAddresses {
 
     /// Drops a cached address at which something other than the peer that advertises `addr`
     /// answers.
-    pub(super) fn forget(&self, addr: &str, at: Option<SocketAddr>) {
+    pub(crate) fn forget(&self, addr: &str, at: Option<SocketAddr>) {
         let mut seen = lock(&self.0);
         if at.is_some() && seen.get(addr).copied() == at {
             seen.remove(addr);
@@ -47,7 +47,7 @@ impl SeenAddresses {
     }
 
     /// Where the peer that advertises this address was seen.
-    pub(super) fn at(&self, addr: &str) -> Option<SocketAddr> {
+    pub(crate) fn at(&self, addr: &str) -> Option<SocketAddr> {
         lock(&self.0).get(addr).copied()
     }
 }

@@ -1,4 +1,4 @@
-//! The path monitor: fails a link over to a [relay](super::detour) while the direct path is silent,
+//! The path monitor: fails a link over to a [relay](super::relay) while the direct path is silent,
 //! and back when that path works again.
 //!
 //! A peer that has been silent for a while is pinged, since not every link carries regular traffic.
@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, timeout};
 
-use super::detour::find_relay;
 use super::dial::agree;
-use super::handshake::ConnectionPurpose;
-use super::hub::Hub;
-use super::link::{Link, Stage};
 use super::reach::reach;
+use super::relay::find_relay;
 use crate::log;
+use crate::net::auth::handshake::ConnectionPurpose;
+use crate::net::link::hub::Hub;
+use crate::net::link::state::{Link, Stage};
 
 /// The minimum lifetime of a relayed link, and the interval at which the direct path is retried.
 /// This damps flapping: each switch loses the frames in flight.
@@ -40,7 +40,7 @@ pub(crate) struct PathMonitor {
 }
 
 impl PathMonitor {
-    pub(super) fn new(hub: &Arc<Hub>) -> Self {
+    pub(crate) fn new(hub: &Arc<Hub>) -> Self {
         Self {
             hub: Arc::clone(hub),
             last: Instant::now(),

@@ -10,20 +10,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::arbiter;
-use super::config::NetConfig;
-use super::counters::count;
-use super::event::NetEvent;
-use super::handshake::{self, ConnectionPurpose, HandshakeVerdict};
-use super::hub::{Hub, Registered};
-use super::life::PendingLink;
-use super::refusal::{HandshakeError, HandshakeRefusal};
-use super::unproven::{HandshakeSlot, Unproven};
-use super::{ask, detour, noise, obituary};
+use super::{relay, remote_shell};
 use crate::error::StartError;
 use crate::host::names::loopback;
 use crate::log;
 use crate::log::throttle::Throttle;
+use crate::net::auth::handshake::{self, ConnectionPurpose, HandshakeVerdict};
+use crate::net::auth::pending_handshakes::{HandshakeSlot, Unproven};
+use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
+use crate::net::auth::{death_notice, noise};
+use crate::net::config::NetConfig;
+use crate::net::counters::count;
+use crate::net::event::NetEvent;
+use crate::net::link::arbiter;
+use crate::net::link::hub::{Hub, Registered};
+use crate::net::link::task::PendingLink;
 
 /// The limit on unauthenticated connections.
 const UNPROVEN_MAX: usize = 512;
@@ -39,7 +40,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 ///
 /// Without an address, it first tries the port that this name had before, then the ports that no
 /// other name had, and then all others.
-pub(super) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> {
+pub(crate) async fn bind(config: &NetConfig) -> Result<TcpListener, StartError> {
     if let Some(addr) = config.listen {
         let failed = |reason| StartError::Listen {
             addr: addr.to_string(),
@@ -86,7 +87,7 @@ async fn bind_with_retry(addr: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Accepts connections until its task is aborted.
-pub(super) async fn run(hub: Arc<Hub>, listener: TcpListener) {
+pub(crate) async fn run(hub: Arc<Hub>, listener: TcpListener) {
     let unproven = Unproven::new(UNPROVEN_MAX);
     let failures = Throttle::default();
     loop {
@@ -142,7 +143,7 @@ async fn serve(
         noise::MARK => {}
         noise::TLS_HELLO => return Err(noise::refuse_tls(&mut stream).await),
         length => {
-            let who = obituary::receive(&mut stream, length, &hub.config.cookie).await?;
+            let who = death_notice::receive(&mut stream, length, &hub.config.cookie).await?;
             (hub.events)(NetEvent::Died(who));
             return Ok(stream.write_u8(0).await?);
         }
@@ -153,9 +154,9 @@ async fn serve(
     drop(slot);
     match &request.purpose {
         ConnectionPurpose::RelayTo(target) => {
-            return detour::serve_relay(hub, stream, cookie, &request, target).await;
+            return relay::serve_relay(hub, stream, cookie, &request, target).await;
         }
-        ConnectionPurpose::Ask => return ask::answer(hub, stream, cookie, &request).await,
+        ConnectionPurpose::Ask => return remote_shell::answer(hub, stream, cookie, &request).await,
         ConnectionPurpose::Link | ConnectionPurpose::RelayedLink => {}
     }
     let mut attempt = hub.begin();

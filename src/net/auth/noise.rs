@@ -22,9 +22,9 @@ use super::refusal::HandshakeError;
 
 /// The magic bytes that begin each direction. The first byte is that of TLS, which release 0.1.0
 /// speaks. So a node of that release answers with an alert, and we can report what it is.
-pub(super) const MARK: [u8; 2] = [0x16, b's'];
+pub(crate) const MARK: [u8; 2] = [0x16, b's'];
 /// The first bytes of a TLS client.
-pub(super) const TLS_HELLO: [u8; 2] = [0x16, 3];
+pub(crate) const TLS_HELLO: [u8; 2] = [0x16, 3];
 /// The first bytes of a TLS alert.
 const TLS_ALERT: [u8; 2] = [0x15, 3];
 /// The fatal TLS alert for an unsupported protocol version (RFC 8446, section 6).
@@ -40,11 +40,11 @@ const FIRST_BYTES: usize = 32;
 const SECOND_BYTES: usize = 48;
 
 /// The size of a record's length prefix.
-pub(super) const HEAD_BYTES: usize = 2;
+pub(crate) const HEAD_BYTES: usize = 2;
 /// The size of a record's authentication tag.
 const TAG_BYTES: usize = 16;
 /// The maximum plaintext of one record.
-pub(super) const PLAIN_MAX: usize = u16::MAX as usize - TAG_BYTES;
+pub(crate) const PLAIN_MAX: usize = u16::MAX as usize - TAG_BYTES;
 /// The rekeying interval, in records. TLS 1.3 allows 2^24.5 records of 16 KiB for AES-GCM (RFC
 /// 8446, section 5.5). Ours are four times as long, so 2^22.5 would do. Tests rekey all the time.
 const REKEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
@@ -52,18 +52,18 @@ const REKEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
 /// The channel binding, which identifies one connection: the hash of the Noise handshake's
 /// transcript.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Binding(pub(super) [u8; 32]);
+pub(crate) struct Binding(pub(super) [u8; 32]);
 
 /// An encrypted connection that carries messages, for the handshake.
 #[derive(Debug)]
-pub(super) struct Channel<S> {
-    pub(super) io: S,
-    pub(super) sealer: Sealer,
+pub(crate) struct Channel<S> {
+    pub(crate) io: S,
+    pub(crate) sealer: Sealer,
     pub(super) opener: Opener,
 }
 
 /// Runs the Noise handshake on an outbound connection.
-pub(super) async fn connect<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
+pub(crate) async fn connect<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -90,7 +90,7 @@ where
 
 /// Runs the Noise handshake on an inbound connection, whose [`MARK`] has been read. The caller sets
 /// the timeout.
-pub(super) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
+pub(crate) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -119,7 +119,7 @@ fn begin(
 }
 
 /// Rejects a TLS client with a protocol version alert.
-pub(super) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) -> HandshakeError {
+pub(crate) async fn refuse_tls<S: AsyncRead + AsyncWrite + Unpin>(io: &mut S) -> HandshakeError {
     // The client is refused, even if the alert does not arrive.
     let _ = io.write_all(&TLS_VERSION_ALERT).await;
     let _ = io.shutdown().await;
@@ -147,7 +147,7 @@ impl<S> Channel<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     /// Sends a message of at most [`PLAIN_MAX`] bytes.
-    pub(super) async fn send(&mut self, message: &[u8]) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, message: &[u8]) -> io::Result<()> {
         let mut record = Vec::new();
         self.sealer.seal(message, &mut record)?;
         self.io.write_all(&record).await?;
@@ -155,7 +155,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<S> {
     }
 
     /// Receives a message. None if it is longer than `most`, or fails authentication.
-    pub(super) async fn receive(&mut self, most: usize) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) async fn receive(&mut self, most: usize) -> io::Result<Option<Vec<u8>>> {
         let length = usize::from(self.io.read_u16().await?);
         if length > most + TAG_BYTES {
             return Ok(None);
@@ -176,7 +176,7 @@ type SessionKeys = Arc<RwLock<StatelessTransportState>>;
 
 /// Encrypts the records that this side sends.
 #[derive(Debug)]
-pub(super) struct Sealer {
+pub(crate) struct Sealer {
     keys: SessionKeys,
     /// The number of records encrypted, which is also the next nonce.
     sealed: u64,
@@ -193,7 +193,7 @@ pub(super) struct Opener {
 impl Sealer {
     /// Skips a nonce, so that the other side rejects the next record.
     #[cfg(test)]
-    pub(super) fn skip(&mut self) {
+    pub(crate) fn skip(&mut self) {
         self.sealed += 1;
     }
 
@@ -225,7 +225,7 @@ impl Opener {
     ///
     /// # Errors
     /// The record is forged, damaged or out of sequence.
-    pub(super) fn open(&mut self, sealed: &[u8], plain: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn open(&mut self, sealed: &[u8], plain: &mut [u8]) -> io::Result<usize> {
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         let length = keys.read_message(self.opened, sealed, plain);
         let length = length.map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
@@ -242,7 +242,7 @@ impl Opener {
 
 /// Creates the two ends of an encrypted connection.
 #[cfg(test)]
-pub(super) async fn pair<S>(ours: S, theirs: S) -> (Channel<S>, Channel<S>)
+pub(crate) async fn pair<S>(ours: S, theirs: S) -> (Channel<S>, Channel<S>)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -273,9 +273,9 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::net::cookie::Cookie;
-    use crate::net::handshake::{self, ConnectionPurpose, HandshakeVerdict, NodeIdentity};
-    use crate::net::refusal::HandshakeRefusal;
+    use crate::net::auth::cookie::Cookie;
+    use crate::net::auth::handshake::{self, ConnectionPurpose, HandshakeVerdict, NodeIdentity};
+    use crate::net::auth::refusal::HandshakeRefusal;
     use crate::protocol::types::{Member, NodeId};
 
     fn face(name: &str, boot: u64) -> NodeIdentity {
