@@ -73,7 +73,6 @@
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 
-mod actors;
 mod call;
 pub mod config;
 mod crash_file;
@@ -94,6 +93,7 @@ mod net;
 mod node;
 #[doc(hidden)]
 pub mod protocol;
+mod runtime;
 mod storage;
 mod supervisor;
 pub mod testing;

@@ -22,13 +22,13 @@ mod protocol {
 }
 
 #[allow(dead_code, reason = "the program uses the rest")]
-#[path = "../src/actors/batch.rs"]
+#[path = "../src/runtime/handle/batch.rs"]
 mod batch;
 #[allow(dead_code, reason = "the protocol uses the rest")]
 #[path = "../src/protocol/engine/containers/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]
-#[path = "../src/actors/turns.rs"]
+#[path = "../src/runtime/server/turns.rs"]
 mod turns;
 
 use batch::BatchBuffer;

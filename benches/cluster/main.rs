@@ -29,10 +29,10 @@
 //! | what | gain | where |
 //! | --- | --- | --- |
 //! | a shard prefetches what the next 64 steps will touch | a sixth more rewards | `src/protocol/engine/slots/prefetch.rs` |
-//! | the calling task runs the handler | rewards of idle players take a third of the time | `src/actors/server_slot/mod.rs` |
-//! | one task runs all players that a round of their shard has calls for | 50 % more rewards when any node is called | `src/actors/runner.rs` |
+//! | the calling task runs the handler | rewards of idle players take a third of the time | `src/runtime/server/slot/mod.rs` |
+//! | one task runs all players that a round of their shard has calls for | 50 % more rewards when any node is called | `src/runtime/shard/runner.rs` |
 //! | the frames of all shards to one peer are coalesced | a third more rewards with 64 in flight, a sixth with 1,024 | `src/net/framing/coalesce.rs` |
-//! | the reader of a few frames runs the shards | a third more rewards with 64 in flight | `src/actors/runner.rs` |
+//! | the reader of a few frames runs the shards | a third more rewards with 64 in flight | `src/runtime/shard/runner.rs` |
 //! | a node reports which of its requests are complete | 90 bytes on the wire instead of 450 | `src/protocol/dedup/mod.rs` |
 //! | short calls, replies and states are stored inline | three fewer allocations | `src/protocol/blob.rs` |
 //!

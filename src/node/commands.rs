@@ -4,11 +4,11 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use crate::actors::listing::ListedServer;
 use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
+use crate::runtime::handle::listing::ListedServer;
 use crate::transfer;
 use crate::vitals::Alarm;
 

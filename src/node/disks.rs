@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Node;
-use crate::actors::messages::{ToDisks, ToMembers};
-use crate::actors::sure;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::{self, DiskInfo};
 use crate::protocol::durability::{DiskStatus, GIVEN_UP_AFTER, Input};
 use crate::protocol::membership::Status;
+use crate::runtime::client::durable;
+use crate::runtime::handle::messages::{ToDisks, ToMembers};
 
 impl Node {
     /// The status and lag of each member's [disk](super::NodeBuilder::disk), sorted by name. Empty
@@ -80,8 +80,8 @@ impl Node {
 
     /// Makes all changes so far durable, if all members have working disks. False if that failed.
     async fn flush(&self, max_wait: Duration) -> bool {
-        match sure::begin(&self.shared) {
-            Ok(epoch) => sure::wait(&self.shared, epoch, max_wait).await.is_ok(),
+        match durable::begin(&self.shared) {
+            Ok(epoch) => durable::wait(&self.shared, epoch, max_wait).await.is_ok(),
             Err(_) => true,
         }
     }
@@ -106,7 +106,7 @@ impl Node {
             let reported = statuses.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
             let _ = timeout(Duration::from_secs(1), reported).await;
         }
-        sure::check_disks(&self.shared)?;
+        durable::check_disks(&self.shared)?;
         let view = self.view();
         if view.status == Status::Joining && view.members.len() <= 1 {
             return Err(DiskError::NotSafe(

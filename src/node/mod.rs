@@ -29,19 +29,6 @@ use tokio::sync::oneshot;
 use self::platform::{Platform, Rebalancing};
 use self::shutdown::ShutdownHandle;
 use self::store::OpenMode;
-use crate::actors::client::{NodeTransport, WeakNodeTransport};
-use crate::actors::hosted::{Hosted, ServerType};
-use crate::actors::intake::NetEventRouter;
-use crate::actors::listing::ListedServer;
-use crate::actors::members::MembersActor;
-use crate::actors::messages::{ToMembers, ToShard};
-use crate::actors::part::shard_of;
-use crate::actors::places::AddressBook;
-use crate::actors::pulse;
-use crate::actors::runner::{Runner, ShardActor};
-use crate::actors::shared::{CONTROL_LANE, Shared};
-use crate::actors::solo::{self, SoloActor};
-use crate::actors::writer::DiskWriter;
 use crate::call::{self, CallTransport};
 use crate::config::{Config, OnPossibleLoss};
 use crate::door::{AdminSocket, Answer, Question};
@@ -69,6 +56,19 @@ use crate::protocol::types::{
     ActorKind, ClusterId, Hosts, Key, KeyRef, Member, Millis, NodeId, NodeName, set_table_secret,
 };
 use crate::protocol::view::View;
+use crate::runtime::client::{NodeTransport, WeakNodeTransport};
+use crate::runtime::disk_writer::DiskWriter;
+use crate::runtime::handle::listing::ListedServer;
+use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::handle::shard_of;
+use crate::runtime::membership::MembersActor;
+use crate::runtime::membership::address_book::AddressBook;
+use crate::runtime::membership::solo::{self, SoloActor};
+use crate::runtime::server::hosted::{Hosted, ServerType};
+use crate::runtime::shard::net_events::NetEventRouter;
+use crate::runtime::shard::runner::{Runner, ShardActor};
+use crate::runtime::shard::ticker;
+use crate::runtime::shared::{CONTROL_LANE, Shared};
 use crate::storage::{Limit, Store};
 
 /// Builds a node from its configuration and the actor types that it hosts.
@@ -699,7 +699,7 @@ impl Node {
             let actor = Actor::spawn_linked(None, actor, view.clone(), self.shutdown.root.clone());
             shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
-        tokio::spawn(pulse::run(Arc::clone(&self.shared), runners));
+        tokio::spawn(ticker::run(Arc::clone(&self.shared), runners));
         Ok(())
     }
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 
-use crate::actors::shared::Shared;
 use crate::error::CallError;
 use crate::gen_server::GenServer;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{Page, Selection};
 use crate::protocol::types::{ActorKind, Key};
+use crate::runtime::shared::Shared;
 
 use super::Node;
 

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::store::DiskOptions;
-use crate::actors::memory::Budget;
-use crate::actors::rebalancer::Rebalancer;
-use crate::actors::shared::Shared;
 use crate::config::memory::{self, BUDGET_MIN, Mib};
 use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::host::names;
 use crate::protocol::types::NodeName;
+use crate::runtime::memory::Budget;
+use crate::runtime::rebalancer::Rebalancer;
+use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
 /// The default stabilization delay before rebalancing. It is longer than the pause between two

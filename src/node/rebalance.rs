@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::actors::rebalancer::RebalanceStatus;
-use crate::actors::shared::Shared;
+use crate::runtime::rebalancer::RebalanceStatus;
+use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
 use super::Node;

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use crate::actors::journal::TARGET;
-use crate::actors::writer::log_damage;
 use crate::error::StartError;
 use crate::log::warn;
 use crate::protocol::durability::StoreInfo;
 use crate::protocol::types::NodeName;
+use crate::runtime::disk_writer::log_damage;
+use crate::runtime::events::cluster_log::TARGET;
 use crate::storage::{Contents, Error, Limit, RESCUE, Store, StoreDir, listed, store_of_old_name};
 
 /// The builder's disk options.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::actors::messages::ToShard;
-use crate::actors::part::shard_of;
-use crate::actors::writer::DiskWriter;
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::{ListedBackup, Selection};
 use crate::protocol::types::{ActorKind, Key, KeyRef};
+use crate::runtime::disk_writer::DiskWriter;
+use crate::runtime::handle::messages::ToShard;
+use crate::runtime::handle::shard_of;
 use crate::transfer::{
     self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, TransferReply,
     TransferRequest,

@@ -5,13 +5,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::actors::writer::DiskWriter;
 use crate::call::meter::Meters;
 use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
 use crate::protocol::engine::Holdings;
 use crate::protocol::types::NodeName;
+use crate::runtime::disk_writer::DiskWriter;
 use crate::util::clock;
 use crate::util::sync::lock;
 use crate::vitals::{Alarm, Vitals};

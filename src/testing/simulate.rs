@@ -9,9 +9,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::actors::instance::Instance;
-use crate::actors::part::ThisNode;
-use crate::actors::server::{ActiveServer, Hosting, Served};
 use crate::call::{self, CallFailure, CallTransport};
 use crate::encoding;
 use crate::gen_server::GenServer;
@@ -19,6 +16,9 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
+use crate::runtime::handle::ThisNode;
+use crate::runtime::handle::activation::Instance;
+use crate::runtime::server::{ActiveServer, Hosting, Served};
 
 use super::linear::{self, ObservedCall};
 use super::no_others::NoOthers;

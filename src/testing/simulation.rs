@@ -12,13 +12,13 @@ use std::time::{Duration, SystemTime};
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
-use crate::actors::contain::contained;
-use crate::actors::server::Hosting;
 use crate::call::CallTransport;
 use crate::error::CallError;
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
+use crate::runtime::handle::contain::contained;
+use crate::runtime::server::Hosting;
 use crate::util::clock;
 
 use super::world::{

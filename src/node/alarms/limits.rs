@@ -1,11 +1,11 @@
 //! The causes of the alarms about memory and the other limits of a node. Each function returns a
 //! description and advice if its cause is present.
 
-use crate::actors::shared::Shared;
 use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
 use crate::protocol::SHARDS;
 use crate::protocol::memory::{GROW, PASSIVATE};
+use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 
 /// The alarm threshold, as a percentage of a limit.

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::actors::shared::Shared;
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{Millis, NodeName};
+use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};
 

@@ -5,14 +5,14 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::actors::journal::TARGET;
-use crate::actors::messages::{ToDisks, ToMembers};
-use crate::actors::shared::Shared;
-use crate::actors::writer::{FinalAction, WriterCommand};
 use crate::error::Stopped;
 use crate::log::warn;
 use crate::protocol::durability::{Input, ShutdownMode};
 use crate::protocol::membership::Failure;
+use crate::runtime::disk_writer::{FinalAction, WriterCommand};
+use crate::runtime::events::cluster_log::TARGET;
+use crate::runtime::handle::messages::{ToDisks, ToMembers};
+use crate::runtime::shared::Shared;
 
 /// The timeout for calls in progress, after which the node announces its stop.
 const CLIENTS_MAX: Duration = Duration::from_millis(500);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::super::platform::{Platform, Rebalancing};
 use super::disk::is_full_shutdown;
-use crate::actors::journal::TARGET;
-use crate::actors::shared::Shared;
-use crate::actors::terms::options;
 use crate::config::Config;
 use crate::error::Stopped;
 use crate::host::registry::NameClaim;
 use crate::log::{info, warn};
 use crate::protocol::types::{ClusterConfig, NodeName};
+use crate::runtime::events::cluster_log::TARGET;
+use crate::runtime::events::config_log::options;
+use crate::runtime::shared::Shared;
 use crate::storage::Limit;
 
 /// Logs the release, the address and the options. A second line reports if the node's previous

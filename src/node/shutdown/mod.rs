@@ -29,10 +29,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::alarms;
 use super::platform::Platform;
-use crate::actors::contain;
-use crate::actors::inbox::Wake;
-use crate::actors::messages::{ToMembers, ToShard};
-use crate::actors::shared::Shared;
 use crate::door::AdminSocket;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
 use crate::host::registry::NameClaim;
@@ -40,6 +36,10 @@ use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
 use crate::protocol::durability::ShutdownMode;
 use crate::protocol::membership::{Failure, MembershipRecord, Status};
+use crate::runtime::handle::contain;
+use crate::runtime::handle::inbox::Wake;
+use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::shared::Shared;
 
 /// The timeout for a leaving node to drain its open requests and then hand over its data.
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);

@@ -12,12 +12,12 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::actors::circles::{self, OpenCalls};
 use crate::call::{self, CallTransport, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{Key, KeyRef, NodeId};
+use crate::runtime::handle::deadlock::{self, OpenCalls};
 use crate::util::clock;
 use crate::util::sync::lock;
 
@@ -215,7 +215,7 @@ impl CallTransport for SimCalls {
         let (sim_calls, at) = (Arc::new(self.clone()), key.to_key());
         Ok(StartedCall::Later(Box::pin(async move {
             let open = Arc::clone(&sim_calls.open_calls);
-            circles::answer((sim_calls, &open), call, at, outcome).await
+            deadlock::answer((sim_calls, &open), call, at, outcome).await
         })))
     }
 

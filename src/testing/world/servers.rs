@@ -1,5 +1,5 @@
 //! The active actors of all simulated nodes: their queues and their running handlers. The
-//! counterpart in a real node is `actors/server_slot/mod.rs`.
+//! counterpart in a real node is `runtime/server/slot/mod.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 
-use crate::actors::instance::Instance;
-use crate::actors::memory::NodeMemory;
-use crate::actors::part::ThisNode;
-use crate::actors::server::{ActiveServer, Hosting, Served};
 use crate::call::{self, CallTransport, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::{FinalSnapshot, Input};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
+use crate::runtime::handle::ThisNode;
+use crate::runtime::handle::activation::Instance;
+use crate::runtime::memory::NodeMemory;
+use crate::runtime::server::{ActiveServer, Hosting, Served};
 
 use super::super::no_others::NoOthers;
 use super::event_queue::BEGIN_MS;

@@ -1,5 +1,5 @@
 //! The simulator's driver: connects the nodes, the actors and their clients, and injects faults
-//! between them. Its counterpart in a real node is `actors/driver/mod.rs`.
+//! between them. Its counterpart in a real node is `runtime/shard/driver/mod.rs`.
 //!
 //! A shard gets no input while some of its effects are pending. So an effect that leads to an input
 //! becomes an [`DriverEvent`].
@@ -8,7 +8,6 @@ mod strikes;
 
 use std::sync::Arc;
 
-use crate::actors::server::{Served, ServerHealth};
 use crate::call::{DeadlockProbe, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -16,6 +15,7 @@ use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
+use crate::runtime::server::{Served, ServerHealth};
 
 use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
 use super::event_queue::EventQueue;

@@ -1,0 +1,494 @@
+//! The writer thread, which does all reads, writes and fsyncs of a node's store, so that no actor
+//! blocks on disk I/O.
+//!
+//! ```text
+//!   membership ── command ──▶ writer ── a job with an empty batch ──▶ each shard
+//!        ▲                     │  ◀──── the job, with a full batch ───┘
+//!        └── written ──────────┘── batches, the manifest, fsync ──▶ store
+//! ```
+//! At most one checkpoint is requested at a time, so the command queue stays short and each shard
+//! has one batch.
+
+mod load;
+#[cfg(test)]
+mod tests;
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex};
+
+use smol_str::SmolStr;
+use tokio::sync::oneshot;
+
+use crate::log::{info, warn};
+use crate::protocol::SHARDS;
+use crate::protocol::durability::{Checkpoint, CheckpointResult, Compaction, Input, Manifest};
+use crate::protocol::engine::CheckpointEnd;
+use crate::protocol::types::NodeName;
+use crate::storage::{
+    Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
+};
+use crate::util::sync::lock;
+
+use super::events::cluster_log::TARGET;
+use super::handle::ShardHandle;
+use super::handle::checkpoint_job::{CheckpointJob, JobOutcome};
+use super::handle::inbox::Inbox;
+use super::handle::messages::{ToDisks, ToMembers, ToShard};
+
+/// A command for the writer thread.
+pub(crate) enum WriterCommand {
+    Read,
+    /// Replaces the store by one that contains only this manifest: see [`Store::replace`]. This is
+    /// retried before each checkpoint until it succeeds.
+    Clear {
+        manifest: Box<Manifest>,
+        sets_aside: bool,
+    },
+    Checkpoint(Box<Checkpoint>),
+    /// The manifest for the final checkpoint. A slow disk may have received no checkpoint in the
+    /// last view.
+    FinalManifest(Box<Manifest>),
+    /// Ends the thread. The reply says whether the final checkpoint was written, if there was one
+    /// to write.
+    End(FinalAction, oneshot::Sender<bool>),
+}
+
+/// What the writer thread does before it exits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FinalAction {
+    /// Write all dirty records, and close the store.
+    Close,
+    /// Do the same, and set the records aside, because the node has left its cluster. The other
+    /// members' disks may not have these records yet.
+    SetAside,
+    /// Write nothing more.
+    Nothing,
+}
+
+/// The handle of the writer thread.
+#[derive(Debug)]
+pub(crate) struct DiskWriter {
+    commands: Sender<WriterCommand>,
+    gauges: Arc<Gauges>,
+    refused_marker: Arc<RefusedMarker>,
+    /// The store directory, `NAME.disk`.
+    disk: PathBuf,
+    bytes_max: u64,
+}
+
+/// The state that the writer thread shares with other threads.
+#[derive(Debug, Default)]
+struct Gauges {
+    bytes: AtomicU64,
+    /// Why the last checkpoint failed.
+    trouble: Mutex<Option<String>>,
+    /// See [`Manifest::types`].
+    types: Mutex<Vec<SmolStr>>,
+    /// Whether a test has simulated a power loss.
+    is_off: AtomicBool,
+}
+
+impl DiskWriter {
+    /// Starts the writer thread for a store and its latest manifest.
+    pub(crate) fn start(
+        node: NodeName,
+        (store, manifest): (Store, Manifest),
+        shards: Vec<Arc<ShardHandle>>,
+        members: Arc<Inbox<ToMembers>>,
+    ) -> std::io::Result<Self> {
+        let (commands, received) = channel();
+        let gauges = Arc::new(Gauges {
+            bytes: store.bytes().into(),
+            types: manifest.types.clone().into(),
+            ..Gauges::default()
+        });
+        let (refused_marker, disk) = (store.refused_marker(), store.store_dir().dir().to_owned());
+        let bytes_max = store.limit().0;
+        let thread = WriterThread {
+            node,
+            logged: store.damage().to_vec(),
+            store,
+            manifest,
+            shards,
+            members,
+            gauges: Arc::clone(&gauges),
+            last_checkpoint: None,
+            to_clear: None,
+            unwritten: VecDeque::new(),
+            spare: Vec::new(),
+            has_records: false,
+            compaction: None,
+            lacks_records: false,
+        };
+        let named = std::thread::Builder::new().name("statekeeper-disk".to_owned());
+        named.spawn(move || thread.run(&received))?;
+        Ok(Self {
+            commands,
+            gauges,
+            refused_marker,
+            disk,
+            bytes_max,
+        })
+    }
+
+    /// Sends a command to the thread. The command is dropped if the thread has ended.
+    pub(crate) fn send(&self, send: WriterCommand) {
+        if matches!(send, WriterCommand::Checkpoint(_)) {
+            self.refused_marker.expect_checkpoint();
+        }
+        let _ = self.commands.send(send);
+    }
+
+    /// Marks the store as lacking changes, because its checkpoint has stalled. The next complete
+    /// checkpoint removes the marker. This never blocks.
+    pub(crate) fn mark_stalled(&self) {
+        if !self.gauges.is_off.load(Relaxed) {
+            self.refused_marker.mark_stalled();
+        }
+    }
+
+    /// The stores with records that an empty cluster would leave unused. This reads some
+    /// directories, and at most 1 MiB of each store.
+    pub(crate) fn unused_stores(&self) -> Vec<PathBuf> {
+        unused_stores(&self.disk)
+    }
+
+    /// The size of the store in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.gauges.bytes.load(Relaxed)
+    }
+
+    /// The size limit of the store in bytes.
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// The error of the last checkpoint, if it failed.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        lock(&self.gauges.trouble).clone()
+    }
+
+    /// The names of all actor types in the store's manifest.
+    pub(crate) fn types(&self) -> Vec<SmolStr> {
+        lock(&self.gauges.types).clone()
+    }
+
+    /// For tests: simulates a power loss. Nothing reaches the disk from now on.
+    pub(crate) fn simulate_power_loss(&self) {
+        self.gauges.is_off.store(true, Relaxed);
+    }
+}
+
+/// Logs a damaged file of a store that is used despite the damage.
+pub(crate) fn log_damage(node: &NodeName, damage: &Damage) {
+    warn!(target: TARGET, %node, "{damage}: this node reads all records that are intact, and other nodes may have the rest; check this disk");
+}
+
+struct WriterThread {
+    node: NodeName,
+    store: Store,
+    /// The latest manifest in the store.
+    manifest: Manifest,
+    shards: Vec<Arc<ShardHandle>>,
+    members: Arc<Inbox<ToMembers>>,
+    gauges: Arc<Gauges>,
+    last_checkpoint: Option<Box<Checkpoint>>,
+    /// The manifest of an [`WriterCommand::Clear`] that has not succeeded yet, and whether to set the
+    /// records aside.
+    to_clear: Option<(Box<Manifest>, bool)>,
+    /// Batches that could not be written yet. They must stay in order, or old versions would
+    /// overwrite newer ones.
+    unwritten: VecDeque<WriteBatch>,
+    spare: Vec<WriteBatch>,
+    /// Whether records were written since the last manifest.
+    has_records: bool,
+    compaction: Option<Compaction>,
+    /// Whether the next checkpoint must write all records.
+    lacks_records: bool,
+    /// The damage that was already logged.
+    logged: Vec<Damage>,
+}
+
+impl WriterThread {
+    fn run(mut self, commands: &Receiver<WriterCommand>) {
+        for command in commands {
+            let answer = match command {
+                WriterCommand::End(last, reply_tx) => {
+                    let is_done = self.end(last);
+                    // Unlock the store first: the next node may open it as soon as the reply
+                    // arrives.
+                    drop(self);
+                    let _ = reply_tx.send(is_done);
+                    return;
+                }
+                _ if self.gauges.is_off.load(Relaxed) => continue,
+                WriterCommand::Clear {
+                    manifest,
+                    sets_aside,
+                } => {
+                    let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
+                    self.to_clear = Some((manifest, sets_aside || was_to_be));
+                    continue;
+                }
+                WriterCommand::FinalManifest(manifest) => {
+                    self.last_checkpoint
+                        .iter_mut()
+                        .for_each(|checkpoint| checkpoint.manifest.clone_from(&manifest));
+                    continue;
+                }
+                WriterCommand::Read => self.load(),
+                WriterCommand::Checkpoint(checkpoint) => {
+                    let written = self.write_checkpoint(&checkpoint);
+                    self.last_checkpoint = Some(checkpoint);
+                    ToDisks::Input(match self.report(written).flatten() {
+                        Some(written) => Input::Written(Box::new(written)),
+                        None => Input::NotWritten,
+                    })
+                }
+            };
+            self.members.push(ToMembers::Disk(answer));
+        }
+    }
+
+    /// Writes a checkpoint. None if the shards are in another incarnation, have ended, or need a
+    /// full checkpoint.
+    fn write_checkpoint(
+        &mut self,
+        write_checkpoint: &Checkpoint,
+    ) -> Result<Option<CheckpointResult>, Error> {
+        let written = self.try_checkpoint(write_checkpoint);
+        if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
+            self.store.set_refused(written.is_err());
+        }
+        written
+    }
+
+    fn try_checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+    ) -> Result<Option<CheckpointResult>, Error> {
+        self.inject_faults()?;
+        if self.store.detect_external_change()? {
+            let dir = self.store.store_dir().dir().display();
+            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again");
+        }
+        self.clear()?;
+        self.write_unwritten()?;
+        self.lacks_records |=
+            self.store.has_lost() || checkpoint.manifest.off_disk != self.manifest.off_disk;
+        if self.lacks_records || self.compaction.is_none() && self.store.wants_compaction() {
+            self.store.begin_compaction()?;
+            let is_urgent = std::mem::take(&mut self.lacks_records);
+            self.compaction = Some(Compaction::begin(checkpoint.number, is_urgent));
+            self.manifest
+                .off_disk
+                .clone_from(&checkpoint.manifest.off_disk);
+            // The manifest must be written again, because it is deleted with the old files.
+            self.has_records = true;
+        }
+        let Some(ends) = self.copy(checkpoint)? else {
+            return Ok(None);
+        };
+        let holds_removals = ends.iter().any(|end| end.oldest_held.is_some());
+        let written = checkpoint.written(self.has_records, holds_removals);
+        if self.has_records || written.manifest != self.manifest {
+            self.write_manifest(&written.manifest)?;
+        }
+        if let Some(compaction) = &mut self.compaction
+            && compaction.ends_with(checkpoint.number, &ends)
+        {
+            self.store.end_compaction()?;
+            self.compaction = None;
+        }
+        if written.manifest.supersedes_previous() && !self.gauges.is_off.load(Relaxed) {
+            // The checkpoint is durable in any case, and the next one retries the deletion.
+            let _ = self.store.delete_previous();
+        }
+        Ok(Some(written))
+    }
+
+    /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
+    /// ended the checkpoint, if all have.
+    fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
+        let (back, jobs) = channel();
+        let (checkpoint, walk) = (
+            Arc::new(checkpoint.clone()),
+            self.compaction.map(|it| it.walk()),
+        );
+        for shard in &self.shards {
+            let batch = self.spare.pop().unwrap_or_default();
+            let job = CheckpointJob::new(
+                shard.index,
+                Arc::clone(&checkpoint),
+                walk,
+                batch,
+                back.clone(),
+            );
+            shard.inbox.push(ToShard::Checkpoint(Box::new(job)));
+        }
+        drop(back);
+        let (mut ends, mut result) = (Vec::new(), Ok(()));
+        // The loop ends when no job is left, even if a shard drops its job.
+        for mut job in jobs {
+            self.unwritten.push_back(std::mem::take(&mut job.batch));
+            result = result.and_then(|()| self.write_unwritten());
+            match job.outcome {
+                JobOutcome::Ended(end) => {
+                    self.lacks_records |= end.has_lost_track;
+                    ends.push(end);
+                }
+                JobOutcome::Unfinished if result.is_ok() => {
+                    job.batch = self.spare.pop().unwrap_or_default();
+                    self.shards[job.shard].inbox.push(ToShard::Checkpoint(job));
+                }
+                JobOutcome::Unfinished | JobOutcome::Void => {}
+            }
+        }
+        result.map(|()| (ends.len() == SHARDS && !self.lacks_records).then_some(ends))
+    }
+
+    fn write_unwritten(&mut self) -> Result<(), Error> {
+        while let Some(batch) = self.unwritten.front_mut() {
+            self.store.write(batch)?;
+            self.has_records |= !batch.is_empty();
+            batch.clear();
+            self.spare.extend(self.unwritten.pop_front());
+        }
+        Ok(())
+    }
+
+    fn write_manifest(&mut self, manifest: &Manifest) -> Result<(), Error> {
+        self.store.write(&mut WriteBatch::of_manifest(manifest))?;
+        if !self.gauges.is_off.load(Relaxed) {
+            self.store.sync()?;
+        }
+        self.on_durable(manifest);
+        Ok(())
+    }
+
+    /// Records `manifest` as the latest manifest in the store.
+    fn on_durable(&mut self, manifest: &Manifest) {
+        if manifest.types != self.manifest.types {
+            lock(&self.gauges.types).clone_from(&manifest.types);
+        }
+        self.manifest.clone_from(manifest);
+        self.has_records = false;
+    }
+
+    /// Executes a pending [`WriterCommand::Clear`], if there is one.
+    fn clear(&mut self) -> Result<(), Error> {
+        let Some((manifest, sets_aside)) = self.to_clear.clone() else {
+            return Ok(());
+        };
+        self.inject_faults()?;
+        let aside = self.store.replace(&manifest, sets_aside)?;
+        if !aside.is_empty() {
+            let aside = listed(&aside);
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, run {RESCUE}");
+        }
+        self.unwritten.clear();
+        (self.compaction, self.lacks_records) = (None, false);
+        self.on_durable(&manifest);
+        self.to_clear = None;
+        Ok(())
+    }
+
+    /// Updates the gauges, and logs when writes start or stop failing.
+    fn report<T>(&mut self, result: Result<T, Error>) -> Option<T> {
+        self.gauges.bytes.store(self.store.bytes(), Relaxed);
+        let trouble = result.as_ref().err().map(Error::to_string);
+        let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
+        match (before, trouble) {
+            (None, Some(trouble)) => {
+                let remedy = result.as_ref().err().map(|error| self.remedy(error));
+                let remedy = remedy.unwrap_or_default();
+                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {trouble}; calls are still answered; {remedy}")
+            }
+            (Some(_), None) => {
+                info!(target: TARGET, node = %self.node, "the disk of this node has caught up");
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+        result.ok()
+    }
+
+    /// Advice for an operator whose disk accepts no writes.
+    fn remedy(&self, error: &Error) -> String {
+        let old = old_stores(self.store.store_dir().dir());
+        match error {
+            // Compaction needs space before it frees any. A node that rejoins starts with an empty
+            // store.
+            Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than half of this one".into(),
+            Error::Replaced(_) => "move that directory away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
+            _ if error.is_full() && !old.is_empty() => format!(
+                "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
+                listed(&old)
+            ),
+            _ => "the disk catches up when it can".into(),
+        }
+    }
+
+    fn end(&mut self, last: FinalAction) -> bool {
+        let ended = match last {
+            _ if self.gauges.is_off.load(Relaxed) => Ok(()),
+            FinalAction::Nothing => Ok(()),
+            FinalAction::Close => self.close(),
+            FinalAction::SetAside => match self.close() {
+                Err(error @ Error::Replaced(_)) => Err(error),
+                closed => closed.and(self.set_aside()),
+            },
+        };
+        if let Err(error) = &ended {
+            warn!(target: TARGET, node = %self.node, "the disk of this node lacks the last changes: {error}");
+        }
+        ended.is_ok()
+    }
+
+    /// Writes a final checkpoint, with the manifest of the previous one. A node that never was a
+    /// member has nothing to write.
+    fn close(&mut self) -> Result<(), Error> {
+        let Some(mut checkpoint) = self.last_checkpoint.take() else {
+            return Ok(());
+        };
+        checkpoint.manifest.changes = checkpoint.manifest.changes.max(self.manifest.changes);
+        // The first attempt may find that a full checkpoint is needed.
+        for _ in 0..2 {
+            checkpoint.number += 1;
+            if self.write_checkpoint(&checkpoint)?.is_some() {
+                self.store.close()?;
+                // A slow close may have counted as a stall.
+                self.store.set_refused(false);
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    fn set_aside(&mut self) -> Result<(), Error> {
+        let aside = self.store.set_aside()?;
+        if !aside.is_empty() {
+            let aside = listed(&aside);
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view reports no loss; if actors are missing, run {RESCUE}");
+        }
+        Ok(())
+    }
+
+    /// Fault injection for tests of the binary: the file `fault` in the store directory makes the
+    /// disk `full` or `slow`.
+    fn inject_faults(&self) -> Result<(), Error> {
+        if !cfg!(debug_assertions) {
+            return Ok(());
+        }
+        let fault = || std::fs::read_to_string(self.store.store_dir().dir().join("fault"));
+        while fault().is_ok_and(|fault| fault == "slow") {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+        }
+        match fault().is_ok_and(|fault| fault == "full") {
+            true => Err(Error::LowSpace(0)),
+            false => Ok(()),
+        }
+    }
+}

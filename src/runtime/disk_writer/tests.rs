@@ -1,0 +1,114 @@
+//! Tests the writer thread without shards: what it loads, and when it marks a stall.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::{Duration, Instant};
+
+use tempfile::{TempDir, tempdir};
+
+use super::*;
+use crate::protocol::engine::RecordSink as _;
+use crate::protocol::types::{ActorKind, Epoch};
+use crate::runtime::handle::messages::Loaded;
+use crate::storage::{Limit, StoreDir};
+
+/// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
+/// current one has c, and a removal of a.
+fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
+    let (data, node) = (tempdir().unwrap(), NodeName::new("a@h"));
+    let mut store = Store::new(StoreDir::take(data.path(), &node).unwrap(), Limit::DEFAULT);
+    for (names, removed) in [(["a", "b"], "c"), (["a", "c"], "a")] {
+        store.replace(&Manifest::default(), false).unwrap();
+        let mut batch = WriteBatch::default();
+        for name in names {
+            batch.put(ActorKind(1), name, Epoch(3), 1, &[0x93; 40]);
+        }
+        batch.remove(ActorKind(1), removed);
+        store.write(&mut batch).unwrap();
+    }
+    fs::write(store.store_dir().dir().join("fault"), fault).unwrap();
+    let inbox = Arc::new(Inbox::new());
+    let writer = DiskWriter::start(
+        node,
+        (store, Manifest::default()),
+        vec![],
+        Arc::clone(&inbox),
+    );
+    (data, writer.unwrap(), inbox)
+}
+
+fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        match look() {
+            Some(found) => return found,
+            None => assert!(began.elapsed() < Duration::from_secs(60)),
+        }
+        std::thread::sleep(Duration::from_millis(2));
+    }
+}
+
+/// What the writer loads, and how many actors its previous stores have.
+fn load(writer: &DiskWriter, inbox: &Inbox<ToMembers>) -> (Box<Loaded>, u64) {
+    writer.send(WriterCommand::Read);
+    let mut answers = Vec::new();
+    let answer = wait_for(|| {
+        inbox.take(&mut answers);
+        answers.pop()
+    });
+    let ToMembers::Disk(ToDisks::Loaded(Some(loaded))) = answer else {
+        panic!("the load has failed");
+    };
+    let mut counts = BTreeMap::new();
+    loaded.previous.iter().for_each(|it| it.count(&mut counts));
+    (loaded, counts.values().sum())
+}
+
+#[test]
+fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
+    let faults = if cfg!(debug_assertions) { 2 } else { 1 };
+    for fault in ["none", "full"].into_iter().take(faults) {
+        let (data, writer, inbox) = start(fault);
+        let (loaded, previous) = load(&writer, &inbox);
+        assert_eq!((loaded.servers[&ActorKind(1)], previous), (1, 2));
+
+        for (sets_aside, expected) in [(false, 3), (true, 0)] {
+            let manifest = Box::new(Manifest {
+                changes: 9,
+                ..Manifest::default()
+            });
+            writer.send(WriterCommand::Clear {
+                manifest,
+                sets_aside,
+            });
+            let (loaded, previous) = load(&writer, &inbox);
+            let found = loaded.contents.found;
+            assert_eq!((previous, found.previous.is_none()), (expected, sets_aside));
+            assert!(loaded.servers.is_empty() && !found.has_records);
+            let is_marked = data.path().join("a.disk/records/refused").exists();
+            assert_eq!((found.manifest.changes, found.has_refused), (9, is_marked));
+            assert_eq!(is_marked, fault == "full");
+        }
+        let old = if fault == "full" { 1 } else { 2 };
+        assert_eq!(writer.unused_stores().len(), old);
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_stall_is_marked_while_the_writer_hangs() {
+    let (data, writer, _) = start("slow");
+    writer.send(WriterCommand::Checkpoint(Box::new(Checkpoint {
+        number: 1,
+        incarnation: 1,
+        released: 0,
+        manifest: Manifest::default(),
+    })));
+    writer.mark_stalled();
+    let marker = data.path().join("a.disk/records/refused");
+    wait_for(|| marker.exists().then_some(()));
+    fs::remove_file(data.path().join("a.disk/fault")).unwrap();
+    let (reply_tx, ended) = oneshot::channel();
+    writer.send(WriterCommand::End(FinalAction::Nothing, reply_tx));
+    ended.blocking_recv().unwrap();
+}

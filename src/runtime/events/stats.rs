@@ -1,0 +1,50 @@
+//! Node statistics for the vitals, the alarms and `wait_safe`. No protocol rule reads them.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
+
+use crate::call::meter::Meters;
+use crate::protocol::types::NodeId;
+use crate::protocol::view::View;
+use crate::util::sync::lock;
+use crate::vitals::Alarm;
+
+use super::cluster_log::{self, Departure};
+use super::config_log;
+
+/// The statistics of one node.
+#[derive(Default)]
+pub(crate) struct NodeStats {
+    /// Empty until call counting is enabled.
+    pub(crate) meters: OnceLock<Meters>,
+    pub(crate) joined: AtomicU64,
+    pub(crate) lost: AtomicU64,
+    /// How many backups each actor should have in the latest view.
+    pub(crate) backups: AtomicU64,
+    /// Describes the members of that view that were started with a different cluster config.
+    pub(crate) config_mismatch: Mutex<Option<String>>,
+    /// The active alarms.
+    pub(crate) alarms: Mutex<Vec<Alarm>>,
+}
+
+impl NodeStats {
+    /// Records the changes between two views.
+    pub(crate) fn record_view_change(
+        &self,
+        before: &View,
+        now: &View,
+        ends: &BTreeMap<NodeId, Departure>,
+    ) {
+        self.backups.store(now.cluster_config.backups, Relaxed);
+        *lock(&self.config_mismatch) = config_log::differences(now);
+        if before.cluster != now.cluster {
+            return;
+        }
+        let gone = before.ids().filter(|id| !now.contains(id));
+        let lost = gone.filter(|id| cluster_log::was_lost(id, before, ends));
+        self.lost.fetch_add(lost.count() as u64, Relaxed);
+        let joined = now.ids().filter(|id| !before.contains(id));
+        self.joined.fetch_add(joined.count() as u64, Relaxed);
+    }
+}

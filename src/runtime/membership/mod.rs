@@ -1,0 +1,830 @@
+//! The ractor actor that drives the [`Members`] state machine. It passes views to the shards, and
+//! publishes the node's status.
+
+pub(crate) mod address_book;
+pub(crate) mod solo;
+mod storage_driver;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use ractor::{Actor, ActorProcessingErr, ActorRef};
+
+use crate::error::waits_for;
+use crate::host::registry::NameClaim;
+use crate::info::ViewInfo;
+use crate::log::repeats::Repeats;
+use crate::log::unlinked::{self, Reason, Why};
+use crate::log::{debug, error, info, warn};
+use crate::net::DialError;
+use crate::net::auth::incarnation::{self, is_credible};
+use crate::protocol::SHARDS;
+use crate::protocol::durability::{self, Absence};
+use crate::protocol::membership::{
+    Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status, StoreWait,
+};
+use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
+use crate::protocol::view::View;
+use crate::storage::RESCUE;
+use crate::wire::{self, DecodeError};
+
+use self::address_book::AddressBook;
+use self::storage_driver::StorageDriver;
+use super::disk_writer::WriterCommand;
+use super::events::cluster_log::{self, ClusterState, Departure, LogLine};
+use super::events::config_log;
+use super::handle::inbox::Wake;
+use super::handle::messages::{CommandReplySender, ToMembers, ToShard};
+use super::shared::Shared;
+
+/// The membership's ractor actor.
+pub(crate) struct MembersActor {
+    pub(crate) shared: Arc<Shared>,
+    /// The claim on the node's name, with the node's registry file. It lasts at least as long as
+    /// this ractor actor.
+    pub(crate) claim: Arc<NameClaim>,
+}
+
+/// The state of the membership's ractor actor.
+pub(crate) struct MembersState {
+    machine: Members,
+    address_book: AddressBook,
+    storage: StorageDriver,
+    /// When this machine's registry was last read.
+    registry_read_at: Option<Millis>,
+    effects: Vec<Effect>,
+    reply_txs: HashMap<u64, CommandReplySender>,
+    /// Counts the commands so far, so that each gets a unique token.
+    tokens: u64,
+    /// The epoch of the current barrier. `sent` and `complete` have one bit for each shard that has
+    /// reached that stage.
+    epoch: Epoch,
+    sent: u32,
+    complete: u32,
+    /// While the node has no lease: its status, and since when it has had this status.
+    unleased: Option<(Status, Millis)>,
+    /// What the log has reported so far.
+    seen: ClusterState,
+    /// How members that are still in the view seem to have departed.
+    ends: BTreeMap<NodeId, Departure>,
+    /// Suppresses repeated log lines about whom this node waits for.
+    waits: Repeats,
+}
+
+/// All shards, one bit each.
+const ALL: u32 = (1 << SHARDS) - 1;
+
+impl Drop for MembersActor {
+    fn drop(&mut self) {
+        // Drop the queued commands, so that their callers learn that the membership has ended.
+        self.shared.members.close();
+    }
+}
+
+impl Actor for MembersActor {
+    type Msg = Wake;
+    type State = MembersState;
+    type Arguments = (Members, AddressBook);
+
+    async fn pre_start(
+        &self,
+        _: ActorRef<Wake>,
+        (machine, address_book): Self::Arguments,
+    ) -> Result<MembersState, ActorProcessingErr> {
+        let epoch = machine.view().epoch;
+        let seen = ClusterState {
+            view: machine.view().clone(),
+            info: self.shared.info.borrow().clone(),
+        };
+        let mut state = MembersState {
+            machine,
+            address_book,
+            storage: StorageDriver::default(),
+            registry_read_at: None,
+            effects: Vec::new(),
+            reply_txs: HashMap::new(),
+            tokens: 0,
+            epoch,
+            sent: 0,
+            complete: 0,
+            unleased: None,
+            seen,
+            ends: BTreeMap::new(),
+            waits: Repeats::default(),
+        };
+        // The first tick discovers the neighbours. It must come first, since a node that does not
+        // know its neighbours might bootstrap a second cluster beside theirs.
+        self.item(&mut state, ToMembers::Tick);
+        self.publish(&mut state);
+        self.set_tick_interval(&state);
+        Ok(state)
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Wake>,
+        Wake: Wake,
+        s: &mut MembersState,
+    ) -> Result<(), ActorProcessingErr> {
+        let mut items = Vec::new();
+        if self.shared.members.take(&mut items) {
+            for item in items {
+                self.item(s, item);
+            }
+            while let Some(durable) = s.storage.next_durable_batch() {
+                self.step(s, Input::Disk(durable));
+            }
+            self.publish(s);
+            self.set_tick_interval(s);
+            let _ = myself.cast(Wake);
+        }
+        Ok(())
+    }
+}
+
+impl MembersActor {
+    /// Publishes the tick interval that the state machine needs.
+    fn set_tick_interval(&self, s: &MembersState) {
+        let interval = Some(Duration::from_millis(s.machine.pace().0));
+        let replace = |old: &mut _| std::mem::replace(old, interval) != interval;
+        self.shared.tick_interval.send_if_modified(replace);
+    }
+
+    fn item(&self, s: &mut MembersState, item: ToMembers) {
+        match item {
+            ToMembers::Tick => {
+                self.read_registry(s);
+                if self.shared.memory().is_refused_anywhere() {
+                    self.step(s, Input::OutOfMemory(s.epoch));
+                }
+                self.step(s, Input::Tick);
+                let status = self.status(s);
+                if self.refuses(s, status) {
+                    self.shared.for_all_shards(|| ToShard::Refuse);
+                }
+            }
+            ToMembers::Respond(reply_tx) => {
+                let _ = reply_tx.send(());
+            }
+            ToMembers::LinkUp(peer) => {
+                s.ends.remove(&peer.id);
+                self.step(s, Input::LinkUp(peer));
+            }
+            ToMembers::LinkDown { peer, refused } => {
+                ended(s, &peer, Departure::Unlinked);
+                self.step(s, Input::LinkDown { peer, refused });
+            }
+            ToMembers::DialRefused { name, addr } => {
+                self.step(s, Input::DialRefused { name, addr });
+            }
+            ToMembers::Died(who) => {
+                if s.machine.view().contains(&who) && !s.machine.known_dead().contains(&who) {
+                    info!(node = %self.shared.name, peer = %who, "its process has ended, says its guardian");
+                }
+                ended(s, &who, Departure::Died);
+                self.step(s, Input::Died(who));
+            }
+            ToMembers::Stale { known } => self.step(s, Input::Stale { known }),
+            ToMembers::Control { from, bytes } => match wire::read_control(&bytes) {
+                Ok(Msg::Refused(JoinRefusal::Evicted { known })) if !is_credible(known) => {
+                    let reason = format!(
+                        "a refusal names incarnation {known} of this node, which lies in the future; expected at most {}",
+                        incarnation::latest()
+                    );
+                    self.shared.refused(&from, &reason);
+                }
+                Ok(mut msg) => {
+                    match &mut msg {
+                        Msg::Ping { load, .. } => {
+                            load.take()
+                                .into_iter()
+                                .for_each(|it| self.shared.record_peer_load(&from, *it));
+                        }
+                        Msg::Farewell { handed_over, .. } => {
+                            let end = if *handed_over {
+                                Departure::Left
+                            } else {
+                                Departure::Stopped
+                            };
+                            ended(s, &from, end);
+                        }
+                        Msg::Agree {
+                            dead, handed_over, ..
+                        } => {
+                            for who in &*dead {
+                                let left = handed_over.contains(who);
+                                ended(
+                                    s,
+                                    who,
+                                    if left {
+                                        Departure::Left
+                                    } else {
+                                        Departure::Died
+                                    },
+                                );
+                            }
+                        }
+                        _ => {}
+                    }
+                    self.step(s, Input::Message { from, msg });
+                }
+                Err(DecodeError::NotKnown(what)) => {
+                    self.shared.send_control(&from, &Msg::NotKnown(what))
+                }
+                Err(error) => self.shared.malformed(&from, &error),
+            },
+            ToMembers::Answered { called, peer } => {
+                s.address_book.learn(&called, &peer.id.name);
+                self.step(s, Input::Answered { called, peer });
+            }
+            ToMembers::Progress {
+                shard,
+                epoch,
+                complete,
+            } => self.progress(s, shard, epoch, complete),
+            ToMembers::Renew(epoch) => self.step(s, Input::Renew(epoch)),
+            ToMembers::Disk(item) => {
+                if let Some(input) = s.storage.take(&self.shared, item) {
+                    self.step(s, Input::Disk(input));
+                }
+            }
+            ToMembers::Connect { peer, reply_tx } => {
+                self.command(s, reply_tx, None, |token| Input::Connect { peer, token });
+            }
+            ToMembers::Forget { names, reply_tx } => {
+                let whom: Vec<&str> = names.iter().map(NodeName::as_str).collect();
+                let message = format!(
+                    "an operator says that {} will not come back",
+                    whom.join(", ")
+                );
+                self.command(s, reply_tx, Some(message), |token| Input::Forget {
+                    names,
+                    token,
+                });
+            }
+            ToMembers::Farewell { for_good, reply_tx } => {
+                self.step(s, Input::Stop { for_good });
+                let _ = reply_tx.send(());
+            }
+            ToMembers::AcceptLoss { reply_tx } => {
+                let message = "an operator accepts the loss".to_owned();
+                self.command(s, reply_tx, Some(message), |token| Input::AcceptLoss {
+                    token,
+                });
+            }
+            ToMembers::Leave { for_good, reply_tx } => {
+                self.command(s, reply_tx, None, |token| Input::Leave { for_good, token });
+            }
+        }
+    }
+
+    /// Executes an operator's command. Logs `news`, unless the command is refused.
+    fn command(
+        &self,
+        s: &mut MembersState,
+        reply_tx: CommandReplySender,
+        message: Option<String>,
+        input: impl FnOnce(u64) -> Input,
+    ) {
+        s.tokens += 1;
+        let token = s.tokens;
+        s.reply_txs.retain(|_, reply_tx| !reply_tx.is_closed());
+        s.reply_txs.insert(token, reply_tx);
+        let effects = self.effects(s, input(token));
+        if let Some(message) = message.filter(|_| !is_refused(&effects, token)) {
+            info!(target: cluster_log::TARGET, node = %self.shared.name, "{message}");
+        }
+        self.carry_out(s, effects);
+    }
+
+    fn progress(&self, s: &mut MembersState, shard: usize, epoch: Epoch, complete: bool) {
+        if epoch != s.epoch {
+            return;
+        }
+        let (sent, whole) = (s.sent, s.complete);
+        s.sent |= 1 << shard;
+        if complete {
+            s.complete |= 1 << shard;
+        }
+        if s.sent == ALL && sent != ALL {
+            self.step(
+                s,
+                Input::Synced {
+                    epoch,
+                    complete: false,
+                },
+            );
+        }
+        if s.complete == ALL && whole != ALL {
+            info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
+            self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
+            self.shared.memory().on_synced();
+            self.step(
+                s,
+                Input::Synced {
+                    epoch,
+                    complete: true,
+                },
+            );
+        }
+    }
+
+    fn step(&self, s: &mut MembersState, input: Input) {
+        let effects = self.effects(s, input);
+        self.carry_out(s, effects);
+    }
+
+    /// Gives the state machine an input, and returns the effects. [`Self::carry_out`] executes
+    /// them.
+    fn effects(&self, s: &mut MembersState, input: Input) -> Vec<Effect> {
+        let mut effects = std::mem::take(&mut s.effects);
+        let now = self.shared.lease.now();
+        s.machine.handle(now, input, &mut effects);
+        effects
+    }
+
+    fn carry_out(&self, s: &mut MembersState, mut effects: Vec<Effect>) {
+        if ends_lease(&effects, self.shared.lease.now()) {
+            self.shared.lease.set(s.machine.view(), Millis(0));
+        }
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::Send { to, mut msg } => {
+                    if let Msg::Ping { load, .. } = &mut msg {
+                        *load = Some(Box::new(self.shared.load()));
+                    }
+                    self.shared.send_control(&to, &msg);
+                }
+                Effect::Install(view) => self.install(s, view),
+                Effect::Disk(effect) => {
+                    if effect == durability::Effect::End(durability::ShutdownMode::Together) {
+                        self.pass_last_manifest(s);
+                    }
+                    s.storage.carry_out(&self.shared, s.machine.view(), effect);
+                }
+                Effect::Lease { until } => {
+                    let view = s.machine.view();
+                    let had = self.shared.lease.is_valid_in(view);
+                    self.shared.lease.set(view, until);
+                    if !had && self.shared.lease.is_valid_in(view) {
+                        self.shared.for_all_shards(|| ToShard::Leased);
+                    }
+                }
+                Effect::Dial { name, addr } => self.dial(s, name, &addr),
+                Effect::Identify { name, addr } => self.identify(name, addr),
+                Effect::Remember(memory) => {
+                    let (me, net) = (self.shared.me(), self.shared.net());
+                    let written = net.map_or(Ok(()), |net| {
+                        self.claim.record(net.local_addr(), me.incarnation, &memory)
+                    });
+                    if let Err(error) = written {
+                        error!(node = %self.shared.name, "{error}; after a restart this node may not find its cluster");
+                    }
+                }
+                Effect::Hangup(peer) => {
+                    if let Some(net) = self.shared.net() {
+                        net.hangup(&peer);
+                    }
+                }
+                Effect::Rejoin(me) => {
+                    if self.shared.info.borrow().members.len() > 1 {
+                        warn!(node = %self.shared.name, incarnation = me.id.incarnation,
+                            "view.evicted: the others went on without this node; it starts over and joins them again");
+                    }
+                    self.shared.set_me(me.id.clone());
+                    s.storage.end_incarnation();
+                    let view = s.machine.view();
+                    self.shared.set_members(view);
+                    self.shared.for_all_shards(|| ToShard::Reset {
+                        me: me.id.clone(),
+                        view: view.clone(),
+                    });
+                    (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
+                    if let Some(net) = self.shared.net() {
+                        net.set_identity(Member::new(me.id, me.addr));
+                    }
+                    self.shared.update_guardian(s.machine.view());
+                }
+                Effect::Answer { token, result } => {
+                    // Publish first, so that the receiver of the result can observe its effect.
+                    self.publish(s);
+                    if let Some(reply_tx) = s.reply_txs.remove(&token) {
+                        let _ = reply_tx.send(result);
+                    }
+                }
+                Effect::Refused { from, reason } => self.shared.refused(&from, &reason),
+                Effect::Bootstrapped { former: None } => {
+                    info!(target: cluster_log::TARGET, node = %self.shared.name,
+                        "bootstraps a cluster, which begins empty");
+                    self.warn_of_unused_stores();
+                }
+                Effect::Bootstrapped {
+                    former: Some(epoch),
+                } => {
+                    warn!(target: cluster_log::TARGET, node = %self.shared.name, epoch = epoch.0,
+                        "bootstraps a cluster, which begins empty: nobody is left of the one before, and what it knew is lost");
+                    self.warn_of_unused_stores();
+                }
+                Effect::Left => {
+                    self.pass_last_manifest(s);
+                    let view = s.machine.view();
+                    let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
+                    if is_last && self.shared.writer().is_none() {
+                        warn!(target: cluster_log::TARGET, node = %self.shared.name,
+                            "this node is the last of its cluster: what it has ends with it");
+                    }
+                }
+                // The state machine keeps the loss; `publish` shows and logs it.
+                Effect::PossibleLoss { .. } => {}
+            }
+        }
+        s.effects = effects;
+    }
+
+    /// Warns about stores with records that a newly bootstrapped cluster does not use. The search
+    /// reads files, so it runs on a blocking thread.
+    fn warn_of_unused_stores(&self) {
+        let shared = self.shared.clone();
+        tokio::task::spawn_blocking(move || {
+            for store in shared
+                .writer()
+                .map(|it| it.unused_stores())
+                .unwrap_or_default()
+            {
+                let store = store.display();
+                warn!(target: cluster_log::TARGET, node = %shared.name,
+                    "the new cluster does not use the records in {store}; to get them, run {RESCUE}");
+            }
+        });
+    }
+
+    /// Gives the disk writer the manifest for its last checkpoint.
+    fn pass_last_manifest(&self, s: &MembersState) {
+        if let (Some(writer), Some(manifest)) = (self.shared.writer(), s.machine.manifest()) {
+            writer.send(WriterCommand::FinalManifest(Box::new(manifest.clone())));
+        }
+    }
+
+    /// Reads this machine's registry while the node needs it for discovery, at most once per
+    /// heartbeat.
+    fn read_registry(&self, s: &mut MembersState) {
+        let (now, pause) = (
+            self.shared.lease.now(),
+            self.shared.config.timings.heartbeat,
+        );
+        if s.machine.looks_around() && s.registry_read_at.is_none_or(|last| now - last >= pause) {
+            s.registry_read_at = Some(now);
+            let neighbours = s.address_book.neighbours().into_iter().map(credible);
+            self.step(s, Input::Neighbours(neighbours.collect()));
+        }
+    }
+
+    /// Dials a node. If the node is listed, or a different node answers, reports who answered to
+    /// the state machine.
+    fn dial(&self, s: &MembersState, name: NodeName, known: &str) {
+        let (place, is_listed) = (
+            s.address_book.find(&name, known),
+            s.address_book.is_listed(&name),
+        );
+        if place.addr.is_empty() {
+            return;
+        }
+        let member = s.machine.view().named(&name).map(|old| old.id.clone());
+        let (shared, known) = (self.shared.clone(), known.to_owned());
+        tokio::spawn(async move {
+            let Some(net) = shared.net() else { return };
+            // The list may be older than the address at which the node was seen last.
+            net.add_alias(&place.addr, &known);
+            let addr = place.addr.as_str().into();
+            let answered = |peer| {
+                let called = name.clone();
+                shared.members.push(ToMembers::Answered { called, peer });
+            };
+            match net.seek(&name, &place).await {
+                Ok(peers) => {
+                    // The link to a later incarnation may lead to another process that only has the
+                    // same name. So the link does not prove the member dead, but an answer at the
+                    // listed address does.
+                    let is_later = |peer: &Member| {
+                        peer.id.name == name && member.as_ref().is_some_and(|old| *old < peer.id)
+                    };
+                    let (later, others): (Vec<_>, Vec<_>) = peers.into_iter().partition(is_later);
+                    let should_report = |peer: &Member| is_listed || peer.id.name != name;
+                    others.into_iter().filter(should_report).for_each(answered);
+                    if is_listed
+                        && !later.is_empty()
+                        && let Ok(peer) = net.identify(&place.addr).await
+                        && peer.id.name == name
+                    {
+                        answered(peer);
+                    }
+                }
+                Err(DialError::Myself(me)) if me != name => {
+                    answered(Member::new(shared.me(), addr));
+                }
+                Err(DialError::Unlinked(Reason {
+                    why: Why::NobodyListens,
+                    ..
+                })) => shared.members.push(ToMembers::DialRefused { name, addr }),
+                Err(_) => {}
+            }
+        });
+    }
+
+    fn identify(&self, called: NodeName, addr: Arc<str>) {
+        let shared = self.shared.clone();
+        tokio::spawn(async move {
+            let Some(net) = shared.net() else { return };
+            match net.identify(&addr).await {
+                Ok(peer) if peer.id.name == called => {
+                    shared.members.push(ToMembers::Answered { called, peer });
+                }
+                answered => {
+                    debug!(node = %shared.name, %called, %addr, ?answered, "it does not answer there");
+                }
+            }
+        });
+    }
+
+    fn install(&self, s: &mut MembersState, view: View) {
+        let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
+        info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
+        (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
+        self.shared.update_guardian(&view);
+        self.shared.set_members(&view);
+        let ends = s.ends.iter();
+        let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));
+        let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
+        self.shared.for_all_shards(|| ToShard::Install {
+            view: view.clone(),
+            left: left.clone(),
+        });
+    }
+
+    /// The node's status. The node counts as suspended only after a whole lease duration without a
+    /// lease: a view change revokes the lease briefly, and requests wait meanwhile.
+    fn status(&self, s: &mut MembersState) -> Status {
+        let now = self.shared.lease.now();
+        let status = s.machine.status(now);
+        if !matches!(status, Status::Suspended | Status::Joining) {
+            s.unleased = None;
+            return status;
+        }
+        let since = match s.unleased {
+            Some((last, since)) if last == status => since,
+            _ => now,
+        };
+        s.unleased = Some((status, since));
+        if status == Status::Joining {
+            Status::Joining
+        } else if now - since < self.shared.config.timings.lease {
+            Status::Syncing
+        } else {
+            Status::Suspended
+        }
+    }
+
+    /// Whether the node fails requests fast. While the node joins a cluster, requests wait, but
+    /// only for one suspicion timeout: by then the node has usually found its cluster, but it may
+    /// never find one. If the node is alone and has a list of peers, requests wait that long after
+    /// its start, because the peers may be about to start.
+    fn refuses(&self, s: &MembersState, status: Status) -> bool {
+        let config = &self.shared.config;
+        let waited = || {
+            let since = s.unleased.map_or(Millis(0), |(_, since)| since);
+            self.shared.lease.now() - since >= config.timings.suspicion
+        };
+        match status {
+            Status::Refusing | Status::Suspended => true,
+            Status::Alone => config.connect.is_empty() || waited(),
+            Status::Joining => waited(),
+            Status::Serving | Status::Syncing | Status::Leaving => false,
+        }
+    }
+
+    fn publish(&self, s: &mut MembersState) {
+        let status = self.status(s);
+        let mut now = info_of(&s.machine, status);
+        let standings = s.machine.standings(self.shared.lease.now());
+        storage_driver::publish(&self.shared, now.epoch, standings);
+        self.record_waits(s);
+        if let Some((wanted, there)) = s.machine.begins_later() {
+            let me = self.shared.name.as_str();
+            let names = now.waiting_for.iter().map(NodeName::as_str);
+            names.for_each(|name| unlinked::record_too_few(me, name, there, wanted));
+        }
+        let waiting = now.waiting_for.iter();
+        now.other_cookie = waiting
+            .filter(|name| unlinked::has_another_cookie(self.shared.name.as_str(), name.as_str()))
+            .cloned()
+            .collect();
+        let refuses = self.refuses(s, status);
+        self.shared.refuses.store(refuses, Ordering::Release);
+        if refuses {
+            self.log_waits(s, &now);
+        }
+        if *self.shared.info.borrow() == now {
+            return;
+        }
+        let now = ClusterState {
+            view: s.machine.view().clone(),
+            info: now,
+        };
+        if let Some(text) = config_log::change_line(&s.seen.view, &now.view) {
+            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
+        }
+        for line in cluster_log::lines(&s.seen, &now, &s.ends) {
+            match line {
+                LogLine::Info(text) => {
+                    info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
+                }
+                LogLine::Warning(text) => {
+                    warn!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
+                }
+            }
+        }
+        self.shared
+            .stats
+            .record_view_change(&s.seen.view, &now.view, &s.ends);
+        s.ends.retain(|id, _| now.view.contains(id));
+        self.shared.info.send_replace(now.info.clone());
+        s.seen = now;
+    }
+
+    /// Records why this node waits for the stores of other nodes, for all messages that name those
+    /// nodes.
+    fn record_waits(&self, s: &MembersState) {
+        let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
+        for name in &s.seen.info.waiting_for {
+            if waits.iter().all(|(awaited, _)| awaited != name) {
+                unlinked::end_wait(me, name.as_str());
+            }
+        }
+        let brief = waits.iter().filter(|_| s.machine.waits_run_out());
+        unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());
+        for (name, wait) in waits {
+            unlinked::record_wait(me, name.as_str(), why_of(wait));
+        }
+    }
+
+    /// Logs whom this node waits for, once the reasons are known.
+    fn log_waits(&self, s: &MembersState, now: &ViewInfo) {
+        let mut names = now.waiting_for.iter().map(NodeName::as_str);
+        if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
+            return;
+        }
+        let text = waits_for(&now.waiting_for);
+        let text = match now.status {
+            Status::Joining if !s.machine.view().waits() => {
+                format!("looking for a cluster: {text}")
+            }
+            _ => text,
+        };
+        if s.waits.pass(&text).is_some() {
+            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
+        }
+    }
+}
+
+fn why_of(wait: StoreWait) -> Why {
+    match wait {
+        StoreWait::Absent(Absence::NotThere) => Why::StoreNeeded,
+        StoreWait::Absent(Absence::OtherStore) => Why::OtherStore,
+        StoreWait::Absent(Absence::OldCopy) => Why::OldStore,
+        StoreWait::Absent(Absence::Outdated) => Why::OutdatedStore,
+        StoreWait::Absent(Absence::Damaged) => Why::DamagedStore,
+        StoreWait::IsForeign => Why::OtherCluster,
+        StoreWait::Reads => Why::ReadingStore,
+        StoreWait::HasSameStore => Why::ClonedStore,
+    }
+}
+
+/// A neighbour's registry entry, with an implausible incarnation reset to 0. The neighbour rejects
+/// such an incarnation too, and starts a lower one that would otherwise count as superseded.
+fn credible(mut neighbour: Neighbour) -> Neighbour {
+    let incarnation = &mut neighbour.member.id.incarnation;
+    if !is_credible(*incarnation) {
+        *incarnation = 0;
+    }
+    neighbour
+}
+
+/// Records for the log how a member seems to have departed, until the member is out of the view.
+fn ended(s: &mut MembersState, who: &NodeId, end: Departure) {
+    if s.machine.view().contains(who) {
+        let known = s.ends.entry(who.clone()).or_insert(end);
+        *known = end.max(*known);
+    }
+}
+
+/// Whether these effects refuse the command with that token.
+fn is_refused(effects: &[Effect], token: u64) -> bool {
+    let refuses = |effect: &Effect| matches!(effect, Effect::Answer { token: of, result: Err(_) } if *of == token);
+    effects.iter().any(refuses)
+}
+
+/// Whether these effects end the lease, by a vote or by the end of this incarnation. If so, the
+/// caller revokes the lease before it executes the first effect.
+fn ends_lease(effects: &[Effect], now: Millis) -> bool {
+    effects.iter().any(|effect| match effect {
+        Effect::Lease { until } => *until <= now,
+        Effect::Rejoin(_) => true,
+        _ => false,
+    })
+}
+
+/// The state machine's view and status, as the node publishes them.
+pub(crate) fn info_of(machine: &Members, status: Status) -> ViewInfo {
+    let names =
+        |ids: &[NodeId]| -> Vec<NodeName> { ids.iter().map(|id| id.name.clone()).collect() };
+    ViewInfo {
+        status,
+        waiting_for: machine.waiting_for(),
+        possible_loss: machine
+            .possible_loss()
+            .iter()
+            .map(|(epoch, nodes)| (*epoch, names(nodes)))
+            .collect(),
+        ..ViewInfo::of(machine.view())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ractor::Actor;
+
+    use std::sync::Weak;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::host::registry::Registry;
+    use crate::net::Arrival;
+    use crate::net::auth::incarnation;
+    use crate::net::until;
+    use crate::protocol::defect::Planted;
+    use crate::protocol::types::ClusterId;
+    use crate::runtime::client::WeakNodeTransport;
+
+    #[tokio::test]
+    async fn a_node_ignores_a_refusal_with_an_implausible_incarnation() {
+        let member = |name: &str| Member::new(NodeId::new(name, 1), "127.0.0.1:1");
+        let (me, peer, cluster) = (member("a@h"), member("b@h"), ClusterId(1));
+        let config = Config::new("a@h");
+        let machine = Members::new(me.clone(), cluster, config.timings, config.backups, 1);
+        let transport = Arc::new(WeakNodeTransport(Weak::new()));
+        let types = HashMap::new();
+        let shared = Shared::new(transport, me.id, cluster, config, types, Planted::NONE);
+        let shared = Arc::new(shared);
+        let dir = tempfile::tempdir().unwrap();
+        let registry = Registry::open_at(dir.path().join("data")).unwrap();
+        let actor = MembersActor {
+            shared: Arc::clone(&shared),
+            claim: Arc::new(registry.claim(&shared.name).unwrap()),
+        };
+        let address_book = AddressBook::new(shared.name.clone(), registry, Vec::new());
+        let (actor, _) = Actor::spawn(None, actor, (machine, address_book))
+            .await
+            .unwrap();
+        shared.members.push(ToMembers::LinkUp(peer.clone()));
+        let now = incarnation::now();
+        for known in [1 << 61, now] {
+            let refusal = Msg::Refused(JoinRefusal::Evicted { known });
+            shared.members.push(ToMembers::Control {
+                from: peer.id.clone(),
+                bytes: Arrival::of(wire::control(&refusal)),
+            });
+        }
+        shared.members.bind(actor);
+        let has_gone_on = || shared.me().incarnation > 1;
+        until("it takes the next incarnation", has_gone_on).await;
+        assert_eq!(shared.me().incarnation, now + 1);
+    }
+
+    #[test]
+    fn a_file_with_an_implausible_incarnation_shows_only_that_there_is_a_node() {
+        let read = |incarnation| {
+            let neighbour = Neighbour {
+                member: Member::new(NodeId::new("b@h", incarnation), "h:1"),
+                runs: true,
+                cluster: None,
+                listed: false,
+            };
+            credible(neighbour).member.id.incarnation
+        };
+        assert_eq!(read(7), 7);
+        assert_eq!(read(1 << 61), 0);
+    }
+
+    #[test]
+    fn a_vote_and_the_end_of_an_incarnation_revoke_the_lease_before_anything_else() {
+        let me = Member::new(NodeId::new("a@h", 2), "h:1");
+        let lease = |until| Effect::Lease {
+            until: Millis(until),
+        };
+        let ends = |last| ends_lease(&[Effect::Left, last], Millis(5));
+        assert!(ends(Effect::Rejoin(me)) && ends(lease(5)));
+        assert!(!ends(lease(6)));
+    }
+}

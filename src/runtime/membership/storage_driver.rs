@@ -1,0 +1,235 @@
+//! The storage driver: executes the effects of the durability rules, and batches the calls that
+//! wait for fsync. It runs inside the membership's ractor actor, or inside that of a solo node.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use crate::log::{info, one_line, unlinked, warn};
+use crate::protocol::SHARDS;
+use crate::protocol::durability::{DiskStatus, Effect, Input};
+use crate::protocol::engine::RecoveredRecords;
+use crate::protocol::types::{ActorKind, Epoch, NodeId};
+use crate::protocol::view::{Restored, View};
+use crate::util::clock::Utc;
+
+use crate::runtime::disk_writer::{DiskWriter, WriterCommand};
+use crate::runtime::events::cluster_log::TARGET;
+use crate::runtime::handle::messages::{Loaded, ToDisks, ToMembers, ToShard};
+use crate::runtime::shared::Shared;
+
+/// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
+/// whose call was admitted, and is dropped when that client has given up.
+#[derive(Default)]
+pub(super) struct StorageDriver {
+    /// The records read from this node's disk, while its view waits for stores.
+    loaded: Option<Box<Loaded>>,
+    /// The clients of the batch that is being made durable. None if no batch is in progress.
+    in_flight: Option<Vec<oneshot::Sender<bool>>>,
+    /// The clients that have arrived since, each with the epoch of its call.
+    waiting: Vec<(Epoch, oneshot::Sender<bool>)>,
+}
+
+impl StorageDriver {
+    /// Handles a message. Returns the input for the durability rules, if one results at once.
+    pub(super) fn take(&mut self, shared: &Shared, item: ToDisks) -> Option<Input> {
+        match item {
+            ToDisks::Input(input) => Some(input),
+            ToDisks::Loaded(loaded) => {
+                let found = loaded
+                    .as_ref()
+                    .map(|it| Box::new(it.contents.found.clone()));
+                self.loaded = loaded;
+                Some(Input::Read(found))
+            }
+            ToDisks::TooLarge(reason) => {
+                shared.fail(reason);
+                None
+            }
+            ToDisks::Durable { since, reply_tx } => {
+                self.waiting.push((since, reply_tx));
+                None
+            }
+        }
+    }
+
+    /// Returns one input for all waiting clients (group commit), unless an earlier batch is in
+    /// progress.
+    pub(super) fn next_durable_batch(&mut self) -> Option<Input> {
+        // After a view change the rules wait for the barrier, which a degraded cluster does not
+        // complete. Later calls need not wait for that barrier, so drop a batch that all its
+        // clients have abandoned.
+        let are_gone =
+            |reply_txs: &mut Vec<oneshot::Sender<bool>>| reply_txs.iter().all(|it| it.is_closed());
+        if self.in_flight.take_if(are_gone).is_some() {
+            self.waiting.retain(|(_, reply_tx)| !reply_tx.is_closed());
+        }
+        if self.in_flight.is_some() {
+            if self
+                .waiting
+                .first()
+                .is_some_and(|(_, reply_tx)| reply_tx.is_closed())
+            {
+                self.waiting.retain(|(_, reply_tx)| !reply_tx.is_closed());
+            }
+            return None;
+        }
+        let since = self.waiting.iter().map(|(since, _)| *since).min()?;
+        self.in_flight = Some(
+            self.waiting
+                .drain(..)
+                .map(|(_, reply_tx)| reply_tx)
+                .collect(),
+        );
+        Some(Input::Durable { since })
+    }
+
+    /// Executes an effect. `view` is the node's latest view.
+    pub(super) fn carry_out(&mut self, shared: &Shared, view: &View, effect: Effect) {
+        let order = match effect {
+            Effect::Read => WriterCommand::Read,
+            Effect::Clear {
+                manifest,
+                sets_aside,
+            } => WriterCommand::Clear {
+                manifest,
+                sets_aside,
+            },
+            Effect::Checkpoint(checkpoint) => WriterCommand::Checkpoint(checkpoint),
+            Effect::Restore {
+                has_disk,
+                has_previous,
+                has_memory,
+                off_disk,
+            } => {
+                let mut loaded = self.loaded.take();
+                let empty = || vec![RecoveredRecords::default(); SHARDS];
+                let previous = loaded.as_mut().filter(|_| has_previous);
+                let previous = previous.map_or_else(empty, |it| take(&mut it.previous));
+                let loaded = loaded.filter(|_| has_disk);
+                if let Some(restored) = view.restored() {
+                    log_restored(shared, restored, loaded.as_deref(), has_memory);
+                }
+                loaded.iter().for_each(|it| log_unhosted(shared, view, it));
+                let recovered_by_shard = loaded.map_or_else(empty, |it| it.recovered);
+                for ((shard, recovered), previous) in
+                    shared.shards.iter().zip(recovered_by_shard).zip(previous)
+                {
+                    // Merge last. Removing an off-disk key after the merge would write its name to
+                    // the disk.
+                    let mut recovered = Box::new(recovered.for_shard(&off_disk, has_memory));
+                    recovered.merge(previous.for_shard(&off_disk, has_memory));
+                    shard.inbox.push(ToShard::Restore(recovered));
+                }
+                return;
+            }
+            Effect::Stalled => {
+                return shared
+                    .writer()
+                    .into_iter()
+                    .for_each(DiskWriter::mark_stalled);
+            }
+            Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
+            Effect::Durable(is_on_disk) => {
+                for reply_tx in self.in_flight.take().into_iter().flatten() {
+                    // The client may have given up.
+                    let _ = reply_tx.send(is_on_disk);
+                }
+                return;
+            }
+            Effect::AwaitDrained => {
+                let quiet = shared.ask_all_shards(ToShard::Mute);
+                let members = Arc::clone(&shared.members);
+                tokio::spawn(async move {
+                    quiet.await;
+                    members.push(ToMembers::Disk(ToDisks::Input(Input::Drained)));
+                });
+                return;
+            }
+            Effect::End(ending) => return shared.ending.send_modify(|it| *it = Some(ending)),
+        };
+        if let Some(writer) = shared.writer() {
+            writer.send(order);
+        }
+    }
+
+    /// Drops the recovered records, because the incarnation that read them has ended.
+    pub(super) fn end_incarnation(&mut self) {
+        drop(take(&mut self.loaded));
+    }
+}
+
+/// Publishes the status of all disks in `epoch`. Logs when a disk is given up, and when it has
+/// caught up again.
+pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) {
+    if statuses.is_empty() && shared.standings.borrow().1.is_empty() {
+        return;
+    }
+    let (_, before) = shared.standings.send_replace((epoch, statuses.clone()));
+    for DiskStatus {
+        node, is_given_up, ..
+    } in &statuses
+    {
+        let was_given_up = before.iter().any(|it| it.node == *node && it.is_given_up);
+        match (was_given_up, is_given_up) {
+            (false, true) => {
+                warn!(target: TARGET, node = %shared.name, "the disk of {node} has accepted no writes for 10 s, and its log says why: calls are still answered; after a full shutdown, {node} counts as missing unless it has caught up")
+            }
+            (true, false) => {
+                unlinked::end_wait(shared.name.as_str(), node.as_str());
+                info!(target: TARGET, node = %shared.name, "the disk of {node} counts again");
+            }
+            (false, false) | (true, true) => {}
+        }
+    }
+}
+
+/// Logs that the cluster has recovered from its disks, and whether changes may be missing.
+fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
+    let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
+    let mut text = format!("back from disks in epoch {}", restored.epoch);
+    let is_missing = |id: &NodeId| restored.missing.iter().any(|it| it.name == id.name);
+    let from = Vec::from_iter(restored.disks.iter().filter(|id| !is_missing(id)).cloned());
+    if !from.is_empty() {
+        text += &format!(": from {}", names(&from));
+    }
+    if !restored.missing.is_empty() {
+        text += &format!("; without {}", names(&restored.missing));
+    }
+    let Some(Loaded {
+        contents, servers, ..
+    }) = loaded.filter(|_| !has_memory)
+    else {
+        let own = match has_memory {
+            true => "this node has not stopped; of those that have, the last second may be missing",
+            false => "this node brings nothing",
+        };
+        return warn!(target: TARGET, node = %shared.name, "{text}; {own}");
+    };
+    let servers: u64 = servers.values().sum();
+    text += &format!("; this node has read {servers} actors");
+    match contents.written_ms.filter(|_| !contents.was_closed) {
+        None => {
+            info!(target: TARGET, node = %shared.name, "{text}, and had written everything when it stopped")
+        }
+        Some(ms) => {
+            warn!(target: TARGET, node = %shared.name, "{text}, and did not shut down cleanly: its disk was last written at {}, and later changes may be missing; if the disk kept up, they are those of the last second", Utc(ms))
+        }
+    }
+}
+
+/// Logs, for each actor type that no member hosts, how many actors of it this node has read.
+fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
+    let types = loaded.contents.found.manifest.types.iter();
+    let names: BTreeMap<ActorKind, &str> =
+        types.map(|name| (ActorKind::of(name), &**name)).collect();
+    for (kind, count) in &loaded.servers {
+        if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
+            let hash = format!("#{:08x}", kind.0);
+            let name = one_line(names.get(kind).copied().unwrap_or(&hash));
+            warn!(target: TARGET, node = %shared.name, "no member hosts the type '{name}': this node keeps {count} actors of it, and 'export' writes them");
+        }
+    }
+}

@@ -1,0 +1,649 @@
+//! One actor: a key of a [`GenServer`], its in-memory state, and how it handles one request at a
+//! time. If a request changes the state, the actor's shard replicates the state before the client
+//! gets the reply.
+//!
+//! A panic ends the actor. The crash report is an outcome like a reply, the in-memory state is
+//! dropped, and the supervisor restarts the actor from the last backup.
+//! [`server_slot`](self::slot) schedules the actors.
+
+mod admission;
+mod done;
+pub(crate) mod hosted;
+mod import;
+pub(crate) mod poison_report;
+mod slot;
+mod turns;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use futures_util::FutureExt;
+use serde::Serialize;
+
+use crate::call::{
+    self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX, Version,
+};
+use crate::crash_file::CrashFile;
+use crate::encoding;
+use crate::error::Crash;
+use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
+use crate::log::{blocked, one_line, warn};
+use crate::protocol::balance::Caller;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
+use crate::protocol::types::Epoch;
+use crate::trace::CallSpan;
+use crate::util::clock;
+
+use self::admission::WriteAdmission;
+use self::done::Done;
+use super::handle::ThisNode;
+use super::handle::activation::Instance;
+use super::handle::contain::{contained, discard};
+
+/// The handlers and counters that all actors of a type share.
+pub(crate) struct Hosting<G> {
+    pub(super) handlers: G,
+    /// Counts the changed states, to sample the round-trip check.
+    states: AtomicU64,
+    /// Counts the answers marked as unchanged, to sample the check of that claim.
+    reads: AtomicU64,
+}
+
+/// One active actor.
+pub(crate) struct ActiveServer<G: GenServer> {
+    hosting: Arc<Hosting<G>>,
+    content: ServerContent<G::State>,
+}
+
+enum ServerContent<S> {
+    /// Not called yet: the serialized backup, and its version. The first call deserializes the
+    /// backup, and gets the crash report if that panics.
+    Encoded(Blob, u64),
+    Live(Live<S>),
+}
+
+struct Live<S> {
+    backup: Backup,
+    /// The transport for calls to other actors. A running handler takes it.
+    transport: Option<Arc<dyn CallTransport>>,
+    /// None until the state is initialized or deserialized, and after a handler error.
+    state: Option<DecodedState<S>>,
+}
+
+struct DecodedState<S> {
+    value: S,
+    /// The serialized state, if it differs from the backup: another release wrote the backup, or a
+    /// `HashMap` has another order.
+    written: Option<Box<Blob>>,
+}
+
+/// A call, as its handler receives it.
+struct HandlerInput<'a> {
+    encoded: &'a [u8],
+    /// The chain of actors that wait for the answer.
+    waiting: CallChain,
+    now_ms: u64,
+}
+
+/// The result of handling a request.
+pub(crate) struct Served {
+    /// The outcome.
+    pub(crate) ran: Ran,
+    /// The current version of the backup, as the shard will count it.
+    pub(crate) ver: u64,
+    /// The actor's condition after the request.
+    pub(crate) health: ServerHealth,
+    /// Casts to send when all keepers have this version.
+    pub(crate) casts: Vec<Cast>,
+}
+
+/// The condition of an actor after a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ServerHealth {
+    Healthy,
+    /// The request made the actor panic. Its next activation will be healthy.
+    Crashed,
+    /// The actor failed to start: `init` panicked, or the backup cannot be deserialized. Its next
+    /// activation may fail in the same way.
+    FailedToStart,
+}
+
+impl<G: GenServer> Drop for ActiveServer<G> {
+    fn drop(&mut self) {
+        // An actor may be dropped under any lock, but the user's state may not, because its
+        // destructor may block.
+        let content = std::mem::replace(&mut self.content, ServerContent::Encoded(Blob::EMPTY, 0));
+        if let ServerContent::Live(live) = content {
+            discard(live.state.map(|state| state.value));
+        }
+    }
+}
+
+impl<G: GenServer> Hosting<G> {
+    pub(crate) fn new(handlers: G) -> Self {
+        Self {
+            handlers,
+            states: AtomicU64::new(0),
+            reads: AtomicU64::new(0),
+        }
+    }
+
+    /// Checks that a serialized state survives a round trip. Release builds check a sample of the
+    /// changed states; debug builds check all states.
+    fn check(&self, state: &G::State, written: &[u8], is_changed: bool) -> Result<(), String> {
+        if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
+            encoding::check_state(G::VERSION, state, written, discard)?;
+        }
+        Ok(())
+    }
+
+    /// The state and the call for a crash file, redacted by the actor type.
+    fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
+        let mut call = encoding::read(call)?;
+        let state = state.map(|state| encoding::read_state(G::VERSION, state));
+        let mut state = state.transpose()?;
+        self.handlers.redact(state.as_mut(), &mut call);
+        let redacted = state
+            .as_ref()
+            .map(|state| encoding::write_state(G::VERSION, state));
+        discard(state);
+        Ok((
+            redacted.transpose()?,
+            encoding::collect(|to| encoding::append(&call, to))?,
+        ))
+    }
+
+    /// Deserializes the state of a backup.
+    fn read(&self, backup: &Blob) -> Result<DecodedState<G::State>, String> {
+        let value = encoding::read_state(G::VERSION, backup)?;
+        let written = encoding::write_state(G::VERSION, &value)?;
+        let written = (written != *backup).then(|| Box::new(written));
+        Ok(DecodedState { value, written })
+    }
+}
+
+impl<G: GenServer> ActiveServer<G> {
+    /// Creates an actor from `data`, its serialized backup at version `ver`.
+    pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
+        let content = ServerContent::Encoded(data, ver);
+        Self { hosting, content }
+    }
+
+    /// Handles one request.
+    pub(crate) async fn serve(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+    ) -> Served {
+        let name = instance.key.name();
+        let span = CallSpan::open::<G::Call>(G::NAME, name, request);
+        let ran = {
+            let run = pin!(self.run(instance, this_node, request));
+            let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
+            span.around(pin!(contained(Some(instance.key.hash()), timed)))
+                .await
+        };
+        let ((ran, casts), health) = match ran {
+            Ok(done) => (done, ServerHealth::Healthy),
+            Err(reason) => {
+                self.write_crash_file(instance, this_node, request, &reason);
+                let (ran, health) = span.in_scope(|| self.crash(this_node, name, request, reason));
+                ((ran, Vec::new()), health)
+            }
+        };
+        let ver = match &self.content {
+            ServerContent::Live(live) => live.backup.ver(),
+            ServerContent::Encoded(_, ver) => *ver,
+        };
+        Served {
+            ran,
+            ver,
+            health,
+            casts,
+        }
+    }
+
+    /// Handles one request. The outcome is not replicated yet. A request that panics changes
+    /// nothing.
+    async fn run(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+    ) -> (Ran, Vec<Cast>) {
+        let name = instance.key.name();
+        if let ServerContent::Encoded(data, ver) = &self.content {
+            let backup = Backup::read(data, *ver);
+            let mut backup = backup
+                .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
+            backup.share(data);
+            self.content = ServerContent::Live(Live {
+                backup,
+                transport: None,
+                state: None,
+            });
+        }
+        let ServerContent::Live(live) = &mut self.content else {
+            unreachable!("it was just decoded");
+        };
+        if let Some(retry) = live.backup.deduplicate(request) {
+            return (of_retry(retry), Vec::new());
+        }
+        let now_ms = || this_node.transport.now_ms();
+        let done = match Operation::read(request.call()) {
+            Some(Operation::Call { waiting, call }) => {
+                instance.record_call(Some(Caller::of(request.id)));
+                let call = HandlerInput {
+                    encoded: call,
+                    waiting,
+                    now_ms: made_ms(request).unwrap_or_else(now_ms),
+                };
+                live.handle(&self.hosting, instance, this_node, call).await
+            }
+            Some(Operation::Delete) => live.delete(),
+            Some(Operation::Timers) => live.timers(),
+            Some(Operation::State) => live.serialized_state(),
+            Some(Operation::Import { replaces, content }) => live.import::<G>(replaces, content),
+            Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
+            Some(Operation::Version) => live.version(instance.gen_),
+            Some(Operation::Timer) => match live.backup.due_timer(request) {
+                Some(timer) => {
+                    instance.record_call(None);
+                    let call = HandlerInput {
+                        encoded: &timer.call.clone(),
+                        waiting: CallChain::new(),
+                        now_ms: timer.time(),
+                    };
+                    live.handle(&self.hosting, instance, this_node, call).await
+                }
+                None => Ok(Done::plain(Answer::NONE.outcome, StateChange::None)),
+            },
+            None => Err(match request.quarantined() {
+                Some((nodes, asked)) => {
+                    live.backup.skip_timer(request);
+                    let crash =
+                        poison_report::report(&this_node.name, G::NAME, name, (nodes, asked));
+                    CallFailure::Crashed(crash)
+                }
+                None => call::of_another_release(),
+            }),
+        };
+        let admission = WriteAdmission {
+            instance,
+            this_node,
+            request,
+        };
+        if let Err(why) = admission.admit(&live.backup, done.as_ref().ok()) {
+            // The handler may have changed the state. The next call reloads it from the backup.
+            discard(live.state.take());
+            return (
+                admission.refuse(&mut live.backup, done.ok(), why),
+                Vec::new(),
+            );
+        }
+        if instance.drops_state() {
+            discard(live.state.take());
+        }
+        let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&live.backup));
+        let written = done.and_then(|done| {
+            let data = live
+                .backup
+                .write(request, &done.reply, done.change, done.timers, now_ms);
+            let data = data.map_err(|reason| state_failed(name, &reason))?;
+            Ok((done.reply, data, done.casts))
+        });
+        let (reply, data, mut casts) = match written {
+            Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
+            Ok(written) => written,
+            Err(failure) => {
+                let (reply, data) = live.failed(request, &failure, now_ms);
+                (reply, data, Vec::new())
+            }
+        };
+        if data.is_some()
+            && let Some(request) = live.backup.next_timer_request(request)
+        {
+            let key = instance.key.clone();
+            casts.push(Cast { key, request });
+        }
+        (Ran::Done { reply, data }, casts)
+    }
+
+    /// Writes a crash file with which the panic can be replayed, at most one per second.
+    fn write_crash_file(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: &str,
+    ) {
+        let (Some(dir), ServerContent::Live(Live { backup, .. })) =
+            (&this_node.crashes, &self.content)
+        else {
+            return;
+        };
+        // A timer's call is not in the request, so its panic leaves no file.
+        let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
+            return;
+        };
+        if this_node.throttles.files.pass().is_none() {
+            return;
+        }
+        // User code redacts what the file must not contain.
+        let redact = async { self.hosting.redacted(backup.state(), call) };
+        let Some(Ok(Ok((state, call)))) = contained(None, pin!(redact)).now_or_never() else {
+            return;
+        };
+        let file = CrashFile {
+            release: this_node.release.clone(),
+            server: G::NAME.to_owned(),
+            key: instance.key.name().to_owned(),
+            version: next_version(backup, instance.gen_),
+            reason: reason.to_owned(),
+            state,
+            call,
+            now_ms: made_ms(request),
+            due: backup.overdue(request.made_ms),
+        };
+        let dir = dir.clone();
+        tokio::task::spawn_blocking(move || match file.write(&dir, clock::now_ms()) {
+            Ok(path) => {
+                warn!(target: "statekeeper::crash", file = %path.display(), "'replay' makes this crash happen again")
+            }
+            Err(error) => {
+                warn!(target: "statekeeper::crash", dir = %dir.display(), "a crash left no file: {error}")
+            }
+        });
+    }
+
+    /// Builds the outcome of a request that panicked. The report enters the dedup window like a
+    /// reply, so that no duplicate of the request runs later. The reason is truncated, since
+    /// clients can cause long ones.
+    fn crash(
+        &mut self,
+        this_node: &ThisNode,
+        name: &str,
+        request: &Request,
+        reason: String,
+    ) -> (Ran, ServerHealth) {
+        let crash = Crash {
+            kind: G::NAME.to_owned(),
+            key: name.to_owned(),
+            node: this_node.name.to_string(),
+            reason: reason.chars().take(REASON_MAX).collect(),
+        };
+        report(this_node, &crash);
+        let reply = call::failed(&CallFailure::Crashed(crash));
+        let (data, health) = match &mut self.content {
+            ServerContent::Encoded(..) => (None, ServerHealth::FailedToStart),
+            ServerContent::Live(Live { backup, state, .. }) => {
+                let health = match state {
+                    Some(_) => ServerHealth::Crashed,
+                    None => ServerHealth::FailedToStart,
+                };
+                let data = backup.fail(request, &reply, FailureKind::Crash, || {
+                    this_node.transport.now_ms()
+                });
+                (data, health)
+            }
+        };
+        (Ran::Done { reply, data }, health)
+    }
+
+    /// See [`Backup::final_snapshot`].
+    pub(crate) fn final_snapshot(&self, this_node: &ThisNode) -> Option<FinalSnapshot> {
+        match &self.content {
+            ServerContent::Live(live) => {
+                live.backup.final_snapshot(|| this_node.transport.now_ms())
+            }
+            ServerContent::Encoded(..) => None,
+        }
+    }
+}
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Records in the dedup window that a request failed.
+    fn failed(
+        &mut self,
+        request: &Request,
+        failure: &CallFailure,
+        now_ms: impl Fn() -> u64,
+    ) -> (Blob, Option<Blob>) {
+        // The handler may have changed the state before it failed. The next call reloads it from
+        // the backup.
+        discard(self.state.take());
+        let reply = call::failed(failure);
+        let failure = match failure {
+            CallFailure::Transient(_) => FailureKind::Transient,
+            _ => FailureKind::Final,
+        };
+        let data = self.backup.fail(request, &reply, failure, now_ms);
+        (reply, data)
+    }
+
+    /// Runs the handler of the actor type.
+    async fn handle<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        instance: &Instance,
+        this_node: &ThisNode,
+        HandlerInput {
+            encoded,
+            waiting,
+            now_ms,
+        }: HandlerInput<'_>,
+    ) -> Result<Done, CallFailure> {
+        let Self {
+            backup,
+            transport,
+            state,
+        } = self;
+        let name = instance.key.name();
+        let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
+        let call = encoding::read(encoded).map_err(unread)?;
+        let next = next_version(backup, instance.gen_);
+        let call_transport = transport.take();
+        let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
+        let due = backup.overdue(now_ms);
+        let mut cx = Context::new(
+            &instance.key,
+            next,
+            HandlerTime { now_ms, due },
+            call_transport,
+            waiting,
+        );
+        let DecodedState { value, written } = match (&mut *state, backup.state()) {
+            (Some(state), _) => state,
+            (None, None) => {
+                let value = hosting.handlers.init(&cx).await.map_err(failed(&cx))?;
+                let written = None;
+                state.insert(DecodedState { value, written })
+            }
+            (None, Some(backup)) => {
+                let read = hosting.read(backup);
+                state.insert(read.map_err(|reason| state_failed(name, &reason))?)
+            }
+        };
+        // Only now end the timer: if this release cannot deserialize the call or the state, the
+        // timer stays for one that can.
+        backup.end_timer();
+        let handled = hosting.handlers.handle_call(&cx, call, value).await;
+        let Answer {
+            outcome: reply,
+            is_unchanged,
+        } = handled.map_err(failed(&cx))?;
+        let casts = cx.end();
+        let timers = cx.take_timers();
+        *transport = cx.take_transport();
+        if call::is_refusal(&reply) {
+            // The handler may have changed the state before it refused. The next call reloads it
+            // from the backup.
+            discard(state.take());
+            return Ok(Done::plain(reply, StateChange::None));
+        }
+        if cx.deletes() {
+            discard(state.take());
+            let change = match backup.state() {
+                Some(_) => StateChange::Deleted,
+                None => StateChange::None,
+            };
+            return Ok(Done {
+                reply,
+                change,
+                timers: Vec::new(),
+                casts,
+            });
+        }
+        let is_read = is_unchanged && backup.state().is_some();
+        if is_read && !cfg!(debug_assertions) && !is_sampled(&hosting.reads) {
+            return Ok(Done {
+                reply,
+                change: StateChange::None,
+                timers,
+                casts,
+            });
+        }
+        let now = encoding::write_state(G::VERSION, value);
+        let now = now.map_err(|reason| state_failed(name, &reason))?;
+        let before = written.as_deref().or(backup.state());
+        // The first call always writes the state.
+        let is_changed = before != Some(&now);
+        if is_read && is_changed {
+            let reason = "the handler has changed it, and says that it has not";
+            return Err(state_failed(name, reason));
+        }
+        let checked = hosting.check(value, &now, is_changed);
+        checked.map_err(|reason| state_failed(name, &reason))?;
+        let change = if is_changed {
+            *written = None;
+            StateChange::State(now)
+        } else {
+            StateChange::None
+        };
+        Ok(Done {
+            reply,
+            change,
+            timers,
+            casts,
+        })
+    }
+
+    /// Applies the content of an import, and answers whether the actor existed.
+    fn import<G: GenServer>(
+        &mut self,
+        replaces: bool,
+        content: &[u8],
+    ) -> Result<Done, CallFailure> {
+        let reply = call::answered(&self.backup.state().is_some()).map_err(CallFailure::Codec)?;
+        let Some((change, timers)) = import::changes::<G>(&self.backup, replaces, content)? else {
+            return Ok(Done::plain(reply, StateChange::None));
+        };
+        // The next call reloads the state from the backup.
+        discard(self.state.take());
+        Ok(Done {
+            timers,
+            ..Done::plain(reply, change)
+        })
+    }
+
+    /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
+    fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
+        let reply = call::answered(&(false, [(); 0])).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, StateChange::None))
+    }
+
+    /// Answers with the timers.
+    fn timers(&self) -> Result<Done, CallFailure> {
+        let timers: Vec<_> = self.backup.timers().iter().map(ListedTimer::of).collect();
+        let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, StateChange::None))
+    }
+
+    /// Answers with the serialized state.
+    fn serialized_state(&self) -> Result<Done, CallFailure> {
+        let reply = call::answered(&self.backup.state()).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, StateChange::None))
+    }
+
+    /// Answers with the version.
+    fn version(&self, gen_: Epoch) -> Result<Done, CallFailure> {
+        let version = Version {
+            generation: gen_.0,
+            number: self.backup.ver(),
+        };
+        let reply = call::answered(&version).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, StateChange::None))
+    }
+
+    /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
+    fn delete(&mut self) -> Result<Done, CallFailure> {
+        discard(self.state.take());
+        let existed = self.backup.state().is_some();
+        let change = match existed {
+            true => StateChange::Deleted,
+            false => StateChange::None,
+        };
+        let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
+        Ok(Done::plain(reply, change))
+    }
+}
+
+/// The outcome of a duplicate request. Even if the reply has been evicted from the dedup window,
+/// the client need not retry.
+fn of_retry(retry: Retry) -> Ran {
+    let reply = match retry {
+        Retry::Replied(reply) => reply,
+        Retry::Executed => call::failed(&CallFailure::Forgotten),
+        Retry::Failed => {
+            let reason = "the reason is forgotten, many calls came since";
+            call::failed(&CallFailure::Failed(reason.to_owned()))
+        }
+        Retry::Unknown => return Ran::Unknown,
+    };
+    Ran::Done { reply, data: None }
+}
+
+/// When the client made the call. Nodes of 0.2.2 and before do not send this.
+fn made_ms(request: &Request) -> Option<u64> {
+    (request.made_ms > 0).then_some(request.made_ms)
+}
+
+/// The version after a request that changes the state.
+fn next_version(backup: &Backup, gen_: Epoch) -> Version {
+    Version {
+        generation: gen_.0,
+        number: backup.ver() + 1,
+    }
+}
+
+/// Increments the counter, and returns whether it has reached a power of two (exponential
+/// sampling).
+fn is_sampled(count: &AtomicU64) -> bool {
+    (count.fetch_add(1, Relaxed) + 1).is_power_of_two()
+}
+
+/// Converts a handler's error to a failure.
+fn failed<G: GenServer>(cx: &Context<G>) -> impl FnOnce(BoxError) -> CallFailure {
+    |error| CallFailure::of_handler(&*error, cx.last_failure())
+}
+
+fn state_failed(name: &str, reason: &str) -> CallFailure {
+    CallFailure::Codec(format!("the state of '{name}': {reason}"))
+}
+
+/// Logs a crash in one line. Clients can cause crashes at will, so further ones in the same second
+/// are only counted.
+fn report(this_node: &ThisNode, crash: &Crash) {
+    if let Some(suppressed) = this_node.throttles.crashes.pass() {
+        let node = &this_node.name;
+        let (key, text) = (one_line(&crash.key), one_line(&crash.to_string()));
+        warn!(target: "statekeeper::crash", %node, %key, suppressed, "{text}");
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,96 @@
+//! The crash report for a quarantined poison message, a call that crashed its nodes. The rule is in
+//! `protocol/engine/poison.rs`.
+
+use crate::call::Operation;
+use crate::encoding;
+use crate::error::Crash;
+use crate::log::{one_line, warn};
+use crate::protocol::types::NodeName;
+
+/// Logs and returns the crash report of the actor `key`: all `nodes` died while they held the
+/// request `asked`. The log line is not rate-limited, since few calls crash two nodes.
+pub(crate) fn report(
+    node: &NodeName,
+    kind: &str,
+    key: &str,
+    (nodes, asked): (&str, &[u8]),
+) -> Crash {
+    let crash = crash(kind, key, nodes, asked);
+    let (key, text) = (one_line(key), one_line(&crash.to_string()));
+    warn!(target: "statekeeper::crash", %node, %key, "{text}");
+    crash
+}
+
+fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
+    let call = match Operation::read(asked) {
+        Some(Operation::Call { call, .. }) => match encoding::variant_name(call) {
+            Some(name) => format!("the call '{name}'"),
+            None => "this call".to_owned(),
+        },
+        Some(Operation::Timer) => "the call of its timer".to_owned(),
+        Some(
+            Operation::Delete
+            | Operation::Timers
+            | Operation::State
+            | Operation::Import { .. }
+            | Operation::DeadlockProbe
+            | Operation::Version,
+        )
+        | None => "this request".to_owned(),
+    };
+    let reason =
+        format!("each of these processes ended while it had {call}; no other node gets it");
+    Crash {
+        kind: kind.to_owned(),
+        key: key.to_owned(),
+        node: nodes.to_owned(),
+        reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+    use crate::call;
+    use crate::protocol::shard::requests;
+
+    #[test]
+    fn the_report_names_the_actor_the_nodes_and_the_call_but_not_its_contents() {
+        #[derive(Serialize, Deserialize)]
+        enum Call {
+            Stop,
+            Pay(u64),
+            Say { what: String },
+            AVariantWhoseNameIsLongerThanOthers(u64),
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Add(u64);
+
+        let reason = |request: crate::protocol::engine::Request| {
+            let crash = crash("shop", "bob", "a@h, b@h", request.call());
+            let text = crash.to_string();
+            let reason = text.strip_prefix(
+                "shop 'bob' on a@h, b@h crashed: each of these processes ended while it had ",
+            );
+            let reason = reason.and_then(|text| text.strip_suffix("; no other node gets it"));
+            reason.expect("it begins and ends so").to_owned()
+        };
+        let call = |call: Call| reason(call::request(None, &[3], &call).expect("it is written"));
+        assert_eq!(call(Call::Stop), "the call 'Stop'");
+        assert_eq!(call(Call::Pay(5)), "the call 'Pay'");
+        assert_eq!(
+            call(Call::Say {
+                what: "secret".to_owned(),
+            }),
+            "the call 'Say'"
+        );
+        let long = call(Call::AVariantWhoseNameIsLongerThanOthers(5));
+        assert_eq!(long, "the call 'AVariantWhoseNameIsLongerThanOthers'");
+        let add = call::request(None, &[], &Add(5)).expect("it is written");
+        assert_eq!(reason(add), "this call");
+        assert_eq!(reason(requests::timer(5, 0)), "the call of its timer");
+        assert_eq!(reason(call::delete()), "this request");
+    }
+}

@@ -1,0 +1,598 @@
+//! The event loop of one [`Shard`] in a running node: turns inbox items into inputs, and executes
+//! the effects. All protocol rules are in the shard. The driver adds the reply channels of clients,
+//! the running actors, the links and the clocks.
+//!
+//! ```text
+//!   inbox ──▶ Driver ──▶ shard ─┬─▶ effects ──▶ Servers: start, run, stop
+//!                               │           └─▶ answers to clients, casts
+//!                               └─▶ frames ───▶ links to other nodes
+//! ```
+
+mod residency;
+
+use std::mem::take;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use ractor::{ActorCell, ActorId};
+use slab::Slab;
+use tokio::sync::oneshot;
+
+use crate::log::{debug, error, info};
+use crate::protocol::SHARDS;
+use crate::protocol::dedup::REMEMBERED_MS;
+use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Request};
+use crate::protocol::shard::{
+    Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
+};
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use crate::protocol::view::View;
+use crate::supervisor::RestartDecision;
+use crate::util::clock;
+use crate::util::sync::lock;
+use crate::wire::{self, FrameBuffer};
+
+use super::casts;
+use super::links;
+use super::mover::Mover;
+use super::servers::Servers;
+use super::sizes::Sizes;
+use crate::runtime::handle::activation::Instance;
+use crate::runtime::handle::backpressure::Queued;
+use crate::runtime::handle::checkpoint_job::CheckpointJob;
+use crate::runtime::handle::listing::LocalListing;
+use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::handle::pending_replies::{PendingReplies, ReplySender, in_ticks};
+use crate::runtime::handle::residents::Resident;
+use crate::runtime::handle::{ActorCounts, ShardHandle};
+use crate::runtime::shared::Shared;
+
+/// How many rounds of the event loop a shard runs before it yields to other tasks.
+const ROUNDS_MAX: usize = 4;
+
+/// Drives one shard. Only one thread at a time uses it: see [`Runner`](super::runner::Runner).
+pub(super) struct Driver {
+    shared: Arc<Shared>,
+    handle: Arc<ShardHandle>,
+    shard: Shard,
+    /// The lease, as of the beginning of the round.
+    lease: Leased,
+    servers: Servers,
+    pending: PendingReplies,
+    /// The handlers that wait for replication, by token. The shard bounds their number, and answers
+    /// each of them.
+    handlers: Slab<oneshot::Sender<()>>,
+    /// The driver signals these senders when the shard has drained. A handover has at most one, and
+    /// so has a full shutdown.
+    drain_waiters: Vec<oneshot::Sender<()>>,
+    listing: Option<LocalListing>,
+    /// The checkpoint in progress.
+    checkpoint: Option<Box<CheckpointJob>>,
+    /// The stateless actors that the shard wants to passivate in this tick.
+    stateless: Vec<(Key, Epoch)>,
+    mover: Mover,
+    sizes: Sizes,
+    round: Round,
+}
+
+/// The buffers of one round of the event loop. The next round reuses their memory.
+#[derive(Default)]
+struct Round {
+    items: Vec<ToShard>,
+    /// The calls passed to the shard. They count as queued until the end of the round, when the
+    /// shard's own count includes them.
+    seen: Vec<Queued>,
+    /// How many bytes of outcomes were passed to the shard.
+    outcomes: usize,
+    answers: Vec<(u64, CallAnswer)>,
+    casts: Vec<Cast>,
+    frame: FrameBuffer,
+}
+
+impl Driver {
+    /// Creates the driver of a shard that starts in `view`. `supervisor` is the shard's ractor
+    /// actor.
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        handle: Arc<ShardHandle>,
+        view: View,
+        supervisor: ActorCell,
+    ) -> Self {
+        Self {
+            shard: Shard::new(shared.me(), view, settings(&shared, &handle)),
+            lease: Leased::NO,
+            servers: Servers::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
+            pending: PendingReplies::default(),
+            handlers: Slab::new(),
+            drain_waiters: Vec::new(),
+            listing: None,
+            checkpoint: None,
+            stateless: Vec::new(),
+            mover: Mover::default(),
+            sizes: Sizes::default(),
+            round: Round::default(),
+            shared,
+            handle,
+        }
+    }
+
+    /// Whether the shard has work to do even if its inbox is empty.
+    pub(super) fn has_background_work(&self) -> bool {
+        self.shard.next_deadline() == Deadline::Now
+            || self.listing.is_some()
+            || self.checkpoint.is_some()
+    }
+
+    /// Does a small step of each background job: repair, listing and checkpoint.
+    pub(super) fn work_in_background(&mut self) {
+        if self.shard.next_deadline() == Deadline::Now {
+            self.step(Input::Repair);
+            self.flush();
+        }
+        if let Some(listing) = self.listing.take() {
+            self.listing = listing.advance(self.shard.engine());
+        }
+        if let Some(job) = self.checkpoint.take() {
+            self.checkpoint = job.advance(&mut self.shard);
+        }
+    }
+
+    /// Handles the items in the inbox, and those that arrive meanwhile. Returns false if there may be more to do.
+    pub(super) fn rounds(&mut self) -> bool {
+        (0..ROUNDS_MAX).any(|_| !self.round()) && !self.has_background_work()
+    }
+
+    /// Takes the actors whose queues a task must run now.
+    pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
+        self.servers.take_runnable()
+    }
+
+    /// Handles the exit of a ractor actor. If it represented an actor, that actor has ended too.
+    pub(super) fn actor_ended(&mut self, actor: ActorId, abnormal: bool) {
+        if let Some(server) = self.servers.actor_ended(actor) {
+            self.ended(&server, abnormal);
+            self.flush();
+        }
+    }
+
+    /// Handles the items in the inbox, and sends the resulting answers and frames. Returns false if the inbox was empty.
+    pub(super) fn round(&mut self) -> bool {
+        let mut items = take(&mut self.round.items);
+        let any = self.handle.inbox.take(&mut items);
+        // One lease check per round is enough. Every client that the round answers is already
+        // waiting, so an answer that is correct now is linearizable for that client.
+        self.lease = self.lease_in(self.shard.engine().view());
+        let mut ticked = false;
+        let mut remainder = items.drain(..);
+        while !remainder.as_slice().is_empty() {
+            let near = remainder.as_slice().iter().take(PREFETCHED);
+            self.shard.engine().prefetch(near.filter_map(key_of));
+            for item in remainder.by_ref().take(PREFETCHED) {
+                // After a stall, several ticks may be queued. The round coalesces them into one.
+                if matches!(item, ToShard::Tick) && std::mem::replace(&mut ticked, true) {
+                    continue;
+                }
+                self.item(item);
+            }
+        }
+        drop(remainder);
+        self.round.items = items;
+        if any {
+            self.settle_actors();
+            self.flush();
+        }
+        if !self.drain_waiters.is_empty() && self.is_drained() {
+            self.drain_waiters
+                .drain(..)
+                .for_each(|reply_tx| _ = reply_tx.send(()));
+        }
+        any
+    }
+
+    fn lease_in(&self, view: &View) -> Leased {
+        Leased::of(view, self.handle.lease.is_valid_in(view))
+    }
+
+    /// Whether the shard has drained: no actor has a call, and no client is waiting.
+    fn is_drained(&self) -> bool {
+        !self.handle.load.has_queued_calls() && self.round.casts.is_empty() && self.shard.is_quiet()
+    }
+
+    fn item(&mut self, item: ToShard) {
+        match item {
+            ToShard::Call {
+                reply_tx,
+                key,
+                request,
+                queued,
+            } => {
+                self.round.seen.push(queued);
+                self.call(reply_tx, key, request);
+            }
+            ToShard::Locate {
+                reply_tx,
+                key,
+                queued,
+            } => {
+                self.round.seen.push(queued);
+                let token = self.pending.add(Some(key.clone()), reply_tx);
+                self.step(Input::Locate { token, key });
+            }
+            ToShard::List {
+                reply_tx,
+                kind,
+                from,
+                selection,
+            } => {
+                let token = self.pending.add(None, reply_tx);
+                self.step(Input::List {
+                    token,
+                    kind,
+                    from,
+                    selection,
+                });
+            }
+            ToShard::Ran { server, ran } => self.ran(&server, ran, None),
+            ToShard::Served {
+                server,
+                reply_tx,
+                request,
+                ran,
+                queued,
+            } => {
+                self.round.seen.push(queued);
+                server.record_seen();
+                self.ran(&server, ran, Some((reply_tx, request)));
+            }
+            ToShard::AnsweredEarly { server, .. }
+            | ToShard::Casts { server, .. }
+            | ToShard::AwaitBackup { server, .. }
+                if server.has_ended() => {}
+            ToShard::AnsweredEarly {
+                server,
+                request,
+                reply,
+            } => {
+                let (key, gen_) = server.name();
+                self.step(Input::AnsweredEarly {
+                    key,
+                    gen_,
+                    request,
+                    reply,
+                });
+            }
+            ToShard::Casts {
+                server,
+                ver,
+                casts,
+                queued,
+            } => {
+                self.round.seen.push(queued);
+                server.record_seen();
+                let (key, gen_) = server.name();
+                self.step(Input::Casts {
+                    key,
+                    gen_,
+                    ver,
+                    casts,
+                });
+            }
+            ToShard::AwaitBackup {
+                server,
+                ver,
+                reply_tx,
+            } => {
+                let (key, gen_) = server.name();
+                let token = self.handlers.insert(reply_tx) as u64;
+                self.step(Input::AwaitBackup {
+                    token,
+                    key,
+                    gen_,
+                    ver,
+                });
+            }
+            ToShard::Passivate(key) => {
+                if let Some(gen_) = self.shard.engine().owns(&key) {
+                    self.try_passivate(&key, gen_);
+                }
+            }
+            ToShard::DropSurplus(reply_tx) => {
+                self.step(Input::DropSurplus);
+                let _ = reply_tx.send(());
+            }
+            ToShard::Ended(server) => self.ended(&server, true),
+            ToShard::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
+            ToShard::Frame { from, bytes } => self.frame(&from, &bytes),
+            // Nothing to do here: the end of the round sends the frames.
+            ToShard::MayAsk => {}
+            ToShard::LinkDown { peer } => self.step(Input::LinkDown(peer)),
+            ToShard::LinkUp => self.step(Input::LinkUp),
+            ToShard::Leased => self.step(Input::Leased),
+            ToShard::Install { view, left } => self.install(view, left),
+            ToShard::Synced(epoch) => self.step(Input::Synced(epoch)),
+            ToShard::Checkpoint(job) => self.checkpoint = job.advance(&mut self.shard),
+            ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
+            ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
+            ToShard::Tick => self.tick(),
+            ToShard::Quiesce(reply_tx) => {
+                self.drain_waiters.push(reply_tx);
+                self.handle.residents.set_open(false);
+                self.step(Input::Quiesce);
+            }
+            ToShard::Mute(reply_tx) => {
+                self.drain_waiters.push(reply_tx);
+                self.step(Input::StopTimers);
+            }
+            ToShard::Refuse => self.step(Input::Refuse),
+            ToShard::LocalServers { kind, reply_tx } => {
+                self.listing = Some(LocalListing::begin(self.shard.engine(), kind, reply_tx))
+            }
+            ToShard::Kill { key, reply_tx } => self.kill(&key, reply_tx),
+            ToShard::Reset { me, view } => {
+                self.servers.clear();
+                self.handle.residents.set_open(true);
+                self.step(Input::Reset { me, view });
+            }
+        }
+    }
+
+    fn call(&mut self, reply_tx: ReplySender, key: Key, request: Request) {
+        let is_handler = reply_tx.is_handler();
+        let token = self.pending.add(Some(key.clone()), reply_tx);
+        self.step(Input::Call {
+            token,
+            key,
+            request,
+            is_inside: is_handler,
+        });
+    }
+
+    /// Passes the outcome of a request to the shard. `direct` holds the reply sender and the
+    /// request if the client called the actor directly, bypassing the shard.
+    fn ran(&mut self, server: &Instance, ran: Ran, direct: Option<(ReplySender, Request)>) {
+        self.round.outcomes += ran.weight();
+        let (key, gen_) = server.name();
+        if !server.has_ended() {
+            if let Some(data) = ran.data().filter(|it| it.len() != server.bytes()) {
+                self.servers.resize(server, data.len());
+                self.sizes.record(key.kind(), data);
+            }
+            let direct =
+                direct.map(|(reply_tx, request)| (self.pending.add(None, reply_tx), request));
+            self.step(Input::Ran {
+                key,
+                gen_,
+                ran,
+                direct,
+            });
+        } else if let Some((reply_tx, request)) = direct {
+            // The outcome is discarded, and the actor's next activation gets the call.
+            self.call(reply_tx, key, request);
+        }
+    }
+
+    fn frame(&mut self, from: &NodeId, bytes: &[u8]) {
+        let read = wire::read_frame(bytes).and_then(|(cluster, head, messages)| {
+            let frame = ShardFrame {
+                from,
+                cluster,
+                head,
+                messages,
+            };
+            self.shard.receive_frame(self.lease, frame)
+        });
+        if let Err(error) = read {
+            self.shared.malformed(from, &error);
+        }
+        self.carry_out();
+    }
+
+    fn install(&mut self, view: View, left: Vec<NodeId>) {
+        self.lease = self.lease_in(&view);
+        if view.leaving.contains(&self.shared.me()) && self.is_drained() {
+            self.servers.retire();
+        }
+        self.step(Input::Install { view, left });
+    }
+
+    fn tick(&mut self) {
+        for (token, key) in self.pending.tick(self.shared.config.call_timeout) {
+            self.step(Input::Cancel { token, key });
+        }
+        if let Some(limits) = self.shared.memory().limits() {
+            self.servers.set_bytes_max(limits.active);
+            self.handle.load.set_room(limits.waiting);
+            self.step(Input::Room(Box::new(limits.room)));
+        }
+        let now_ms = clock::now_ms();
+        self.step(Input::Tick { now_ms });
+        self.tick_actors();
+        let types = &self.shared.types;
+        self.sizes
+            .tick(self.shard.engine(), |kind| types.contains_key(&kind));
+        *lock(&self.handle.holdings) = self.shard.engine().holdings();
+        *lock(&self.handle.actors) = ActorCounts {
+            busy: self.servers.busy().collect(),
+            largest: self.sizes.largest().collect(),
+            moves: self.mover.moves,
+            scans: self.mover.scans,
+        };
+    }
+
+    fn kill(&mut self, key: &Key, reply_tx: oneshot::Sender<bool>) {
+        let server = self.handle.residents.get(key.borrowed());
+        let _ = reply_tx.send(server.is_some());
+        if let Some(server) = server {
+            self.take_final_snapshot(&*server);
+            server.kill();
+        }
+    }
+
+    fn take_final_snapshot(&mut self, server: &dyn Resident) {
+        if let Ok(Some(snapshot)) = server.final_snapshot() {
+            let (key, gen_) = server.instance().name();
+            self.step(Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            });
+        }
+    }
+
+    /// Handles the exit of an actor. The restart policy of its type decides when it starts again.
+    fn ended(&mut self, server: &Arc<Instance>, abnormal: bool) {
+        let (key, gen_) = server.name();
+        if let Some(server) = self.servers.get(&key, gen_) {
+            self.take_final_snapshot(&*server);
+        }
+        let Some(verdict) = self.servers.ended(server, abnormal) else {
+            return;
+        };
+        info!(node = %self.shared.name, key = key.name(), "server.exit {verdict:?}");
+        self.step(Input::Exited {
+            key: key.clone(),
+            gen_,
+            again: matches!(verdict, RestartDecision::Again(_)),
+        });
+        match verdict {
+            RestartDecision::Down => {}
+            RestartDecision::Again(Duration::ZERO) => self.step(Input::Restart { key, gen_ }),
+            RestartDecision::Again(wait) => {
+                let handle = Arc::clone(&self.handle);
+                tokio::spawn(async move {
+                    tokio::time::sleep(wait).await;
+                    handle.inbox.push(ToShard::Restart { key, gen_ });
+                });
+            }
+        }
+    }
+
+    /// Gives the shard one input, and executes the effects.
+    #[cfg_attr(not(debug_assertions), inline(always))]
+    fn step(&mut self, input: Input) {
+        self.shard.handle(self.lease, input);
+        self.carry_out();
+    }
+
+    fn carry_out(&mut self) {
+        while let Some(effect) = self.shard.next_effect() {
+            self.effect(effect);
+        }
+    }
+
+    /// Executes one effect. A client may have given up, so sending an answer may fail.
+    fn effect(&mut self, effect: Effect) {
+        let (shared, shard) = (&self.shared, self.handle.index);
+        match effect {
+            Effect::Answer { token, answer } => self.round.answers.push((token, answer)),
+            Effect::Found { token, found } => {
+                if let Some(ReplySender::Locate(reply_tx)) = self.pending.take(token) {
+                    let _ = reply_tx.send(Ok(found));
+                }
+            }
+            Effect::Listed { token, page } => {
+                if let Some(ReplySender::List(reply_tx)) = self.pending.take(token) {
+                    let _ = reply_tx.send(Ok(page));
+                }
+            }
+            Effect::Changed(key) => shared.subscriptions.notify(&key),
+
+            Effect::Start {
+                key,
+                gen_,
+                ver,
+                data,
+            } => self.servers.start(key, gen_, data, ver),
+            Effect::Run { key, gen_, request } => {
+                let engine = self.shard.engine();
+                let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);
+                self.servers.queue(&key, gen_, request, lacks_copy);
+            }
+            Effect::Stop { key, gen_ } => self.servers.give_up(&key, gen_),
+            Effect::Readable { key, gen_, ver } => {
+                if let Some(server) = self.servers.get(&key, gen_) {
+                    server
+                        .instance()
+                        .set_backed_up(self.shard.engine().view(), ver);
+                }
+            }
+            Effect::Stateless { key, gen_ } => self.stateless.push((key, gen_)),
+
+            Effect::Cast(cast) => self.round.casts.push(cast),
+            Effect::CastsDropped(key) => casts::report_dropped(&self.handle, &key),
+            Effect::BackedUp { token } => {
+                let _ = self.handlers.remove(token as usize).send(());
+            }
+            Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
+
+            Effect::FrameTimedOut(peer) => shared.give_up(&peer, shard),
+            Effect::ShowView(peer) => shared.show_view(&peer, self.shard.engine().view()),
+            Effect::WantView(peer) => shared.want_view(&peer),
+            Effect::Progress(epoch, progress) => {
+                debug!(node = %shared.name, epoch = epoch.0, shard, "barrier {progress:?}");
+                shared.progress(shard, epoch, progress == BarrierProgress::Complete);
+            }
+            Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
+            Effect::TurnOver(epoch) => {
+                if let Some(next) = shared.shards.get(shard + 1) {
+                    next.inbox.push(ToShard::Synced(epoch));
+                }
+            }
+
+            Effect::Broken(what) => error!(node = %shared.name, shard, "broken invariant: {what}"),
+            Effect::Refused { from, reason } => shared.refused(&from, &reason),
+        }
+    }
+
+    /// Ends a round: answers clients, and sends casts and frames.
+    fn flush(&mut self) {
+        let (handle, round) = (&self.handle, &mut self.round);
+        handle.load.set_held(self.shard.engine().held_bytes());
+        handle
+            .stored_bytes
+            .store(self.shard.engine().stored_bytes(), Relaxed);
+        handle.active_bytes.store(self.servers.bytes(), Relaxed);
+        round.seen.clear();
+        handle.load.take_outcomes(take(&mut round.outcomes));
+        self.pending
+            .prefetch(round.answers.iter().map(|(token, _)| *token));
+        for (token, answer) in round.answers.drain(..) {
+            if let Some(reply_tx) = self.pending.take(token) {
+                reply_tx.answer(answer);
+            }
+        }
+        if !round.casts.is_empty() {
+            casts::spawn(Arc::clone(handle), take(&mut round.casts));
+        }
+        if let Some(net) = self.shared.net() {
+            links::send_frames(&mut self.shard, net, handle.index, &mut round.frame);
+        }
+    }
+}
+
+/// One shard's share of its node's limits.
+fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
+    let config = &shared.config;
+    Settings {
+        index: handle.index as u16,
+        backups: config.backups,
+        waiting_max: (config.waiting_max / SHARDS).max(1),
+        bytes_max: handle.load.bytes_max(),
+        servers_max: (config.actors_max / SHARDS).max(1),
+        tombstone_ticks: REMEMBERED_MS / TICK_MS,
+        timeout_ticks: in_ticks(config.call_timeout),
+        has_disk: shared.writer().is_some(),
+        planted: shared.planted,
+        ..Settings::default()
+    }
+}
+
+/// The key of a frequent kind of item, so that the round can prefetch it.
+fn key_of(item: &ToShard) -> Option<KeyRef<'_>> {
+    match item {
+        ToShard::Call { key, .. } => Some(key.borrowed()),
+        ToShard::Ran { server, .. } | ToShard::Served { server, .. } => Some(server.key.borrowed()),
+        _ => None,
+    }
+}

@@ -1,0 +1,157 @@
+//! Passivates the actors of a shard that are idle, are evicted under memory pressure, or are moving
+//! to another node.
+//!
+//! An actor is passivated only when the shard has seen all its outcomes. So the driver first closes
+//! it to direct calls, and local clients then go through the shard. As a result, no handler runs
+//! twice and no cast is lost.
+
+use std::mem::take;
+use std::sync::Arc;
+
+use crate::call;
+use crate::protocol::shard::{Cast, Input};
+use crate::protocol::types::{Epoch, Key};
+
+use super::super::servers::PassivationCandidate;
+use super::Driver;
+use crate::runtime::handle::activation::Instance;
+
+/// Limits for eviction under memory pressure: the most actors that one round passivates, and how
+/// many it takes from the timing wheel at once.
+const EVICTED_MAX: usize = 512;
+const EVICTED_AT_ONCE: usize = 8;
+
+impl Driver {
+    /// Passivates the actors whose idle timeout has expired, and begins the next moves.
+    pub(super) fn tick_actors(&mut self) {
+        for candidate in self.servers.tick() {
+            self.offer(candidate, false);
+        }
+        for (key, gen_) in take(&mut self.stateless) {
+            self.try_passivate(&key, gen_);
+        }
+        for (instance, to) in self
+            .mover
+            .tick(&self.shared, self.handle.index, &mut self.servers)
+        {
+            let (key, gen_) = instance.name();
+            if self.shard.engine().may_move(&key, gen_, &to) && !self.shard.engine().is_moving(&key)
+            {
+                instance.set_open(false);
+                self.step(Input::Move { key, gen_, to });
+                self.mover.draining.push(instance);
+            }
+        }
+    }
+
+    /// Ends a round: completes the moves whose actors are idle, and frees memory if the active actors take too much.
+    #[inline]
+    pub(super) fn settle_actors(&mut self) {
+        if !self.mover.draining.is_empty() {
+            let mut draining = take(&mut self.mover.draining);
+            draining.retain(|instance| !self.try_move(instance));
+            self.mover.draining = draining;
+        }
+        if self.servers.exceed_memory_limit() {
+            self.evict();
+        }
+    }
+
+    /// Offers an actor for passivation, unless it has received a call since it was chosen.
+    pub(super) fn try_passivate(&mut self, key: &Key, gen_: Epoch) {
+        // A move passivates the actor itself.
+        if !self.shard.engine().is_moving(key) {
+            self.while_closed(key, gen_, Self::passivate);
+        }
+    }
+
+    /// Evicts actors under memory pressure, starting with those that were activated first.
+    #[cold]
+    fn evict(&mut self) {
+        let count = self.handle.residents.len().min(EVICTED_MAX);
+        for _ in 0..count.div_ceil(EVICTED_AT_ONCE) {
+            for candidate in self.servers.oldest(EVICTED_AT_ONCE) {
+                match self.servers.exceed_memory_limit() {
+                    true => self.offer(candidate, true),
+                    false => self.servers.record_passivation(candidate, false),
+                }
+            }
+            if !self.servers.exceed_memory_limit() {
+                return;
+            }
+        }
+    }
+
+    /// Offers an actor for passivation. `is_pressed` means that its memory is needed even if this
+    /// node must remain its owner.
+    fn offer(&mut self, candidate: PassivationCandidate, is_pressed: bool) {
+        let key = &candidate.key;
+        if let Some(gen_) = candidate.gen_.or_else(|| self.shard.engine().owns(key)) {
+            self.try_passivate(key, gen_);
+            if is_pressed && candidate.gen_.is_some() && self.shard.engine().is_idle(key) {
+                self.while_closed(key, gen_, Self::unload);
+            }
+        }
+        let is_passivated = self.shard.engine().owns(key).is_none()
+            && self.handle.residents.get(key.borrowed()).is_none();
+        self.servers.record_passivation(candidate, is_passivated);
+    }
+
+    /// Completes a move if its actor is idle. Returns whether the move has ended, with or without
+    /// success.
+    fn try_move(&mut self, instance: &Arc<Instance>) -> bool {
+        let key = &instance.key;
+        if !self.shard.engine().is_moving(key) {
+            instance.set_open(true);
+            return true;
+        }
+        // After a crash, a later activation may hold the key.
+        self.while_closed(key, instance.gen_, Self::passivate);
+        if self.shard.engine().is_moving(key) {
+            return false;
+        }
+        self.mover.moves += 1;
+        let (key, request) = (key.clone(), call::arrival());
+        self.round.casts.push(Cast { key, request });
+        true
+    }
+
+    /// Calls `end` if the actor is idle. The actor is closed to direct calls meanwhile, so it stays
+    /// idle.
+    fn while_closed(&mut self, key: &Key, gen_: Epoch, end: fn(&mut Self, &Key, Epoch)) {
+        let Some(server) = self.servers.get(key, gen_) else {
+            return end(self, key, gen_);
+        };
+        let was_open = server.instance().set_open(false);
+        if !server.has_work() && !server.instance().has_unseen() {
+            end(self, key, gen_);
+        }
+        server.instance().set_open(was_open);
+    }
+
+    fn passivate(&mut self, key: &Key, gen_: Epoch) {
+        let server = self.servers.get(key, gen_);
+        // The final snapshot copies the whole state, so do the cheap checks first.
+        if !self.shard.keeps_active(key)
+            && self.shard.engine().may_passivate(key, gen_)
+            && let Ok(snapshot) = server.map_or(Ok(None), |server| server.final_snapshot())
+        {
+            let key = key.clone();
+            self.step(Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            });
+        }
+    }
+
+    /// Ends an actor that cannot be passivated. This node keeps its serialized state, and starts it again for the next request.
+    fn unload(&mut self, key: &Key, gen_: Epoch) {
+        if let Some(server) = self.servers.get(key, gen_) {
+            self.take_final_snapshot(&*server);
+            self.servers.stop(server.instance());
+            let (key, again) = (key.clone(), false);
+            self.step(Input::Exited { key, gen_, again });
+        }
+    }
+}

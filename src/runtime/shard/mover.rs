@@ -1,0 +1,82 @@
+//! Rebalancing in one shard: scans the active actors round-robin, and picks those to move. A token
+//! bucket limits the rate.
+
+use std::sync::Arc;
+
+use crate::protocol::balance::Affinity;
+use crate::protocol::types::NodeId;
+use crate::util::sync::lock;
+
+use super::servers::Servers;
+use crate::runtime::handle::activation::Instance;
+use crate::runtime::shared::Shared;
+
+/// The scan covers all actors in this many ticks.
+const SCAN_TICKS: usize = 50;
+
+/// How many table buckets a tick scans while an operator is waiting.
+const URGENT_BUCKETS: usize = 2_048;
+
+/// The rate limit of moves: how many bytes of state a shard moves per tick, and the minimum charge
+/// for a small state. So a node moves 1,600 actors or 26 MB a second.
+const TICK_BYTES: usize = 640 * 1024;
+const MOVE_BYTES_MIN: usize = 16 * 1024;
+
+/// The scan of one shard.
+#[derive(Default)]
+pub(super) struct Mover {
+    next: usize,
+    /// The token bucket's debt: bytes that the next ticks must pay for.
+    debt: usize,
+    /// How many scans have covered all actors. A scan that had to skip an actor does not count.
+    pub(crate) scans: u64,
+    has_skipped: bool,
+    /// How many actors have moved.
+    pub(crate) moves: u64,
+    /// The actors whose requests are deferred, until they are idle.
+    pub(super) draining: Vec<Arc<Instance>>,
+}
+
+impl Mover {
+    /// Scans the next actors. Returns those that should move, each with its target.
+    pub(crate) fn tick(
+        &mut self,
+        shared: &Shared,
+        shard: usize,
+        servers: &mut Servers,
+    ) -> Vec<(Arc<Instance>, NodeId)> {
+        self.debt = self.debt.saturating_sub(TICK_BYTES);
+        let urgency = lock(&shared.rebalancer).urgency();
+        let (buckets, mut picked) = (servers.buckets(), Vec::new());
+        let least = if urgency == Some(true) {
+            URGENT_BUCKETS
+        } else {
+            1
+        };
+        let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(least));
+        let mut candidates = Vec::new();
+        servers.scan(self.next..end, urgency, |instance, affinity| {
+            // A closed actor is draining already.
+            if affinity != Affinity::Here && instance.is_open() {
+                candidates.push((Arc::clone(instance), affinity));
+            }
+        });
+        let mut rebalancer = lock(&shared.rebalancer);
+        for (instance, affinity) in candidates {
+            if self.debt >= TICK_BYTES {
+                self.has_skipped = true;
+                break;
+            }
+            if let Some(to) = rebalancer.target(shard as u16, instance.key.kind(), affinity) {
+                self.debt += instance.bytes().max(MOVE_BYTES_MIN);
+                picked.push((instance, to));
+            }
+        }
+        self.next = end;
+        if end == buckets {
+            self.next = 0;
+            self.scans += u64::from(!std::mem::take(&mut self.has_skipped));
+        }
+        picked
+    }
+}

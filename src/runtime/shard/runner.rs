@@ -1,0 +1,533 @@
+//! Schedules the driver of a shard, on one thread at a time: in the shard's ractor actor, or inline
+//! in the task that has just read a few frames for the shard. The latter saves a wake-up.
+//!
+//! ```text
+//!   wake-ups, actor exits ──▶ ractor actor ──┐
+//!                                            ├──▶ Driver ──▶ actors with queued calls ──▶ a task
+//!   a few frames of a peer ──▶ their reader ─┘
+//! ```
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+
+use crate::protocol::view::View;
+use crate::util::panics::caught;
+use crate::util::sync::lock;
+
+use super::driver::Driver;
+use crate::runtime::handle::ShardHandle;
+use crate::runtime::handle::inbox::Wake;
+use crate::runtime::handle::messages::ToShard;
+use crate::runtime::handle::residents::Resident;
+use crate::runtime::shared::Shared;
+
+/// The batch size: how many actors a task runs before it lets the driver handle their outcomes.
+const SERVERS_AT_ONCE: usize = 16;
+
+/// Runs one shard.
+pub(crate) struct Runner {
+    shard: Arc<ShardHandle>,
+    /// None before the shard's ractor actor has started, after the shard has ended, and after the
+    /// driver has panicked.
+    driver: Mutex<Option<Box<Driver>>>,
+    /// The run queue: actors with queued calls. Any task may run them, so if a handler blocks one
+    /// task, other tasks run the others.
+    runnable: Mutex<VecDeque<Arc<dyn Resident>>>,
+}
+
+impl Runner {
+    pub(crate) fn new(shard: Arc<ShardHandle>) -> Self {
+        Self {
+            shard,
+            driver: Mutex::new(None),
+            runnable: Mutex::default(),
+        }
+    }
+
+    /// The shard that it runs.
+    pub(crate) fn shard(&self) -> &Arc<ShardHandle> {
+        &self.shard
+    }
+
+    /// Runs the driver from the shard's ractor actor.
+    ///
+    /// # Errors
+    /// The driver has panicked in [`run_if_idle`](Self::run_if_idle).
+    fn run<R>(self: &Arc<Self>, usage: impl FnOnce(&mut Driver) -> R) -> Result<R, &'static str> {
+        let result = {
+            let mut driver = lock(&self.driver);
+            let driver = driver.as_mut().ok_or("the driver of the shard panicked")?;
+            let result = usage(driver);
+            self.add_runnable(driver);
+            result
+        };
+        self.run_servers();
+        Ok(result)
+    }
+
+    /// Handles the items in the shard's inbox, unless another thread is doing so or is about to.
+    pub(super) fn run_if_idle(self: &Arc<Self>) {
+        self.drive_if_idle();
+        self.run_servers();
+    }
+
+    /// Sends the shard a tick, and has it handled. A shard coalesces the ticks that it finds in one
+    /// batch.
+    pub(crate) fn tick(self: &Arc<Self>) {
+        self.shard.inbox.put(ToShard::Tick);
+        self.run_if_idle();
+    }
+
+    fn drive_if_idle(&self) {
+        if !self.shard.inbox.claim() {
+            return;
+        }
+        let is_done = self.driver.try_lock().is_ok_and(|mut place| {
+            let rounds = || {
+                place.as_mut().is_some_and(|driver| {
+                    let is_done = driver.rounds();
+                    self.add_runnable(driver);
+                    is_done
+                })
+            };
+            caught(rounds).unwrap_or_else(|| {
+                // The ractor actor then finds no driver, and fails as if it had panicked itself.
+                *place = None;
+                false
+            })
+        });
+        if !is_done {
+            self.shard.inbox.hand_over();
+        }
+    }
+
+    fn add_runnable(&self, driver: &mut Driver) {
+        let runnable = driver.take_runnable();
+        if !runnable.is_empty() {
+            lock(&self.runnable).extend(runnable);
+        }
+    }
+
+    /// Spawns a task that runs the actors with queued calls. One task for many is much cheaper than
+    /// one for each.
+    fn run_servers(self: &Arc<Self>) {
+        if lock(&self.runnable).is_empty() {
+            return;
+        }
+        let runner = Arc::clone(self);
+        tokio::spawn(async move {
+            while runner.run_some_servers() {
+                tokio::task::yield_now().await;
+            }
+        });
+    }
+
+    /// Runs a batch of actors, and lets the driver handle their outcomes. Returns false if the run
+    /// queue is empty.
+    fn run_some_servers(&self) -> bool {
+        for _ in 0..SERVERS_AT_ONCE {
+            // The lock is released before the actor runs.
+            let server = lock(&self.runnable).pop_front();
+            let Some(server) = server else { break };
+            server.run();
+        }
+        self.drive_if_idle();
+        !lock(&self.runnable).is_empty()
+    }
+
+    /// Shuts the shard down: the driver is dropped, the actors end, and waiting clients learn that
+    /// no answer will come.
+    pub(crate) fn close(&self) {
+        let driver = lock(&self.driver).take();
+        // The lock is released before the actors are dropped.
+        drop(driver);
+        self.shard.close();
+        let runnable = std::mem::take(&mut *lock(&self.runnable));
+        drop(runnable);
+    }
+}
+
+/// The ractor actor of a shard. It supervises the shard's actors.
+pub(crate) struct ShardActor {
+    pub(crate) runner: Arc<Runner>,
+    pub(crate) shared: Arc<Shared>,
+}
+
+impl Drop for ShardActor {
+    fn drop(&mut self) {
+        self.runner.close();
+    }
+}
+
+impl Actor for ShardActor {
+    type Msg = Wake;
+    type State = ();
+    type Arguments = View;
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Wake>,
+        view: View,
+    ) -> Result<(), ActorProcessingErr> {
+        let shard = Arc::clone(self.runner.shard());
+        let (shared, supervisor) = (Arc::clone(&self.shared), myself.get_cell());
+        let driver = Driver::new(shared, shard, view, supervisor);
+        *lock(&self.runner.driver) = Some(Box::new(driver));
+        Ok(())
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<Wake>,
+        Wake: Wake,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        if self.runner.run(|driver| driver.has_background_work())? {
+            // Background work can wait: other tasks go first.
+            tokio::task::yield_now().await;
+        } else {
+            self.runner.shard.yield_for_batching().await;
+        }
+        let is_done = self.runner.run(|driver| {
+            let is_done = driver.rounds();
+            driver.work_in_background();
+            is_done
+        })?;
+        if !is_done {
+            // Continue after supervision events and other ractor actors have had their turn.
+            let _ = myself.cast(Wake);
+        }
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        myself: ActorRef<Wake>,
+        event: SupervisionEvent,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        let (actor, abnormal) = match event {
+            SupervisionEvent::ActorFailed(actor, _) => (actor.get_id(), true),
+            SupervisionEvent::ActorTerminated(actor, _, reason) => {
+                // We never kill these ractor actors, but ractor lets any code do so.
+                let killed = reason.as_deref().is_some_and(|r| r == "killed");
+                (actor.get_id(), killed)
+            }
+            // The other events depend on ractor's features. None of them is an exit.
+            _ => return Ok(()),
+        };
+        let is_done = self.runner.run(|driver| {
+            // The inbox holds the outcomes of the calls that the actor handled before it ended.
+            // Read them first, so that the next activation does not get these calls again.
+            let is_done = !driver.round();
+            driver.actor_ended(actor, abnormal);
+            is_done
+        })?;
+        if !is_done {
+            let _ = myself.cast(Wake);
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use ractor::{ActorCell, ActorId, ActorStatus};
+    use tokio::sync::oneshot;
+
+    use crate::config::Config;
+    use crate::gen_server::{Answer, BoxError, Context, GenServer};
+    use crate::net::until;
+    use crate::protocol::defect::Planted;
+    use crate::protocol::engine::{Ran, Request};
+    use crate::protocol::placement::Placement;
+    use crate::protocol::shard::FinalSnapshot;
+    use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
+    use crate::runtime::client::WeakNodeTransport;
+    use crate::runtime::handle::activation::Instance;
+    use crate::runtime::handle::backpressure::Queued;
+    use crate::runtime::handle::messages::ToShard;
+    use crate::runtime::handle::pending_replies::{
+        CallRejection, CallReply, ClientInfo, ReplySender,
+    };
+    use crate::runtime::handle::residents::NotIdle;
+    use crate::runtime::server::hosted::{Hosted, ServerType};
+
+    use super::*;
+
+    /// An actor type whose actors do nothing.
+    struct Idlers;
+
+    impl GenServer for Idlers {
+        const NAME: &'static str = "idlers";
+        type State = ();
+        type Call = ();
+
+        async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+            Ok(())
+        }
+
+        async fn handle_call(
+            &self,
+            _: &Context<Self>,
+            (): (),
+            (): &mut (),
+        ) -> Result<Answer, BoxError> {
+            Ok(Answer::NONE)
+        }
+    }
+
+    /// An actor that runs a closure of the test. Killing it panics, which ends its shard.
+    struct Fake {
+        instance: Arc<Instance>,
+        run: Box<dyn Fn() + Send + Sync>,
+    }
+
+    impl Fake {
+        fn server(run: impl Fn() + Send + Sync + 'static) -> Arc<dyn Resident> {
+            Arc::new(Self {
+                instance: Arc::new(Instance::new(key("fake"), Epoch(1), 0)),
+                run: Box::new(run),
+            })
+        }
+    }
+
+    impl Resident for Fake {
+        fn instance(&self) -> &Arc<Instance> {
+            &self.instance
+        }
+
+        fn call(
+            self: Arc<Self>,
+            request: Request,
+            queued: Queued,
+            _: ClientInfo,
+        ) -> Result<CallReply, (Request, Queued)> {
+            Err((request, queued))
+        }
+
+        fn queue(&self, _: Request) -> bool {
+            false
+        }
+
+        fn run(self: Arc<Self>) {
+            (self.run)();
+        }
+
+        fn has_work(&self) -> bool {
+            false
+        }
+
+        fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle> {
+            Ok(None)
+        }
+
+        fn stop(&self) {}
+
+        fn kill(&self) {
+            panic!("a bug of ours");
+        }
+
+        fn actor(&self) -> Option<ActorId> {
+            None
+        }
+    }
+
+    fn key(name: &str) -> Key {
+        Key::new(ActorKind::of(Idlers::NAME), name)
+    }
+
+    fn member(name: &str) -> Member {
+        Member::new(NodeId::new(name, 1), "127.0.0.1:1")
+    }
+
+    /// Starts a shard with its ractor actor.
+    async fn start() -> (Arc<Runner>, ActorCell) {
+        let (cluster, config, me) = (ClusterId(1), Config::new("a@h"), member("a@h"));
+        let idlers: Arc<dyn ServerType> = Arc::new(Hosted::new(Idlers, true));
+        let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
+        let shared = Arc::new_cyclic(|itself| {
+            let transport = Arc::new(WeakNodeTransport(itself.clone()));
+            Shared::new(
+                transport,
+                me.id.clone(),
+                cluster,
+                config,
+                types,
+                Planted::NONE,
+            )
+        });
+        let runner = Arc::new(Runner::new(Arc::clone(&shared.shards[0])));
+        let actor = ShardActor {
+            runner: Arc::clone(&runner),
+            shared,
+        };
+        let view = View::alone(cluster, me);
+        let (actor, _) = Actor::spawn(None, actor, view).await.unwrap();
+        runner.shard.inbox.bind(actor.clone());
+        (runner, actor.get_cell())
+    }
+
+    /// Waits until the shard's ractor actor is idle.
+    async fn until_idle(shard: &ShardHandle) {
+        loop {
+            while !shard.inbox.claim() {
+                tokio::task::yield_now().await;
+            }
+            let mut items = Vec::new();
+            if !shard.inbox.take(&mut items) {
+                return;
+            }
+            shard.inbox.hand_over();
+        }
+    }
+
+    /// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor is
+    /// active there.
+    fn kill(shard: &ShardHandle) -> oneshot::Receiver<bool> {
+        let (reply_tx, answer) = oneshot::channel();
+        let key = key("fake");
+        shard.inbox.put(ToShard::Kill { key, reply_tx });
+        answer
+    }
+
+    #[tokio::test]
+    async fn while_the_ractor_actor_is_idle_others_run_the_driver() {
+        let (runner, _actor) = start().await;
+        let shard = &runner.shard;
+        until_idle(shard).await;
+        let mut here = kill(shard);
+        runner.run_if_idle();
+        assert_eq!(here.try_recv(), Ok(false));
+
+        assert!(shard.inbox.claim());
+        let mut later = kill(shard);
+        runner.run_if_idle();
+        assert!(later.try_recv().is_err(), "somebody else runs it");
+        shard.inbox.hand_over();
+        assert_eq!(later.await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn a_panic_of_the_driver_ends_the_shard_and_nobody_waits() {
+        let (runner, actor) = start().await;
+        let shard = &runner.shard;
+        until_idle(shard).await;
+        shard.residents.insert(Fake::server(|| {}));
+        let killed = kill(shard);
+        runner.run_if_idle();
+        assert_eq!(killed.await, Ok(true));
+        let has_ended = || actor.get_status() == ActorStatus::Stopped;
+        until("the actor has ended", has_ended).await;
+        until("the shard has ended", || shard.inbox.is_closed()).await;
+        let refused = shard.call(
+            key("one").borrowed(),
+            request(),
+            ClientInfo::new(Duration::MAX, false),
+        );
+        assert!(matches!(refused, Err(CallRejection::Closed)));
+    }
+
+    fn request() -> Request {
+        Request {
+            id: None,
+            payload: Default::default(),
+            again: false,
+            once: false,
+            ..Request::default()
+        }
+    }
+
+    /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the actor's
+    /// key.
+    async fn server_of(shard: &Arc<ShardHandle>) -> Key {
+        let mut view = View::alone(ClusterId(1), member("a@h"));
+        view.epoch = view.epoch.next();
+        view.members.push(member("b@h"));
+        let (placement, me) = (Placement::of(&view), member("a@h").id);
+        let mut keys = (0..100).map(|n| key(&n.to_string()));
+        let key = keys.find(|key| placement.home(key) == Some(&me));
+        let key = key.expect("half of them are at home here");
+        let left = Vec::new();
+        shard.inbox.push(ToShard::Install { view, left });
+        let _reply = shard.call(
+            key.borrowed(),
+            request(),
+            ClientInfo::new(Duration::MAX, false),
+        );
+        let is_here = || shard.residents.get_open(key.borrowed()).is_some();
+        until("it is active here", is_here).await;
+        key
+    }
+
+    /// An outcome arrives after its activation has ended. The call then goes to the next activation.
+    #[tokio::test]
+    async fn the_outcome_of_an_ended_activation_is_discarded() {
+        let (runner, _actor) = start().await;
+        let shard = &runner.shard;
+        let key = server_of(shard).await;
+        let resident = || shard.residents.get(key.borrowed());
+        let server = Arc::clone(resident().expect("it was waited for").instance());
+        shard.inbox.push(ToShard::Ended(Arc::clone(&server)));
+        until("it has ended", || server.has_ended()).await;
+
+        let (reply_tx, _answer) = oneshot::channel();
+        let ran = Ran::Done {
+            reply: Default::default(),
+            data: Some(Default::default()),
+        };
+        shard.load.add_outcome(ran.weight());
+        shard.inbox.push(ToShard::Served {
+            server: Arc::clone(&server),
+            reply_tx: ReplySender::Call(reply_tx, ClientInfo::new(Duration::MAX, false)),
+            request: request(),
+            ran,
+            queued: shard.load.queue(request().weight()),
+        });
+        let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
+        until("its next activation runs here", successor).await;
+    }
+
+    #[tokio::test]
+    async fn nothing_of_a_server_that_has_crashed_stays_in_memory() {
+        let (runner, _actor) = start().await;
+        let shard = &runner.shard;
+        let key = server_of(shard).await;
+        let server = shard.residents.get(key.borrowed());
+        let server = server.expect("it was waited for");
+        let left = Arc::downgrade(&server);
+        let ended = ToShard::Ended(Arc::clone(server.instance()));
+        drop(server);
+        shard.inbox.push(ended);
+        until("its memory is free", || left.strong_count() == 0).await;
+    }
+
+    /// A long-running handler blocks its task. The next task that the shard spawns runs the other
+    /// actors.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
+        let (runner, _actor) = start().await;
+        let (unblock, blocked) = mpsc::channel::<()>();
+        let blocked = Mutex::new(blocked);
+        let slow =
+            Fake::server(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
+        let (reply_tx, has_run) = oneshot::channel();
+        let reply_tx = Mutex::new(Some(reply_tx));
+        let quick = Fake::server(move || {
+            let reply_tx = lock(&reply_tx).take().expect("it runs once");
+            let _ = reply_tx.send(());
+        });
+        lock(&runner.runnable).extend([slow, quick]);
+        runner.run_servers();
+        // A tick of the shard spawns the next task.
+        runner.run_if_idle();
+        assert!(has_run.await.is_ok());
+        drop(unblock);
+    }
+}

@@ -1,0 +1,329 @@
+//! The active actors of a shard: starts and stops them, applies the restart policy, counts their
+//! memory, and finds candidates for passivation.
+
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
+
+use ractor::{ActorCell, ActorId};
+
+use crate::call;
+use crate::protocol::SHARDS;
+use crate::protocol::balance::Affinity;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::types::{ActorKind, Epoch, Key};
+use crate::supervisor::{Exit, FailedStarts, RestartDecision};
+use crate::util::sync::lock;
+
+use crate::runtime::handle::ShardHandle;
+use crate::runtime::handle::activation::{Instance, Traffic};
+use crate::runtime::handle::idle::IdleWheel;
+use crate::runtime::handle::residents::Resident;
+use crate::runtime::server::hosted::Start;
+use crate::runtime::shared::Shared;
+
+/// If more actors than this have failed starts on record, a tick forgets those that have since
+/// recovered.
+const FAILED_STARTS_MAX: usize = 4_096;
+
+/// From this size on, a deserialized state is worth dropping after each call while memory is short.
+const DROP_STATE_FROM_BYTES: usize = 64 * 1024;
+
+/// The active actors of one shard.
+pub(super) struct Servers {
+    shared: Arc<Shared>,
+    shard: Arc<ShardHandle>,
+    /// The shard's ractor actor.
+    supervisor: ActorCell,
+    /// The actors that have a ractor actor, by its id.
+    actors: HashMap<ActorId, Arc<Instance>>,
+    idle: IdleWheel,
+    failed_starts: HashMap<Key, FailedStarts>,
+    /// Actors whose queues a task must run.
+    runnable: Vec<Arc<dyn Resident>>,
+    /// Whether this node is leaving and its actors have drained: see [`retire`](Self::retire).
+    are_retired: bool,
+    /// The memory of the active actors without their slots, and its limit.
+    bytes: usize,
+    bytes_max: usize,
+    /// How many actors of each type are busy.
+    busy: BTreeMap<ActorKind, u64>,
+    ticks: u32,
+}
+
+/// A candidate for passivation.
+pub(super) struct PassivationCandidate {
+    pub(super) key: Key,
+    /// None if the actor has ended; its shard may still own it.
+    pub(super) gen_: Option<Epoch>,
+    /// Whether it is chosen before its idle timeout, because too many actors are active.
+    early: bool,
+}
+
+impl Servers {
+    pub(super) fn new(shared: Arc<Shared>, shard: Arc<ShardHandle>, supervisor: ActorCell) -> Self {
+        Self {
+            idle: IdleWheel::new(shared.config.idle, Instant::now()),
+            shared,
+            shard,
+            supervisor,
+            actors: HashMap::new(),
+            failed_starts: HashMap::new(),
+            runnable: Vec::new(),
+            are_retired: false,
+            bytes: 0,
+            bytes_max: usize::MAX,
+            busy: BTreeMap::new(),
+            ticks: 0,
+        }
+    }
+
+    /// The actor of that generation, if it is active here.
+    pub(super) fn get(&self, key: &Key, gen_: Epoch) -> Option<Arc<dyn Resident>> {
+        let server = self.shard.residents.get(key.borrowed());
+        server.filter(|server| server.instance().gen_ == gen_)
+    }
+
+    /// Starts an actor from `data`, its backup at version `ver`.
+    pub(super) fn start(&mut self, key: Key, gen_: Epoch, data: Blob, ver: u64) {
+        if let Some(before) = self.shard.residents.get(key.borrowed()) {
+            self.stop(before.instance());
+        }
+        self.idle.started(&key);
+        let hosted = self.shared.types.get(&key.kind());
+        let hosted = hosted.expect("a shard owns only what its node hosts");
+        self.bytes += hosted.active_bytes() + data.len();
+        let instance = Instance::new(key, gen_, self.idle.now());
+        instance.set_bytes(data.len());
+        instance.set_drops_state(self.exceed_memory_limit() && data.len() >= DROP_STATE_FROM_BYTES);
+        *lock(&instance.traffic) = Traffic::new(self.ticks);
+        let server = hosted.start(Start {
+            instance: Arc::new(instance),
+            shard: Arc::clone(&self.shard),
+            data,
+            ver,
+            supervisor: self.supervisor.clone(),
+        });
+        if let Some(actor) = server.actor() {
+            self.actors.insert(actor, Arc::clone(server.instance()));
+        }
+        self.shard.residents.insert(server);
+    }
+
+    /// Puts a call into an actor's queue. A task runs the queue after the shard's round.
+    pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request, lacks_copy: bool) {
+        let server = self.get(key, gen_);
+        let server = server.expect("a shard gives calls only to its active actors");
+        server.instance().set_lacks_copy(lacks_copy);
+        // An actor that has moved here counts as busy at once, or its former owner would send more actors.
+        if call::is_arrival(&request) {
+            let mut traffic = lock(&server.instance().traffic);
+            traffic.history.arrive();
+            traffic.set_busy(true, self.busy.entry(key.kind()).or_default());
+        }
+        if server.queue(request) {
+            self.runnable.push(server);
+        }
+    }
+
+    /// Takes the actors whose queues a task must run now.
+    pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
+        std::mem::take(&mut self.runnable)
+    }
+
+    /// Records that this node is leaving, and that no actor has a call or can get one. The shard
+    /// then gives up its actors without stopping them one by one. With a ractor actor for each,
+    /// stopping would take longer than the handover. They end together with the shard's ractor
+    /// actor, or with the process if that exits first. Until then they are unreachable: the shard
+    /// is closed to clients, and its engine owns no key.
+    pub(super) fn retire(&mut self) {
+        self.are_retired = true;
+    }
+
+    /// Stops the actor of that generation, if it is active here, because the shard no longer owns
+    /// it.
+    pub(super) fn give_up(&mut self, key: &Key, gen_: Epoch) {
+        if !self.are_retired
+            && let Some(server) = self.get(key, gen_)
+        {
+            self.stop(server.instance());
+        }
+    }
+
+    /// Stops an active actor.
+    pub(super) fn stop(&mut self, instance: &Arc<Instance>) {
+        if let Some(server) = self.shard.residents.remove(instance) {
+            // Even if its ractor actor has ended, a handler may still be suspended.
+            server.stop();
+            let kind = instance.key.kind();
+            let hosted = self.shared.types.get(&kind);
+            self.bytes -= hosted.map_or(0, |it| it.active_bytes()) + instance.bytes();
+            lock(&instance.traffic).set_busy(false, self.busy.entry(kind).or_default());
+        }
+        self.idle.ended(&instance.key);
+    }
+
+    /// Stops all actors, because the node begins a new incarnation.
+    pub(super) fn clear(&mut self) {
+        self.shard.residents.clear();
+        self.idle.clear();
+        self.busy.clear();
+        (self.are_retired, self.bytes) = (false, 0);
+    }
+
+    /// The memory of the active actors without their slots.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn set_bytes_max(&mut self, bytes: usize) {
+        self.bytes_max = bytes;
+    }
+
+    /// Whether the active actors exceed their memory limit.
+    pub(super) fn exceed_memory_limit(&self) -> bool {
+        self.bytes > self.bytes_max && !self.are_retired
+    }
+
+    /// Records the size of the next version of an active actor.
+    pub(super) fn resize(&mut self, instance: &Instance, bytes: usize) {
+        self.bytes = self.bytes + bytes - instance.bytes();
+        instance.set_bytes(bytes);
+    }
+
+    /// How many actors of each type are busy.
+    pub(super) fn busy(&self) -> impl Iterator<Item = (ActorKind, u64)> {
+        self.busy.iter().map(|(kind, count)| (*kind, *count))
+    }
+
+    /// The number of buckets in the table of active actors.
+    pub(super) fn buckets(&self) -> usize {
+        self.shard.residents.buckets()
+    }
+
+    /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each
+    /// actor's affinity to `found`.
+    pub(super) fn scan(
+        &mut self,
+        buckets: Range<usize>,
+        urgency: Option<bool>,
+        mut found: impl FnMut(&Arc<Instance>, Affinity),
+    ) {
+        let (tick, has_room) = (self.ticks, !self.exceed_memory_limit());
+        self.shard.residents.visit(buckets, |instance| {
+            if has_room && instance.drops_state() {
+                instance.set_drops_state(false);
+            }
+            let mut traffic = lock(&instance.traffic);
+            traffic.history.sample(instance.callers(), tick);
+            let is_busy = traffic.history.has_recent_traffic(tick);
+            if is_busy != traffic.is_busy() {
+                traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
+            }
+            if let Some(is_urgent) = urgency {
+                found(instance, traffic.history.affinity(tick, is_urgent));
+            }
+        });
+    }
+
+    /// Takes up to `count` of the actors that were started first, skipping those that are not idle.
+    /// The caller passes each one on to [`record_passivation`](Self::record_passivation).
+    pub(super) fn oldest(&mut self, count: usize) -> Vec<PassivationCandidate> {
+        let keys = self.idle.first(count).into_iter();
+        keys.filter_map(|key| self.candidate(key, true)).collect()
+    }
+
+    /// Handles the exit of a ractor actor. Returns the activation that it represented, if any.
+    pub(super) fn actor_ended(&mut self, actor: ActorId) -> Option<Arc<Instance>> {
+        self.actors.remove(&actor)
+    }
+
+    /// Handles the exit of an actor. Returns the restart decision, or None if the shard itself
+    /// stopped the actor.
+    pub(super) fn ended(
+        &mut self,
+        instance: &Arc<Instance>,
+        abnormal: bool,
+    ) -> Option<RestartDecision> {
+        if instance.has_ended() {
+            return None;
+        }
+        self.stop(instance);
+        let exit = match abnormal {
+            true if instance.failed_to_start() => Exit::FailedToStart,
+            true => Exit::Crashed,
+            false => Exit::Normal,
+        };
+        Some(self.verdict(&instance.key, exit))
+    }
+
+    fn verdict(&mut self, key: &Key, exit: Exit) -> RestartDecision {
+        let Some(hosted) = self.shared.types.get(&key.kind()) else {
+            return RestartDecision::Down;
+        };
+        let (now, policy) = (Instant::now(), hosted.restart());
+        if exit != Exit::FailedToStart {
+            self.failed_starts.remove(key);
+            return FailedStarts::new(now).exited(now, &policy, exit);
+        }
+        let starts = self.failed_starts.entry(key.clone());
+        let starts = starts.or_insert_with(|| FailedStarts::new(now));
+        starts.exited(now, &policy, exit)
+    }
+
+    /// Advances the clock. Returns the candidates for passivation: the actors whose idle timeout
+    /// has expired and, if too many are active, those whose timeout expires next. The caller passes
+    /// each one on to [`record_passivation`](Self::record_passivation).
+    pub(super) fn tick(&mut self) -> Vec<PassivationCandidate> {
+        let now = Instant::now();
+        self.ticks = self.ticks.wrapping_add(1);
+        if self.failed_starts.len() > FAILED_STARTS_MAX {
+            let types = &self.shared.types;
+            self.failed_starts.retain(|key, starts| {
+                let hosted = types.get(&key.kind());
+                hosted.is_some_and(|hosted| !starts.are_over(now, &hosted.restart()))
+            });
+        }
+        let due = self.idle.turn(now);
+        self.shard.wheel_time.store(self.idle.now(), Relaxed);
+        let active_max = self.shared.config.awake_max / SHARDS;
+        let too_many = self.shard.residents.len().saturating_sub(active_max);
+        let early = self.oldest(too_many);
+        let due = due.into_iter().filter_map(|key| self.candidate(key, false));
+        due.chain(early).collect()
+    }
+
+    fn candidate(&mut self, key: Key, early: bool) -> Option<PassivationCandidate> {
+        let Some(server) = self.shard.residents.get(key.borrowed()) else {
+            let gen_ = None;
+            return Some(PassivationCandidate { key, gen_, early });
+        };
+        let used = server.instance().used();
+        if !early && !self.idle.has_expired(used) {
+            self.idle.watch(key, used);
+            return None;
+        }
+        if server.has_work() {
+            self.idle.retry(key, early);
+            return None;
+        }
+        let gen_ = Some(server.instance().gen_);
+        Some(PassivationCandidate { key, gen_, early })
+    }
+
+    /// Records whether the shard could passivate an actor. If not, the actor is retried later.
+    pub(super) fn record_passivation(
+        &mut self,
+        PassivationCandidate { key, early, .. }: PassivationCandidate,
+        is_passivated: bool,
+    ) {
+        if is_passivated {
+            self.idle.passivated(&key);
+        } else {
+            self.idle.retry(key, early);
+        }
+    }
+}
