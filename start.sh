@@ -21,7 +21,7 @@ fail() {
 }
 
 # Whether nobody waits at a keyboard or a pipe for what this starts. The program has the same rules: `is_unattended` in
-# src/bin/statekeeper/shell.rs.
+# src/bin/statekeeper/shell/mod.rs.
 is_service() {
     # These start no node, and a script may call them for the build alone.
     case $1 in help | replay) return 1 ;; esac

@@ -20,12 +20,12 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::args::Args;
+use crate::args::usage::program;
 use crate::http::Switches;
-use crate::itself;
+use crate::language::render;
+use crate::language::syntax::quoted;
 use crate::log::Log;
-use crate::render;
-use crate::syntax::quoted;
-use crate::usage::program;
+use crate::process::executable;
 
 /// The timeout for a child to start listening.
 const LISTEN_MAX: Duration = Duration::from_secs(20);
@@ -278,7 +278,7 @@ impl ChildControl {
     }
 
     fn spawn(&self, name: NodeName) -> Result<(TiedChild, Started)> {
-        let own = itself::file();
+        let own = executable::file();
         let mut process = Command::new(&own)
             .args(self.args.for_child(name.short()))
             // These settings are for this process only.

@@ -20,15 +20,10 @@
 //!                                           └─ render    formats results
 //! ```
 
-mod allocator;
 mod args;
 mod cluster;
-mod command;
-mod complete;
 mod drill;
-mod editor;
 mod erlang;
-mod execute;
 #[path = "../../http/mod.rs"]
 #[allow(
     dead_code,
@@ -37,24 +32,13 @@ mod execute;
     reason = "it is a public module of the library, too"
 )]
 mod http;
-mod input;
-mod itself;
-mod job;
-mod limits;
+mod language;
 mod log;
-mod pasted;
-mod place;
+mod option_values;
 mod players;
-mod render;
-mod service;
+mod process;
 mod shell;
-mod signals;
-mod syntax;
-mod task;
-mod transfer;
-mod usage;
-mod values;
-mod verb;
+mod subcommands;
 mod web;
 
 use std::io::{self, IsTerminal};
@@ -72,10 +56,10 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::args::Args;
 use crate::cluster::Children;
 use crate::log::Log;
-use crate::place::ShellTarget;
 use crate::players::Player;
+use crate::process::signals::Signals;
+use crate::shell::target::ShellTarget;
 use crate::shell::{ShellExit, print_error};
-use crate::signals::Signals;
 use crate::web::HttpListener;
 
 /// How long the shell waits for the node to find its cluster.
@@ -87,7 +71,7 @@ const APPEAR_POLL: Duration = Duration::from_millis(20);
 /// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
 /// line editor may take half a second before this timeout starts.
 const SHUTDOWN_MAX: Duration = Duration::from_millis(8_400);
-const _: () = assert!(SHUTDOWN_MAX.as_millis() + editor::CLOSE_MAX.as_millis() < 9_000);
+const _: () = assert!(SHUTDOWN_MAX.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 9_000);
 /// The timeout for a leave when all nodes that could take over are also shutting down.
 const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
 
@@ -109,15 +93,15 @@ fn main() -> ExitCode {
         statekeeper::guardian::watch();
         return ExitCode::SUCCESS;
     }
-    if io::stdin().is_terminal() && job::is_in_background() {
+    if io::stdin().is_terminal() && process::job::is_in_background() {
         // `stty tostop` must not suspend a node that writes its log.
-        job::block(Signal::SIGTTOU);
+        process::job::block(Signal::SIGTTOU);
     }
     let mut args = match Args::read(std::env::args_os()) {
         Ok(args) => args,
         Err(error) if error.use_stderr() => {
-            print_error(usage::error_text(error).trim_end());
-            return ExitCode::from(usage::BAD_ARGUMENTS);
+            print_error(args::usage::error_text(error).trim_end());
+            return ExitCode::from(args::usage::BAD_ARGUMENTS);
         }
         Err(help) => {
             // This fails if the reader closes the pipe early, as `head` does.
@@ -126,18 +110,18 @@ fn main() -> ExitCode {
         }
     };
     if let Some(task) = &args.task {
-        return task::run(task, args.data.as_deref());
+        return subcommands::run(task, args.data.as_deref());
     }
     if !args.export_stores.is_empty() {
-        return task::export_stores(&args.export_stores);
+        return subcommands::export_stores(&args.export_stores);
     }
     if args.remsh.is_none() {
-        allocator::reexec_with_reclaim();
+        process::allocator::reexec_with_reclaim();
     }
     args.no_shell |= shell::is_unattended();
     let log = Log::start(args.log, args.log_format, !args.no_shell, !args.tied);
     if args.remsh.is_none()
-        && let Err(limit) = limits::check(args.threads)
+        && let Err(limit) = process::limits::check(args.threads)
     {
         print_error(&format!("error: {limit}"));
         return ExitCode::FAILURE;
@@ -174,8 +158,8 @@ fn main() -> ExitCode {
                     | StartError::Backups(_)
                     | StartError::Waiting(_),
                 ) => {
-                    print_error(&format!("\nUsage: {}", usage::usage()));
-                    ExitCode::from(usage::BAD_ARGUMENTS)
+                    print_error(&format!("\nUsage: {}", args::usage::usage()));
+                    ExitCode::from(args::usage::BAD_ARGUMENTS)
                 }
                 Some(
                     StartError::NameInUse { .. }
@@ -230,7 +214,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         _ = signals.any() => false,
     };
     if found {
-        service::ready(&node);
+        process::systemd::ready(&node);
     }
     let mut together = false;
     let ended = if !found {
@@ -246,7 +230,7 @@ async fn run(args: &Args, log: &Log) -> Result<bool> {
         let here = ShellTarget::Local(node.clone());
         shell::run(&here, log, &mut signals, args.concurrent).await?
     };
-    service::stopping();
+    process::systemd::stopping();
     erlang::close(erlang, children.is_some() && args.keep).await;
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());
@@ -293,7 +277,7 @@ async fn start(
         (false, true) => builder.register_shared(Player),
         (false, false) => builder.register(Player),
     };
-    let mut builder = builder.commands(execute::answer);
+    let mut builder = builder.commands(shell::execute::answer);
     if args.is_ephemeral() {
         builder = builder.begin_anew();
     }
@@ -364,7 +348,7 @@ async fn find_cluster(node: &Node, args: &Args, log: &Log) {
         if io::stdin().is_terminal() {
             log.line(&format!(
                 "this node runs without a shell; '{} --remsh {}' opens one",
-                usage::program(),
+                args::usage::program(),
                 node.name()
             ));
         }
@@ -450,9 +434,9 @@ async fn shut_down(
         }
     };
     let left = match timeout(leave_timeout, leaving).await {
-        _ if leave == LeaveMode::Together => render::left(Ok(())),
-        Ok(result) => render::left(result),
-        Err(_) => Err(render::error(&format!(
+        _ if leave == LeaveMode::Together => language::render::left(Ok(())),
+        Ok(result) => language::render::left(result),
+        Err(_) => Err(language::render::error(&format!(
             "not handed over within {leave_timeout:?}; the node exits anyway"
         ))),
     };

@@ -17,7 +17,8 @@ use tokio::time::{Instant, timeout};
 use self::load::{DrillCounts, DrillLoad};
 use self::victim::{RestartMethod, Victim};
 use crate::http::Switches;
-use crate::{cluster, players, render};
+use crate::language::render;
+use crate::{cluster, players};
 
 /// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);

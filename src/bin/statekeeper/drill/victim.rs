@@ -8,9 +8,10 @@ use statekeeper::door::{Answer, Attached, Question};
 use statekeeper::{Node, NodeName};
 
 use crate::args::Args;
+use crate::args::usage;
+use crate::cluster;
 use crate::http::Switches;
-use crate::syntax::for_sh;
-use crate::{cluster, usage};
+use crate::language::syntax::for_sh;
 
 /// The first word of a drill's commands.
 pub(crate) const COMMAND_PREFIX: &str = "statekeeper:drill";

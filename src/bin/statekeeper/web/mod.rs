@@ -19,8 +19,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use self::options::Options;
 use crate::http::{Http, Switches, Token};
+use crate::language::syntax::for_sh;
 use crate::players::{self, Player};
-use crate::syntax::for_sh;
 
 /// The HTTP port of `--cluster`, if it is free.
 const CLUSTER_PORT: u16 = 21580;

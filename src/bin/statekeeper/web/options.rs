@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::builder::FalseyValueParser;
 
 use crate::http::RATE_MAX;
-use crate::values::number;
+use crate::option_values::number;
 
 /// The default drain period of a graceful shutdown. A load balancer that polls every second notices
 /// within this time that a node is not ready. With it, a normal leave still ends before

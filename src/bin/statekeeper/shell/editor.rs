@@ -27,11 +27,11 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::complete::last_word;
-use crate::input::Input;
-use crate::job;
+use crate::language::complete::last_word;
 use crate::log::Log;
-use crate::place::ShellTarget;
+use crate::process::job;
+use crate::shell::input::Input;
+use crate::shell::target::ShellTarget;
 
 /// How many lines the history keeps.
 const HISTORY_MAX: usize = 1_000;

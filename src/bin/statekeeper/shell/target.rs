@@ -5,7 +5,8 @@ use statekeeper::Node;
 use statekeeper::NodeName;
 use statekeeper::door::{Answer, Attached, Question};
 
-use crate::{execute, render};
+use crate::language::render;
+use crate::shell::execute;
 
 /// The node that executes a shell's commands.
 #[derive(Clone, Debug)]

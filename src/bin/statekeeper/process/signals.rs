@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::Instant;
 
-use crate::job;
+use crate::process::job;
 
 /// Shells report a process killed by a signal with this exit code plus the signal's number.
 const KILLED: i32 = 128;

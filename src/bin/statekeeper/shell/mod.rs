@@ -6,6 +6,12 @@
 //!   anything else ── lines (thread)─┘                       (errors of scripts: standard error)
 //! ```
 
+pub(crate) mod editor;
+pub(crate) mod execute;
+mod input;
+pub(crate) mod target;
+pub(crate) mod transfer;
+
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -17,16 +23,15 @@ use futures_util::stream::FuturesUnordered;
 use statekeeper::door::{Answer, Question};
 use statekeeper::transfer::FOR_THE_SHELL;
 
-use crate::command::{Command, parse};
-use crate::editor::Editor;
-use crate::input::{Input, lines};
-use crate::job;
+use crate::language::command::{Command, parse};
+use crate::language::pasted::is_blank;
+use crate::language::render;
 use crate::log::Log;
-use crate::pasted::is_blank;
-use crate::place::ShellTarget;
-use crate::render;
-use crate::signals::{Received, Signals};
-use crate::transfer;
+use crate::process::job;
+use crate::process::signals::{Received, Signals};
+use crate::shell::editor::Editor;
+use crate::shell::input::{Input, lines};
+use crate::shell::target::ShellTarget;
 
 /// The text for a user who has stopped waiting for an answer.
 const GIVEN_UP: &str =

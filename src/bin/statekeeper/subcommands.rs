@@ -11,11 +11,13 @@ use statekeeper::door::{Answer, Attached, Question};
 use statekeeper::testing;
 use tokio::time::timeout;
 
+use crate::args::usage;
 use crate::args::{self, Task};
+use crate::language::render;
+use crate::language::verb::Verb;
 use crate::players::Player;
 use crate::shell::print_error;
-use crate::verb::Verb;
-use crate::{render, shell, transfer, usage};
+use crate::shell::{self, transfer};
 
 /// The timeout for a node to report its status.
 const STATUS_MAX: Duration = Duration::from_secs(6);

@@ -17,9 +17,9 @@ use super::files::{STANDARD, path, run_blocking, warn};
 use super::line;
 use super::marks::CompletenessCheck;
 use super::orders::{TransferClient, unexpected};
-use crate::command::ALLOW_INCOMPLETE;
-use crate::place::ShellTarget;
-use crate::render;
+use crate::language::command::ALLOW_INCOMPLETE;
+use crate::language::render;
+use crate::shell::target::ShellTarget;
 
 /// Standard input, as a file.
 const INPUT: &str = "/dev/stdin";

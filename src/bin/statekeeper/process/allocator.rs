@@ -6,7 +6,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use crate::{itself, job};
+use crate::process::{executable, job};
 
 /// The binary allocates many small states and messages, which most allocators are slow at.
 #[global_allocator]
@@ -26,7 +26,7 @@ pub(crate) fn reexec_with_reclaim() {
         return;
     }
     let mut words = env::args_os();
-    let mut again = Command::new(itself::file());
+    let mut again = Command::new(executable::file());
     again.env(name, value);
     if let Some(own_name) = words.next() {
         again.arg0(own_name);

@@ -9,9 +9,9 @@
 
 use std::fmt;
 
-use crate::pasted::is_typographic_quote;
-use crate::syntax::{self, Word};
-use crate::verb::{self, Verb};
+use crate::language::pasted::is_typographic_quote;
+use crate::language::syntax::{self, Word};
+use crate::language::verb::{self, Verb};
 
 /// The option that gives a request id, for deduplication.
 pub(crate) const ID: &str = "--id";
@@ -378,7 +378,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::verb::HelpEntry;
+    use crate::language::verb::HelpEntry;
 
     fn ok(line: &str) -> Command {
         parse(line).unwrap().unwrap()

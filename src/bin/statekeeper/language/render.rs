@@ -9,10 +9,10 @@ use statekeeper::door::Answer;
 use statekeeper::{CallError, Counters, LocalServer, ViewInfo, Whereis};
 use statekeeper::{Failure, Status};
 
+use crate::language::syntax::is_escaped;
+use crate::language::syntax::quoted;
+use crate::language::verb::Verb;
 use crate::players::{PlayerNames, State};
-use crate::syntax::is_escaped;
-use crate::syntax::quoted;
-use crate::verb::Verb;
 
 /// The minimum width of a terminal, in columns.
 const WIDTH: usize = 80;

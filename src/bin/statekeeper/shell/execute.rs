@@ -6,11 +6,12 @@ use statekeeper::NodeName;
 use statekeeper::door::{Answer, Question};
 use statekeeper::transfer;
 
-use crate::command::{Command, parse};
-use crate::complete::{self, Candidates};
 use crate::drill::{self, victim};
-use crate::syntax::quoted;
-use crate::{players, render};
+use crate::language::command::{Command, parse};
+use crate::language::complete::{self, Candidates};
+use crate::language::render;
+use crate::language::syntax::quoted;
+use crate::players;
 
 /// The page size of `players` in an interactive shell.
 const SHOWN_MAX: usize = 100;

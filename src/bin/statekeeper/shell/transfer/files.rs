@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use crate::render::one_line;
+use crate::language::render::one_line;
 
 /// The name that stands for standard output, or standard input.
 pub(super) const STANDARD: &str = "-";

@@ -15,9 +15,10 @@ use super::files::{STANDARD, path, run_blocking};
 use super::marks::EndMark;
 use super::orders::{TransferClient, unexpected};
 use super::output::Output;
-use crate::place::ShellTarget;
-use crate::syntax::quoted;
-use crate::{render, usage};
+use crate::args::usage;
+use crate::language::render;
+use crate::language::syntax::quoted;
+use crate::shell::target::ShellTarget;
 
 /// A temporary file beside the target. It is removed on drop.
 struct PendingFile {

@@ -1,6 +1,8 @@
 //! Command-line flags and environment variables, and the node configuration built from them. Doc
 //! comments on the clap types are the text of `--help`.
 
+pub(crate) mod usage;
+
 use std::ffi::{OsStr, OsString};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,11 +15,11 @@ use statekeeper::config::Millis;
 use statekeeper::config::{Config, OnPossibleLoss, Timings, WAITING_BYTES_MIN};
 use statekeeper::{Node, NodeBuilder};
 
+use crate::args::usage::{USAGES, after_help, short_program, usage};
 use crate::erlang;
-use crate::itself;
-use crate::pasted::{self, is_blank};
-use crate::usage::{USAGES, after_help, short_program, usage};
-use crate::values::{Delay, address, bytes, milliseconds, number};
+use crate::language::pasted::{self, is_blank};
+use crate::option_values::{Delay, address, bytes, milliseconds, number};
+use crate::process::executable;
 use crate::web::options::Options;
 
 /// The only argument of a guardian process. Nodes spawn their guardians themselves.
@@ -602,7 +604,7 @@ impl Args {
     /// The command that runs this same executable as the node's guardian.
     fn guardian(&self) -> Option<Vec<OsString>> {
         // A guardian of another release might not understand its node.
-        (!self.no_guardian).then(|| vec![itself::running().into(), GUARDIAN.into()])
+        (!self.no_guardian).then(|| vec![executable::running().into(), GUARDIAN.into()])
     }
 
     fn timings(&self) -> Timings {
@@ -646,7 +648,7 @@ pub(crate) fn definition() -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::usage::error_text;
+    use crate::args::usage::error_text;
 
     fn parse(line: &str) -> Result<Args, clap::Error> {
         let words = std::iter::once("start.sh").chain(line.split_whitespace());

@@ -6,7 +6,7 @@ use std::thread;
 
 use tokio::sync::mpsc;
 
-use crate::pasted::is_blank;
+use crate::language::pasted::is_blank;
 
 /// The line length limit, in bytes: longer than any sensible command, and short enough to buffer.
 const LINE_MAX: u64 = 1 << 20;

@@ -1,7 +1,7 @@
 //! Tab completion for the shell. The functions are pure.
 
-use crate::command::{AFTER, ALLOW_INCOMPLETE, ID, REPLACE};
-use crate::verb::Verb;
+use crate::language::command::{AFTER, ALLOW_INCOMPLETE, ID, REPLACE};
+use crate::language::verb::Verb;
 
 /// How many candidates are offered at most.
 const OFFERED_MAX: usize = 500;
@@ -148,7 +148,7 @@ pub(crate) fn matching(mut candidates: Vec<String>, line: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::syntax::quoted;
+    use crate::language::syntax::quoted;
 
     fn offered(line: &str) -> (usize, Vec<String>) {
         let names = |names: &[&str]| names.iter().map(|name| quoted(name)).collect();

@@ -7,7 +7,7 @@ use statekeeper::door::Question;
 use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::place::ShellTarget;
+use crate::shell::target::ShellTarget;
 
 /// The retry timeouts of the first request and of later ones. A transfer that has begun outlasts
 /// the loss of a node.

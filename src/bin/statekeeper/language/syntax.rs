@@ -4,7 +4,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use crate::pasted::{
+use crate::language::pasted::{
     self, is_bidi_control, is_blank, is_break, is_invisible, is_typographic_dash,
     is_typographic_quote,
 };

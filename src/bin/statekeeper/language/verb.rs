@@ -4,53 +4,53 @@
 /// The names of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verb {
-    /// See [`Command::Connect`](crate::command::Command::Connect).
+    /// See [`Command::Connect`](crate::language::command::Command::Connect).
     Connect,
-    /// See [`Command::Ping`](crate::command::Command::Ping).
+    /// See [`Command::Ping`](crate::language::command::Command::Ping).
     Ping,
-    /// See [`Command::Nodes`](crate::command::Command::Nodes).
+    /// See [`Command::Nodes`](crate::language::command::Command::Nodes).
     Nodes,
-    /// See [`Command::RewardPlayer`](crate::command::Command::RewardPlayer).
+    /// See [`Command::RewardPlayer`](crate::language::command::Command::RewardPlayer).
     RewardPlayer,
-    /// See [`Command::Points`](crate::command::Command::Points).
+    /// See [`Command::Points`](crate::language::command::Command::Points).
     Points,
-    /// See [`Command::Players`](crate::command::Command::Players).
+    /// See [`Command::Players`](crate::language::command::Command::Players).
     Players,
-    /// See [`Command::LocalPlayers`](crate::command::Command::LocalPlayers).
+    /// See [`Command::LocalPlayers`](crate::language::command::Command::LocalPlayers).
     LocalPlayers,
-    /// See [`Command::Whereis`](crate::command::Command::Whereis).
+    /// See [`Command::Whereis`](crate::language::command::Command::Whereis).
     Whereis,
-    /// See [`Command::View`](crate::command::Command::View).
+    /// See [`Command::View`](crate::language::command::Command::View).
     View,
-    /// See [`Command::Counters`](crate::command::Command::Counters).
+    /// See [`Command::Counters`](crate::language::command::Command::Counters).
     Counters,
-    /// See [`Command::Alarms`](crate::command::Command::Alarms).
+    /// See [`Command::Alarms`](crate::language::command::Command::Alarms).
     Alarms,
-    /// See [`Command::Drill`](crate::command::Command::Drill).
+    /// See [`Command::Drill`](crate::language::command::Command::Drill).
     Drill,
-    /// See [`Command::Kill`](crate::command::Command::Kill).
+    /// See [`Command::Kill`](crate::language::command::Command::Kill).
     Kill,
-    /// See [`Command::DeletePlayer`](crate::command::Command::DeletePlayer).
+    /// See [`Command::DeletePlayer`](crate::language::command::Command::DeletePlayer).
     DeletePlayer,
-    /// See [`Command::Export`](crate::command::Command::Export).
+    /// See [`Command::Export`](crate::language::command::Command::Export).
     Export,
-    /// See [`Command::Import`](crate::command::Command::Import).
+    /// See [`Command::Import`](crate::language::command::Command::Import).
     Import,
-    /// See [`Command::Forget`](crate::command::Command::Forget).
+    /// See [`Command::Forget`](crate::language::command::Command::Forget).
     Forget,
-    /// See [`Command::AcceptLoss`](crate::command::Command::AcceptLoss).
+    /// See [`Command::AcceptLoss`](crate::language::command::Command::AcceptLoss).
     AcceptLoss,
-    /// See [`Command::WaitSafe`](crate::command::Command::WaitSafe).
+    /// See [`Command::WaitSafe`](crate::language::command::Command::WaitSafe).
     WaitSafe,
-    /// See [`Command::Rebalance`](crate::command::Command::Rebalance).
+    /// See [`Command::Rebalance`](crate::language::command::Command::Rebalance).
     Rebalance,
-    /// See [`Command::StopAll`](crate::command::Command::StopAll).
+    /// See [`Command::StopAll`](crate::language::command::Command::StopAll).
     StopAll,
-    /// See [`Command::Leave`](crate::command::Command::Leave).
+    /// See [`Command::Leave`](crate::language::command::Command::Leave).
     Leave,
-    /// See [`Command::Help`](crate::command::Command::Help).
+    /// See [`Command::Help`](crate::language::command::Command::Help).
     Help,
-    /// See [`Command::Quit`](crate::command::Command::Quit).
+    /// See [`Command::Quit`](crate::language::command::Command::Quit).
     Quit,
 }
 

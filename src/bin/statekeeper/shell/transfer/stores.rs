@@ -10,8 +10,8 @@ use statekeeper::transfer::stores::{Merge, StoppedStore};
 
 use super::files::warn;
 use super::output::Output;
-use crate::command::ALLOW_INCOMPLETE;
-use crate::render;
+use crate::language::command::ALLOW_INCOMPLETE;
+use crate::language::render;
 
 /// Runs the offline export. An error is a text for the user.
 pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
