@@ -502,7 +502,7 @@ impl Agreement {
 
 #[cfg(test)]
 mod tests {
-    //! Step-by-step tests of Paxos. `tests/model_views.rs` explores all message orders.
+    //! Step-by-step tests of Paxos. `tests/protocol/model/views.rs` explores all message orders.
 
     use super::super::types::{ClusterId, Member};
     use super::*;

@@ -1,0 +1,12 @@
+//! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of states.
+
+mod data;
+mod drain;
+mod durability;
+mod ids;
+mod lease;
+pub mod loose;
+mod outage;
+mod shard;
+mod views;
+mod whole;

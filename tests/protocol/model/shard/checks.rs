@@ -1,0 +1,193 @@
+//! The safety properties, the liveness properties (which hold after a quiet period), and the cases
+//! that must occur.
+
+use stateright::{Model, Property};
+
+use super::node::{Node, Waiter};
+use super::server::{Call, FIRED, ROUND};
+use super::world::{Action, Cfg, World};
+use crate::model::data::harness::net::{KEY, Set, bit, has, index};
+
+/// How many ticks a quiet cluster gets to finish its remaining work.
+const QUIET_TICKS: usize = 8;
+
+pub const UNBROKEN: &str = "a shard finds no invariant broken, and answers each waiter once";
+pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
+pub const HEARD_KEPT: &str = "no actor hears of a change that is lost";
+pub const LEASED: &str = "only a node with a lease sends to another actor";
+pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
+pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
+pub const ONCE: &str = "no call and no timer changes the state twice";
+pub const FIRES: &str = "after quiet time, a timer in the state has fired";
+pub const NOTIFIED: &str = "after quiet time, a watcher knows the last change";
+pub const ANSWERED: &str = "after quiet time, no client and no handler waits";
+
+pub const CAST_OUTLIVES: &str = "a cast has left, and the node of its actor is gone";
+pub const CAST_DROPPED: &str = "a change survives its node, and its cast does not";
+pub const HANDLER_WAITS: &str = "a handler waits for the backup";
+pub const HANDLER_LEAVES: &str = "a handler waits at a node that leaves";
+pub const FIRES_TWICE: &str = "two calls of the timer are under way";
+pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
+pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
+pub const NOTIFIED_REMOTELY: &str = "a watcher on another node knows of all calls";
+pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
+pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
+pub const HINT_GONE: &str = "a call can find a hint to a node that is gone or leaves";
+
+impl Model for Cfg {
+    type State = World;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<World> {
+        vec![World::first(*self)]
+    }
+
+    fn actions(&self, w: &World, acts: &mut Vec<Action>) {
+        w.choices(acts);
+    }
+
+    fn next_state(&self, w: &World, action: Action) -> Option<World> {
+        let mut w = w.clone();
+        w.apply(action);
+        Some(w)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        invariants().into_iter().chain(cases()).collect()
+    }
+}
+
+pub fn invariants() -> Vec<Property<Cfg>> {
+    let always = Property::<Cfg>::always;
+    vec![
+        always(UNBROKEN, |_, w| !w.ledger.is_broken),
+        always(REPLY_KEPT, |_, w| is_kept(w, w.ledger.replied)),
+        always(HEARD_KEPT, |_, w| is_kept(w, w.ledger.heard)),
+        always(LEASED, |_, w| !w.ledger.is_unleased),
+        always(IN_ORDER, |_, w| {
+            w.ledger.casts.is_sorted_by(|a, b| a != b && a.within(*b))
+        }),
+        always(ALL_CAST, |_, w| w.epoch > 1 || !lacks_casts(w)),
+        always(ONCE, |_, w| !w.state().has_duplicate()),
+        always(FIRES, |_, w| {
+            in_time(w, |w| {
+                let [one, two] =
+                    [Call::AddAndSetTimer, Call::AddAndSetTimers].map(|call| applied(w, call));
+                [FIRED, ROUND].map(|op| usize::from(w.state().count(op))) == [one + two, two]
+            })
+        }),
+        always(NOTIFIED, |_, w| {
+            in_time(w, |w| {
+                let mut watchers = w
+                    .nodes(w.view.active())
+                    .filter_map(|(_, node)| node.watcher);
+                watchers.all(|watcher| watcher.knows == w.state())
+            })
+        }),
+        always(ANSWERED, |_, w| {
+            in_time(w, |w| {
+                !w.waits(Waiter::Client, w.view.active())
+                    && !w.waits(Waiter::Handler, w.view.members)
+            })
+        }),
+    ]
+}
+
+fn cases() -> Vec<Property<Cfg>> {
+    let sometimes = Property::<Cfg>::sometimes;
+    vec![
+        sometimes(CAST_OUTLIVES, |cfg, w| {
+            !w.ledger.casts.is_empty() && owners(w) == 0 && w.left.passivations == cfg.passivations
+        }),
+        sometimes(CAST_DROPPED, |_, w| lacks_casts(w)),
+        sometimes(HANDLER_WAITS, |_, w| {
+            w.waits(Waiter::Handler, w.view.members)
+        }),
+        sometimes(HANDLER_LEAVES, |_, w| {
+            w.waits(Waiter::Handler, w.view.leaving)
+        }),
+        sometimes(FIRES_TWICE, |_, w| {
+            let waiters = w
+                .nodes(Set::MAX)
+                .flat_map(|(_, node)| node.waiters.values());
+            waiters.filter(|waiter| **waiter == Waiter::Timer).count() > 1
+        }),
+        sometimes(FIRES_WHEN_PASSIVATED, |cfg, w| {
+            w.left.passivations < cfg.passivations
+                && w.waits(Waiter::Timer, w.view.members)
+                && w.state().count(FIRED) == 0
+        }),
+        sometimes(FIRES_ON_PROBATION, |_, w| {
+            any_active(w, |node| {
+                node.waiters.is_empty() && node.shard.engine().has_requests_on_probation()
+            })
+        }),
+        sometimes(NOTIFIED_REMOTELY, |cfg, w| {
+            let all = bit(cfg.calls.len() as u8) - 1;
+            any_active(w, |node| {
+                node.server.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))
+            })
+        }),
+        sometimes(HINT_RIGHT, |_, w| has_hint_to(w, owners(w))),
+        sometimes(HINT_WRONG, |_, w| {
+            has_hint_to(w, w.view.active() & !owners(w))
+        }),
+        sometimes(HINT_GONE, |_, w| has_hint_to(w, !w.view.active())),
+    ]
+}
+
+/// Bounded liveness: if the world is quiet, a few ticks must reach the goal. From any other state,
+/// the search reaches quiet ones.
+fn in_time(w: &World, goal: impl Fn(&World) -> bool) -> bool {
+    if !w.is_quiet() || goal(w) {
+        return true;
+    }
+    let mut w = w.clone();
+    (0..QUIET_TICKS).any(|_| {
+        w.pass_time();
+        goal(&w) && !w.ledger.is_broken
+    })
+}
+
+fn is_kept(w: &World, changes: Set) -> bool {
+    changes == 0 || w.state().contains(changes)
+}
+
+/// How many calls of this sort have changed the state.
+fn applied(w: &World, call: Call) -> usize {
+    let calls = (0..).zip(w.left.calls);
+    calls
+        .filter(|(op, it)| **it == call && w.state().count(*op) > 0)
+        .count()
+}
+
+/// Whether the world is quiet, and the state has a change whose cast was not sent.
+fn lacks_casts(w: &World) -> bool {
+    w.is_quiet() && w.ledger.casts.len() < applied(w, Call::AddAndCast)
+}
+
+/// The members that own the actor.
+fn owners(w: &World) -> Set {
+    let members = w.nodes(w.view.members);
+    members
+        .filter_map(|(n, node)| node.shard.engine().owns(&KEY).map(|_| bit(n)))
+        .sum()
+}
+
+fn any_active(w: &World, is_it: impl Fn(&Node) -> bool) -> bool {
+    w.nodes(w.view.active()).any(|(_, node)| is_it(node))
+}
+
+/// Whether the next call can begin at a node that needs a hint, and has one that names one of these
+/// nodes.
+fn has_hint_to(w: &World, nodes: Set) -> bool {
+    let has_hint = |node: &Node| {
+        let needs_one = node.server.is_none() && !node.shard.engine().has_authority(&KEY);
+        needs_one
+            && node
+                .shard
+                .hint(&KEY)
+                .is_some_and(|to| has(nodes, index(to)))
+    };
+    usize::from(w.called) < w.left.calls.len() && w.is_quiet() && any_active(w, has_hint)
+}

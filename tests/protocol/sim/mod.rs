@@ -1,0 +1,55 @@
+//! Deterministic simulation of whole clusters, in one process and in virtual time. The real
+//! `Members` and `Shard` state machines run with a driver, a network, clients and fault injection,
+//! which derive everything from one seed.
+//!
+//! ```text
+//!   faults ──crash, partition, pause, leave──▶ ┌────────── process ───────────┐
+//!   clients ──requests───────────────────────▶ │ Members ⇄ 4 × Shard ⇄ actors │ ⇄ network ⇄ peers
+//!   invariants ◀──answers, views────────────── └──────────────────────────────┘
+//! ```
+//!
+//! A run has a safety phase, in which faults are injected, and a healing phase, after which every
+//! key must be served from every node.
+//!
+//! - [`runner`] executes many runs, and [`run`] one, according to its [`plan`].
+//! - [`cluster`] is the event loop, and [`process`] the state of one node. [`membership`],
+//!   [`shards`] and [`servers`] are the node's driver, [`server`] the handlers, and [`network`] and
+//!   [`links`] the connections.
+//! - [`clients`] and [`watchers`] are the workload, and [`calls`] its messages. [`faults`] is the
+//!   adversary, and [`operators`] the humans.
+//! - [`invariants`] has what must hold, always or in quiescent periods ([`quiescence`]). [`trace`]
+//!   reports what happened.
+//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and [`disk_clients`] has
+//!   their clients.
+//! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no room for
+//!   the copies of a lost one.
+
+#![allow(unreachable_pub, reason = "modules of one test")]
+
+pub mod calls;
+pub mod clients;
+pub mod cluster;
+pub mod disk_clients;
+pub mod disks;
+pub mod exports;
+pub mod faults;
+pub mod invariants;
+pub mod links;
+pub mod membership;
+pub mod memory;
+pub mod moves;
+pub mod network;
+pub mod operators;
+pub mod outages;
+pub mod plan;
+pub mod power;
+pub mod process;
+pub mod quiescence;
+pub mod run;
+pub mod runner;
+mod scenarios;
+pub mod server;
+pub mod servers;
+pub mod shards;
+pub mod trace;
+pub mod watchers;
