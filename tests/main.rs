@@ -9,34 +9,14 @@
 //! executables: `rules` has the tests that must be deterministic, `budget` has a counting
 //! allocator, and `interleavings` has loom's locks.
 
+mod api;
+mod endpoints;
+mod examples;
 mod support;
+mod system;
 
 // The library, as applications use it.
-mod between_servers;
-mod chat;
-mod circles;
-mod cluster;
-mod deploy;
-mod disks;
-mod erlang;
-mod hall;
-mod handlers;
-mod http;
-mod large;
-mod life;
-mod memory;
-mod overload;
-mod placement;
-mod recipes;
-mod servers;
-mod shop;
-mod simulated;
-mod upgrade;
 
 // The binary.
-mod chaos;
-mod processes;
-mod releases;
-mod virtual_machines;
 
-mod house;
+mod architecture;

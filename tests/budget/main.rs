@@ -18,7 +18,7 @@
 #[path = "../support/depth.rs"]
 mod depth;
 mod node;
-mod parts;
+mod shards;
 #[path = "../support/skipped.rs"]
 mod skipped;
 #[path = "../../benches/support/mod.rs"]
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
 async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["node", name] => node::run(name).await,
-        ["parts", rewards] => parts::run(rewards.parse()?),
+        ["parts", rewards] => shards::run(rewards.parse()?),
         _ => Err(format!("no such role: {role}").into()),
     }
 }

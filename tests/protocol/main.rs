@@ -6,7 +6,7 @@
 #[path = "../support"]
 mod support {
     pub(crate) mod depth;
-    pub(crate) mod dice;
+    pub(crate) mod rng;
 }
 
 mod hostile;

@@ -9,16 +9,16 @@
 
 pub(crate) mod cluster;
 pub(crate) mod depth;
-pub(crate) mod dice;
 pub(crate) mod erlang;
 pub(crate) mod http;
 pub(crate) mod load;
 pub(crate) mod memory;
 pub(crate) mod namespaces;
 pub(crate) mod node;
-pub(crate) mod own;
 #[allow(dead_code, reason = "the benches use more of it")]
 pub(crate) mod process;
+pub(crate) mod reexec;
+pub(crate) mod rng;
 pub(crate) mod sandbox;
 pub(crate) mod skipped;
 

@@ -131,7 +131,7 @@ fn a_truncation_after_the_next_file_has_begun_is_damage() {
 #[test]
 fn a_damaged_frame_without_checks_costs_only_itself() {
     let data = Data::new();
-    let recorded = "tests/folders/1/solo/solo.disk/records";
+    let recorded = "tests/stores/1/solo/solo.disk/records";
     let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join(recorded);
     fs::create_dir_all(data.dir()).expect("a directory");
     for (path, bytes) in tree(&recorded) {

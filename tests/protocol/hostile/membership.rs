@@ -12,7 +12,7 @@ use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId, Sto
 use statekeeper::protocol::view::{Restored, View};
 
 use super::mutate::{broken, number};
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// No valid step has more effects than this, and a hostile one must not either.
 const EFFECTS_MAX: usize = 5_000;

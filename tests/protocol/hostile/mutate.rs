@@ -11,7 +11,7 @@ use statekeeper::protocol::engine::{
 };
 use statekeeper::protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// Boundary values, at which something could overflow or be out of range.
 pub(crate) const EXTREMES: [u64; 9] = [

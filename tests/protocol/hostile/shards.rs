@@ -16,7 +16,7 @@ use statekeeper::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, Nod
 use statekeeper::protocol::view::View;
 
 use super::mutate;
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// Limits small enough to be reached all the time.
 const PENDING_MAX: usize = 64;

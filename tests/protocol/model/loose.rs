@@ -12,7 +12,7 @@ use statekeeper::protocol::shard::{
 use statekeeper::protocol::types::{ClusterId, Epoch, NodeId};
 
 /// Takes all frames for which the links have room. Returns their messages, each with its receiver.
-pub fn take_out(shard: &mut Shard, links: &mut impl FrameLinks) -> Vec<(NodeId, Msg)> {
+pub(crate) fn take_out(shard: &mut Shard, links: &mut impl FrameLinks) -> Vec<(NodeId, Msg)> {
     let (mut all, mut frame) = (Vec::new(), Vec::<Msg>::new());
     while let Some((to, _)) = shard.next_frame(links, &mut frame) {
         all.extend(frame.drain(..).map(|msg| (to.clone(), msg)));
@@ -22,7 +22,7 @@ pub fn take_out(shard: &mut Shard, links: &mut impl FrameLinks) -> Vec<(NodeId, 
 }
 
 /// Delivers one message to the shard.
-pub fn take_in(
+pub(crate) fn take_in(
     shard: &mut Shard,
     lease: Leased,
     from: &NodeId,

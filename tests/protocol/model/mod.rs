@@ -5,7 +5,7 @@ mod drain;
 mod durability;
 mod ids;
 mod lease;
-pub mod loose;
+pub(crate) mod loose;
 mod outage;
 mod shard;
 mod views;

@@ -16,7 +16,7 @@ use super::invariants::Invariants;
 use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
 use super::process::Process;
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// The wall-clock time of all nodes when a run begins, as Unix time in milliseconds.
 const BEGIN_MS: u64 = 1_700_000_000_000;

@@ -13,7 +13,7 @@ use statekeeper::protocol::membership;
 use statekeeper::protocol::shard::{FRAME_BYTES, FrameHead, FrameMessage, FrameWriter};
 use statekeeper::protocol::types::{ClusterId, Key, NodeId};
 
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// The address of a process.
 pub type Place = usize;

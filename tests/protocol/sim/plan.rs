@@ -6,7 +6,7 @@ use statekeeper::protocol::membership::OnPossibleLoss;
 use statekeeper::protocol::types::Millis;
 
 use super::network::{Conditions, Place};
-use crate::support::dice::Rng;
+use crate::support::rng::Rng;
 
 /// The range of clock rates (drift), in thousandths. The lease tolerates any two rates that differ
 /// by less than a quarter of the slower one, since a promise is a quarter longer than a lease.

@@ -1,0 +1,311 @@
+//! Durability, as a user of the library sees it: what survives a power loss, and a full shutdown.
+
+mod durable;
+mod outages;
+mod recorded;
+mod sizes;
+mod solo;
+mod stops;
+mod types;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant, SystemTime};
+
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::testing::Cluster;
+use statekeeper::{
+    Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, Server, Version,
+};
+use tokio::time::sleep;
+
+use crate::support::{WAIT_TIMEOUT, until};
+
+type Res<T = ()> = Result<T, BoxError>;
+
+/// How many actors a test needs so that each node owns some, and is a keeper of others.
+const SERVERS: u64 = 30;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Add(u64, ReplyTo<u64>),
+    /// Adds one, and answers with the version of the new state.
+    Change(ReplyTo<Version>),
+    /// Sets a timer, which casts to the actor of that name.
+    Remind(SystemTime, String, ReplyTo<()>),
+    Fire(String),
+    End(ReplyTo<()>),
+    /// Adds one, and casts this call to the next actor, this many more times.
+    Relay(u64, ReplyTo<()>),
+}
+
+/// Defines an actor type that adds numbers, with these constants.
+macro_rules! counter {
+    ($type:ident, $name:literal $(, $constant:ident = $value:literal)?) => {
+        struct $type;
+
+        impl GenServer for $type {
+            const NAME: &'static str = $name;
+            $(const $constant: bool = $value;)?
+            type State = u64;
+            type Call = Call;
+
+            async fn init(&self, _: &Context<Self>) -> Res<u64> {
+                Ok(0)
+            }
+
+            async fn handle_call(&self, cx: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
+                if let Call::Relay(..) = call {
+                    // A whole chain takes longer than a shutdown that does not drain it.
+                    sleep(Duration::from_millis(60)).await;
+                }
+                handle(cx, call, total)
+            }
+        }
+    };
+}
+
+counter!(Counter, "counter");
+counter!(Account, "account", SURE = true);
+counter!(Cache, "cache", ON_DISK = false);
+// The same type, in a release that persists it.
+counter!(CacheOnDisk, "cache");
+
+fn handle<G: GenServer<Call = Call>>(cx: &Context<G>, call: Call, total: &mut u64) -> Res<Answer> {
+    match call {
+        Call::Add(number, to) => {
+            *total += number;
+            to.reply(total)
+        }
+        Call::Change(to) => {
+            *total += 1;
+            to.reply(&cx.version())
+        }
+        Call::Remind(time, whom, to) => {
+            cx.timer("reminder").at(time, Call::Fire(whom))?;
+            to.reply(&())
+        }
+        Call::Fire(whom) => {
+            cx.server::<G>(&whom).cast(Call::Add(1, ReplyTo::NOBODY))?;
+            Ok(Answer::NONE)
+        }
+        Call::Relay(left, to) => {
+            *total += 1;
+            if let Some(left) = left.checked_sub(1) {
+                let next = cx.server::<G>(&format!("{}+", cx.key()));
+                next.cast(Call::Relay(left, ReplyTo::NOBODY))?;
+            }
+            to.reply(&())
+        }
+        Call::End(to) => {
+            cx.delete();
+            to.reply(&())
+        }
+    }
+}
+
+/// A node with a disk and counters.
+fn with_disk(config: Config) -> NodeBuilder {
+    Node::builder(config).register(Counter).disk()
+}
+
+/// Whether this is the configuration of the node of that number.
+fn is_node(config: &Config, node: usize) -> bool {
+    config.name.starts_with(&format!("node{node}@"))
+}
+
+/// Starts three nodes. Returns their data directory, too.
+async fn three_with_data(
+    builder: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
+) -> Res<(Cluster, PathBuf)> {
+    let data = Arc::new(OnceLock::new());
+    let seen = Arc::clone(&data);
+    let builder = move |config: Config| {
+        seen.get_or_init(|| config.data.clone());
+        builder(config)
+    };
+    let cluster = Cluster::start(3, builder).await?;
+    let data = data.get().cloned().flatten().ok_or("no data directory")?;
+    Ok((cluster, data))
+}
+
+/// A handle that retries: on a busy machine, live nodes may be evicted too.
+fn server<G: GenServer>(node: &Node, key: &str) -> Server<G> {
+    node.server(key).retry_for(WAIT_TIMEOUT)
+}
+
+async fn add<G: GenServer<Call = Call>>(server: &Server<G>, number: u64) -> Result<u64, CallError> {
+    server.call(|to| Call::Add(number, to)).await
+}
+
+/// Adds `number` to each of the many actors of that type, and checks that each then has `total`.
+async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: u64) -> Res {
+    let one = async |key: u64| add(&server::<G>(node, &key.to_string()), number).await;
+    let totals = try_join_all((0..SERVERS).map(one)).await?;
+    assert_eq!(totals, [total; SERVERS as usize], "{}", G::NAME);
+    Ok(())
+}
+
+/// Waits until all changes so far are durable. One durable call achieves that, because each
+/// checkpoint writes all dirty records.
+async fn flush(node: &Node) -> Res {
+    add(&server::<Counter>(node, "flush").sure(), 1).await?;
+    Ok(())
+}
+
+async fn power_cycle(cluster: &Cluster) -> Res {
+    cluster.power_off().await;
+    cluster.power_on().await
+}
+
+/// All files below a directory, sorted. A file that is deleted meanwhile may be missing.
+pub(crate) fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        match entry.path() {
+            dir if dir.is_dir() => files.extend(files_in(&dir)),
+            file => files.push(file),
+        }
+    }
+    files.sort();
+    files
+}
+
+/// The log files below a directory, oldest first.
+fn records_in(dir: &Path) -> Vec<PathBuf> {
+    let mut files = files_in(dir);
+    files.retain(|file| file.extension().is_some_and(|it| it == "records"));
+    files
+}
+
+#[tokio::test]
+async fn a_change_that_is_older_than_the_disk_lag_survives_a_power_loss() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    for total in 1..=3 {
+        let node = cluster.node(total as usize - 1);
+        add_to_all::<Counter>(&node, 1, total).await?;
+        let changed = Instant::now();
+        until("the disks have caught up", async || {
+            let (age, disks) = (changed.elapsed(), node.disks());
+            let mut behind = disks.iter().map(|disk| disk.behind);
+            disks.len() == 3 && behind.all(|behind| behind.is_some_and(|it| it < age))
+        })
+        .await;
+        power_cycle(&cluster).await?;
+    }
+    add_to_all::<Counter>(&cluster.node(0), 0, 3).await
+}
+
+#[tokio::test]
+async fn a_cluster_from_its_disks_is_the_same_one_and_has_its_backups() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let id = cluster.node(0).view().cluster;
+    add_to_all::<Counter>(&cluster.node(0), 7, 7).await?;
+    flush(&cluster.node(0)).await?;
+    power_cycle(&cluster).await?;
+    let view = cluster.node(0).view();
+    assert_eq!((view.cluster, view.possible_loss), (id, Vec::new()));
+    cluster.kill(0).await;
+    add_to_all::<Counter>(&cluster.node(1), 1, 8).await
+}
+
+#[tokio::test]
+async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    // On a busy machine the timer may fire before the power is off. Then the next attempt gets more
+    // time.
+    for seconds in [1, 4, 16, 64] {
+        let (node, target) = (cluster.node(0), format!("bell{seconds}"));
+        let due = SystemTime::now() + Duration::from_secs(seconds);
+        let clock = server::<Counter>(&node, "clock");
+        let remind = |to| Call::Remind(due, target.clone(), to);
+        clock.sure().call(remind).await?;
+        cluster.power_off().await;
+        let was_in_time = SystemTime::now() < due;
+        until("the timer is due", async || SystemTime::now() > due).await;
+        cluster.power_on().await?;
+
+        // Nobody calls the actor that has the timer.
+        let target = server::<Counter>(&cluster.node(1), &target);
+        until("the timer fires", async || add(&target, 0).await != Ok(0)).await;
+        if was_in_time {
+            let clock = server::<Counter>(&cluster.node(1), "clock");
+            assert!(clock.timers().await?.is_empty());
+            assert_eq!(add(&target, 0).await?, 1);
+            return Ok(());
+        }
+    }
+    Err("each timer was due before the power was off".into())
+}
+
+#[tokio::test]
+async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let order = |node, id: u64| server::<Counter>(&cluster.node(node), "shop").with_id(id);
+    assert_eq!(add(&order(0, 1), 5).await?, 5);
+    assert_eq!(add(&order(0, 2).sure(), 5).await?, 10);
+    power_cycle(&cluster).await?;
+    assert_eq!(add(&order(1, 1), 5).await?, 5, "the first answer");
+    assert_eq!(add(&order(2, 3), 1).await?, 11);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_disk() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let node = cluster.node(0);
+    add_to_all::<Counter>(&node, 1, 1).await?;
+    flush(&node).await?;
+    cluster.kill(2).await;
+    cluster.ready().await?;
+    for key in 0..SERVERS {
+        let server = server::<Counter>(&node, &key.to_string());
+        match key % 2 {
+            0 => assert!(server.delete().await?),
+            _ => server.call(Call::End).await?,
+        }
+    }
+    flush(&node).await?;
+    for _ in 0..2 {
+        power_cycle(&cluster).await?;
+        for key in 0..SERVERS {
+            let found = cluster.node(2).whereis::<Counter>(&key.to_string()).await?;
+            assert_eq!(found, None, "actor {key}");
+        }
+    }
+    add_to_all::<Counter>(&cluster.node(1), 5, 5).await
+}
+
+/// An external database may have seen a version that the power loss rolled back. It must still
+/// accept the next one.
+#[tokio::test]
+async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
+    let cluster = Cluster::start(3, with_disk).await?;
+    let mut last = Version::default();
+    for round in 0..3 {
+        let counter = server::<Counter>(&cluster.node(round), "counter");
+        for counter in [counter.clone().sure(), counter.clone(), counter] {
+            let version = counter.call(Call::Change).await?;
+            assert!(version > last, "{version:?} after {last:?}");
+            last = version;
+        }
+        power_cycle(&cluster).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn nodes_without_a_disk_write_no_store_and_begin_empty() -> Res {
+    let (cluster, data) = three_with_data(|config| Node::builder(config).register(Counter)).await?;
+    add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
+    assert_eq!(cluster.node(0).disks(), []);
+    power_cycle(&cluster).await?;
+    add_to_all::<Counter>(&cluster.node(0), 0, 0).await?;
+    for entry in std::fs::read_dir(data)? {
+        let path = entry?.path();
+        assert!(!path.is_dir(), "{}", path.display());
+    }
+    Ok(())
+}

@@ -1,0 +1,289 @@
+//! The on-disk format is backward compatible: the stores in `tests/stores` open in every later
+//! release.
+//!
+//! ```text
+//!   tests/stores/1/cluster/node0.disk …     format 1: the stores of a cluster of three
+//!   tests/stores/1/solo/solo.disk           and that of a solo node
+//!   tests/stores/1-checksums                the same format, with a checksum for each entry
+//! ```
+//! **These files never change**, and neither do [`Player`] and what [`check`] expects of them. If
+//! this test fails, the product is wrong. Each set has a deleted actor, timers, several files, and
+//! one torn tail. The cluster also has records that were removed because they moved to another
+//! node.
+//!
+//! The release that raises the format records a further set beside the others, and commits it:
+//!
+//! ```text
+//!   cargo test --test all disks::recorded::record -- --ignored
+//! ```
+
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::testing::Cluster;
+use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server};
+use tempfile::tempdir;
+
+use super::{Res, files_in, records_in, server, solo, three_with_data, until};
+use crate::support::WAIT_TIMEOUT;
+
+const PLAYERS: u64 = 12;
+
+/// The player that was deleted.
+const DELETED: u64 = 5;
+
+/// The due time of the timer that never fires, since 1970. This is in the year 2286.
+const FAR: Duration = Duration::from_secs(10_000_000_000);
+
+/// The actor type of all recorded stores.
+struct Player;
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+struct State {
+    points: u64,
+    items: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Give(u64, String, ReplyTo<()>),
+    /// Sets a timer, which gives one point and an item of the timer's name.
+    GiveAt(SystemTime, String, ReplyTo<()>),
+    Show(ReplyTo<State>),
+}
+
+impl GenServer for Player {
+    const NAME: &'static str = "player";
+    type State = State;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Res<State> {
+        Ok(State::default())
+    }
+
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, state: &mut State) -> Res<Answer> {
+        match call {
+            Call::Give(points, item, to) => {
+                state.points += points;
+                state.items.push(item);
+                to.reply(&())
+            }
+            Call::GiveAt(time, item, to) => {
+                let give = Call::Give(1, item.clone(), ReplyTo::NOBODY);
+                cx.timer(item).at(time, give)?;
+                to.reply(&())
+            }
+            Call::Show(to) => to.reply(state),
+        }
+    }
+}
+
+fn builder(config: Config) -> NodeBuilder {
+    Node::builder(config).register(Player).disk()
+}
+
+async fn start_solo(data: &Path) -> Res<Node> {
+    let config = solo::config("solo@127.0.0.1", data);
+    Ok(builder(config).solo().start().await?)
+}
+
+fn player(node: &Node, number: u64) -> Server<Player> {
+    server(node, &format!("player{number}"))
+}
+
+fn fixtures_dir() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores")
+}
+
+/// The recorded sets of that kind, one for each format.
+fn recorded(kind: &str) -> Res<Vec<PathBuf>> {
+    let formats = fs::read_dir(fixtures_dir())?.flatten();
+    let sets: Vec<PathBuf> = formats.map(|format| format.path().join(kind)).collect();
+    assert!(!sets.is_empty());
+    Ok(sets)
+}
+
+/// Copies all stores in `from`, without their lock files.
+fn copy(from: &Path, to: &Path) -> Res {
+    for file in files_in(from) {
+        let name = file.strip_prefix(from)?;
+        if name.iter().count() > 1 && !name.ends_with("lock") {
+            let copy = to.join(name);
+            let dir = copy.parent().ok_or("no directory")?;
+            DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+            fs::copy(&file, copy)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies the stores in `from` into the data directory of a cluster, before its first node starts.
+pub(super) fn bring(from: &Path, config: &Config) {
+    let data = config.data.as_deref().expect("a data directory");
+    if !data.exists() {
+        copy(from, data).expect("the stores are copied");
+    }
+}
+
+/// The format number of the stores in a data directory.
+fn format_of(data: &Path) -> Res<String> {
+    let bytes = fs::read(records_in(data).pop().ok_or("no records")?)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let title = text.lines().next().unwrap_or_default();
+    let format = title.strip_prefix("statekeeper records, format ");
+    Ok(format.ok_or("no title")?.to_owned())
+}
+
+/// Checks each actor of a recorded set.
+async fn check(node: &Node) -> Res {
+    let state = |points, items: &[&str]| State {
+        points,
+        items: items.iter().map(ToString::to_string).collect(),
+    };
+    for number in (0..PLAYERS).filter(|number| *number != DELETED) {
+        let expected = match number % 2 {
+            0 => state(number + 100, &["sword", "shield"]),
+            _ => state(number, &["sword"]),
+        };
+        assert_eq!(player(node, number).call(Call::Show).await?, expected);
+    }
+    let deleted = node.whereis::<Player>(&format!("player{DELETED}")).await?;
+    assert_eq!(deleted, None);
+
+    let sleeper = server::<Player>(node, "sleeper");
+    until("the timer fires", async || {
+        sleeper.call(Call::Show).await == Ok(state(1, &["soon"]))
+    })
+    .await;
+    let timers = sleeper.timers().await?.into_iter();
+    let timers: Vec<_> = timers.map(|timer| (timer.name, timer.due)).collect();
+    assert_eq!(timers, [("far".to_owned(), UNIX_EPOCH + FAR)]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_recorded_stores_of_a_cluster_open_in_each_format() -> Res {
+    for set in recorded("cluster")? {
+        let cluster = Cluster::start(3, move |config| {
+            bring(&set, &config);
+            builder(config)
+        });
+        let cluster = cluster.await?;
+        assert_eq!(cluster.node(0).view().possible_loss, []);
+        check(&cluster.node(0)).await?;
+        // Now the stores have files of this release beside the old ones.
+        stop_all(&cluster).await?;
+        cluster.power_on().await?;
+        check(&cluster.node(1)).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_recorded_store_of_a_solo_node_opens_in_each_format() -> Res {
+    for set in recorded("solo")? {
+        let data = tempdir()?;
+        copy(&set, data.path())?;
+        for _ in 0..2 {
+            let node = start_solo(data.path()).await?;
+            check(&node).await?;
+            node.leave().await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_format_of_this_release_is_recorded() -> Res {
+    let data = tempdir()?;
+    let node = start_solo(data.path()).await?;
+    player(&node, 0).sure().call(Call::Show).await?;
+    node.leave().await?;
+    let format = format_of(data.path())?;
+    let is_there = fixtures_dir().join(&format).exists();
+    assert!(
+        is_there,
+        "record format {format}: see the head of this file"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "writes into tests/stores"]
+async fn record() -> Res {
+    let alone = tempdir()?;
+    let node = start_solo(alone.path()).await?;
+    first_run(&node).await?;
+    node.leave().await?;
+    let node = start_solo(alone.path()).await?;
+    let due = second_run(&node).await?;
+    node.leave().await?;
+    assert!(SystemTime::now() < due, "the timer has fired; record again");
+    tear(&alone.path().join("solo.disk"))?;
+
+    let (cluster, data) = three_with_data(builder).await?;
+    first_run(&cluster.node(0)).await?;
+    // The others make more copies while this node is away, and remove them when it is back.
+    cluster.node(2).leave().await?;
+    cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
+    cluster.restart(2).await?;
+    cluster.node(2).wait_safe(WAIT_TIMEOUT).await?;
+    for _ in 0..10 {
+        player(&cluster.node(0), 0).sure().call(Call::Show).await?;
+    }
+    stop_all(&cluster).await?;
+    cluster.power_on().await?;
+    let due = second_run(&cluster.node(0)).await?;
+    stop_all(&cluster).await?;
+    assert!(SystemTime::now() < due, "the timer has fired; record again");
+    tear(&data.join("node0.disk"))?;
+
+    let set = fixtures_dir().join(format_of(&data)?);
+    assert!(!set.exists(), "a recorded format never changes");
+    copy(alone.path(), &set.join("solo"))?;
+    copy(&data, &set.join("cluster"))
+}
+
+async fn first_run(node: &Node) -> Res {
+    for number in 0..PLAYERS {
+        let give = |to| Call::Give(number, "sword".to_owned(), to);
+        player(node, number).sure().call(give).await?;
+    }
+    Ok(())
+}
+
+/// Returns the due time of the timer that must fire in the test.
+async fn second_run(node: &Node) -> Res<SystemTime> {
+    for number in (0..PLAYERS).step_by(2) {
+        let give = |to| Call::Give(100, "shield".to_owned(), to);
+        player(node, number).call(give).await?;
+    }
+    assert!(player(node, DELETED).delete().await?);
+    let soon = SystemTime::now() + Duration::from_secs(10);
+    for (time, item) in [(soon, "soon"), (UNIX_EPOCH + FAR, "far")] {
+        let give = |to| Call::GiveAt(time, item.to_owned(), to);
+        server::<Player>(node, "sleeper").call(give).await?;
+    }
+    Ok(soon)
+}
+
+async fn stop_all(cluster: &Cluster) -> Res {
+    cluster.node(0).stop_all().await?;
+    for node in 0..3 {
+        cluster.node(node).stopped().await;
+    }
+    Ok(())
+}
+
+/// Truncates the last frame, which is empty and marks the clean close.
+fn tear(store_dir: &Path) -> Res {
+    // This file declares the frame durable, which would turn the truncation into damage.
+    fs::remove_file(store_dir.join("records/newest"))?;
+    let last = records_in(store_dir).pop().ok_or("no records")?;
+    let file = OpenOptions::new().write(true).open(last)?;
+    Ok(file.set_len(file.metadata()?.len() - 10)?)
+}

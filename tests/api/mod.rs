@@ -1,0 +1,16 @@
+//! The library, as applications use it.
+
+mod actors;
+mod between_actors;
+mod cluster;
+mod deadlocks;
+pub(crate) mod disks;
+mod hall;
+mod handlers;
+mod large;
+mod lifecycle;
+mod memory;
+mod overload;
+mod placement;
+mod simulated;
+mod upgrade;

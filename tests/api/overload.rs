@@ -1,0 +1,409 @@
+//! Backpressure: a node gets far more requests than it has room for, while another node is frozen.
+//! It must refuse before its memory exceeds the limit, lose nothing that it acknowledged, and
+//! recover fully after the flood.
+//!
+//! The test re-executes itself as three real processes, each a node that takes commands. Two of
+//! them are flooded by their own clients. The third, which owns half of the players and is a keeper
+//! of most others, is frozen with SIGSTOP.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, ChildStdin, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::support::depth::at_depth;
+use crate::support::process::lines;
+use crate::support::{memory, reexec};
+use futures_util::FutureExt;
+use nix::sys::signal::{self, Signal};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Millis;
+use statekeeper::config::{Config, WAITING_BYTES_MIN};
+use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
+
+/// The variable that names the node that a process is to run.
+const ROLE: &str = "STATEKEEPER_OVERLOAD_NODE";
+/// The variable with the failure detector's timeout, in milliseconds. Even a slow machine must be
+/// able to overload a node within that time.
+const SUSPICION: &str = "STATEKEEPER_OVERLOAD_SUSPICION";
+/// The prefix of answers, which sets them apart from the output of the test harness.
+const MARK: &str = "@ ";
+/// The timeout of every wait.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The size of each request. Large requests take less time for the same number of bytes.
+fn ballast() -> usize {
+    at_depth(32 * 1024, 4 * 1024, 4 * 1024)
+}
+
+/// How many requests make a small flood.
+fn few() -> usize {
+    at_depth(500, 20_000, 20_000)
+}
+
+/// Per node.
+const PLAYERS: usize = 200;
+/// The memory that clients, frames in flight and the allocator may take, in addition to the pending
+/// requests.
+const SLACK_BYTES: usize = 96 * 1024 * 1024;
+
+struct Player;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    /// Adds a point. The ballast is unused. It is a string, which is fast to serialize.
+    Reward(String, ReplyTo<u64>),
+    Points(ReplyTo<u64>),
+}
+
+impl GenServer for Player {
+    const NAME: &'static str = "player";
+    type State = u64;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+        Ok(0)
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        call: Call,
+        points: &mut u64,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            Call::Reward(_, to) => {
+                *points += 1;
+                to.reply(points)
+            }
+            Call::Points(to) => to.reply(points),
+        }
+    }
+}
+
+/// The outcomes of the requests of one node's clients.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Tally {
+    acknowledged: BTreeMap<String, u64>,
+    unknown: BTreeMap<String, u64>,
+    overloaded: u64,
+    /// Any other errors. They may occur only during a view change.
+    others: BTreeMap<String, u64>,
+}
+
+impl Tally {
+    fn record(&mut self, key: &str, result: Result<u64, CallError>) {
+        match result {
+            Ok(_) => *self.acknowledged.entry(key.to_owned()).or_default() += 1,
+            Err(CallError::Unknown { .. } | CallError::Lost) => {
+                *self.unknown.entry(key.to_owned()).or_default() += 1;
+            }
+            Err(refused @ CallError::Overloaded) => {
+                assert!(refused.to_string().starts_with("overloaded, try again"));
+                self.overloaded += 1;
+            }
+            Err(other) => *self.others.entry(other.to_string()).or_default() += 1,
+        }
+    }
+
+    fn count(&self) -> usize {
+        let sum = |counts: &BTreeMap<String, u64>| counts.values().sum::<u64>();
+        let all = sum(&self.acknowledged) + sum(&self.unknown) + sum(&self.others);
+        usize::try_from(all + self.overloaded).expect("a count")
+    }
+}
+
+/// Not a test: runs a node, if this process was started as one.
+#[test]
+#[ignore = "started by the other tests of this file"]
+fn node() {
+    let Ok(name) = std::env::var(ROLE) else {
+        return;
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(serve(&name));
+}
+
+async fn serve(name: &str) {
+    let mut config = Config::new(name);
+    config.waiting_bytes_max = WAITING_BYTES_MIN;
+    config.call_timeout = Duration::from_secs(60);
+    let suspicion = std::env::var(SUSPICION).expect("milliseconds");
+    config.timings.suspicion = Millis(suspicion.parse().expect("milliseconds"));
+    let node = Node::builder(config)
+        .register(Player)
+        .start()
+        .await
+        .expect("a node");
+    println!("{MARK}up");
+    let mut commands = lines();
+    while let Some(line) = commands.recv().await {
+        let words: Vec<&str> = line.split(' ').collect();
+        let answer = match words[..] {
+            ["connect", peer] => format!("{:?}", node.connect(peer).await.is_ok()),
+            ["own", prefix] => {
+                for key in keys(prefix) {
+                    let player = node.server::<Player>(&key);
+                    player.call(Call::Points).await.expect("an answer");
+                }
+                "owned".to_owned()
+            }
+            ["points", prefix] => {
+                let mut points = BTreeMap::new();
+                for key in keys(prefix) {
+                    let total = node.server::<Player>(&key).call(Call::Points).await;
+                    points.insert(key, total.expect("an answer"));
+                }
+                hex(&points)
+            }
+            ["serving"] => {
+                let view = node.view();
+                (view.status == Status::Serving && view.members.len() == 3).to_string()
+            }
+            ["waiting"] => node.waiting_bytes().to_string(),
+            ["flood", count] => hex(&flood(&node, count.parse().expect("a count")).await),
+            _ => panic!("no such command: {line}"),
+        };
+        println!("{MARK}{answer}");
+    }
+}
+
+/// Serializes a value to hex, so that it fits into a line.
+fn hex<T: Serialize>(value: &T) -> String {
+    let bytes = postcard::to_stdvec(value).expect("an encoding");
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn from_hex<T: for<'a> Deserialize<'a>>(text: &str) -> T {
+    let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("a byte");
+    let bytes: Vec<u8> = (0..text.len()).step_by(2).map(byte).collect();
+    postcard::from_bytes(&bytes).expect("a value")
+}
+
+fn keys(prefix: &str) -> Vec<String> {
+    (0..PLAYERS).map(|n| format!("{prefix}{n}")).collect()
+}
+
+/// Submits that many requests as fast as possible, and waits for replies only afterwards.
+async fn flood(node: &Node, count: usize) -> Tally {
+    let keys: Vec<String> = ["mine", "theirs"].into_iter().flat_map(keys).collect();
+    let tally = Arc::new(Mutex::new(Tally::default()));
+    let mut open = tokio::task::JoinSet::new();
+    for n in 0..count {
+        let (node, key) = (node.clone(), keys[n % keys.len()].clone());
+        let tally_of = tally.clone();
+        let mut call = Box::pin(async move {
+            let player = node.server::<Player>(&key);
+            let ballast = " ".repeat(ballast());
+            let result = player.call(|to| Call::Reward(ballast, to)).await;
+            tally_of.lock().expect("a tally").record(&key, result);
+        });
+        if (&mut call).now_or_never().is_none() {
+            open.spawn(call);
+        }
+        if n % 64 == 0 {
+            tokio::task::yield_now().await;
+            while open.try_join_next().is_some() {}
+        }
+    }
+    println!("{MARK}offered");
+    while open.join_next().await.is_some() {}
+    tally.lock().expect("a tally").clone()
+}
+
+/// A child process of this test. Dropping this kills it.
+struct Process {
+    name: &'static str,
+    child: Child,
+    stdin: ChildStdin,
+    answers: Receiver<String>,
+}
+
+impl Process {
+    fn start(dir: &std::path::Path, name: &'static str, suspicion: &str) -> Self {
+        let mut command = reexec::again(concat!(module_path!(), "::node"));
+        command
+            .env(ROLE, name)
+            .env(SUSPICION, suspicion)
+            .env("HOME", dir)
+            .env("STATEKEEPER_DATA", dir.join("run"))
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        let mut child = command.spawn().expect("a node");
+        let (to, answers) = channel();
+        let out = BufReader::new(child.stdout.take().expect("a pipe"));
+        thread::spawn(move || {
+            for line in out.lines().map_while(Result::ok) {
+                // The harness does not end its own line before the test finishes.
+                if let Some((_, answer)) = line.split_once(MARK)
+                    && to.send(answer.to_owned()).is_err()
+                {
+                    return;
+                }
+            }
+        });
+        let stdin = child.stdin.take().expect("a pipe");
+        let process = Self {
+            name,
+            child,
+            stdin,
+            answers,
+        };
+        assert_eq!(process.answer(), "up");
+        process
+    }
+
+    fn say(&mut self, line: &str) {
+        writeln!(self.stdin, "{line}").expect("it reads");
+    }
+
+    fn answer(&self) -> String {
+        let answer = self.answers.recv_timeout(WAIT_TIMEOUT);
+        answer.unwrap_or_else(|e| panic!("{} does not answer: {e}", self.name))
+    }
+
+    fn ask(&mut self, line: &str) -> String {
+        self.say(line);
+        self.answer()
+    }
+
+    fn wait(&mut self, line: &str, what: impl Fn(&str) -> bool) {
+        let until = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let answer = self.ask(line);
+            if what(&answer) {
+                return;
+            }
+            assert!(Instant::now() < until, "{}: {line}: {answer}", self.name);
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        let pid = Pid::from_raw(i32::try_from(self.child.id()).expect("a number"));
+        signal::kill(pid, signal).expect("a signal to a child");
+    }
+
+    /// The resident memory in bytes: current (`VmRSS`) or peak (`VmHWM`).
+    fn memory(&self, which: &str) -> usize {
+        let bytes = memory::bytes(self.child.id(), which).expect("a process of ours");
+        usize::try_from(bytes).expect("it fits into memory")
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Floods the cluster while a node is frozen. With `goes_on`, the node resumes once all requests
+/// are submitted. Otherwise it stays frozen until it is evicted.
+fn overload(suspicion: &str, goes_on: bool) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [mut first, mut third, mut stopped] =
+        ["first", "third", "stopped"].map(|name| Process::start(dir.path(), name, suspicion));
+    for peer in ["first", "third"] {
+        assert_eq!(stopped.ask(&format!("connect {peer}")), "true");
+    }
+    for node in [&mut first, &mut third, &mut stopped] {
+        node.wait("serving", |answer| answer == "true");
+    }
+    first.ask("own mine");
+    stopped.ask("own theirs");
+    // Measure the baseline of a working cluster: actors, connections, buffers, and what the
+    // allocator retains of a first small flood.
+    let mut tallies: Vec<Tally> = Vec::new();
+    for node in [&mut first, &mut third] {
+        assert_eq!(node.ask(&format!("flood {}", few())), "offered");
+        tallies.push(from_hex(&node.answer()));
+    }
+    let rss = [&first, &third].map(|node| node.memory("VmRSS"));
+
+    stopped.signal(Signal::SIGSTOP);
+    // Many times more than there is room for.
+    let offered = at_depth(5_000, 200_000, 1_000_000);
+    let half = offered / 2;
+    let start = Instant::now();
+    first.say(&format!("flood {half}"));
+    third.say(&format!("flood {half}"));
+    for node in [&first, &third] {
+        assert_eq!(node.answer(), "offered");
+    }
+    eprintln!("{offered} offered within {:?}", start.elapsed());
+    if goes_on {
+        // The node is still a member, so the requests for it are still pending.
+        stopped.signal(Signal::SIGCONT);
+    }
+    tallies.extend([&first, &third].map(|node| from_hex::<Tally>(&node.answer())));
+    eprintln!("all answered within {:?}", start.elapsed());
+    let peak = [&first, &third].map(|node| node.memory("VmHWM"));
+    stopped.signal(Signal::SIGCONT);
+
+    let limits = rss.map(|rss| rss + WAITING_BYTES_MIN + SLACK_BYTES);
+    for (node, (rss, peak)) in ["first", "third"].iter().zip(rss.iter().zip(peak)) {
+        eprintln!("{node}: {} MiB, at most {} MiB", rss >> 20, peak >> 20);
+        let limit = rss + WAITING_BYTES_MIN + SLACK_BYTES;
+        assert!(
+            peak < limit,
+            "{node}: {peak} bytes of memory, beyond {limit}"
+        );
+    }
+    let overloaded: u64 = tallies[2..].iter().map(|t| t.overloaded).sum();
+    for tally in &tallies {
+        let sum = |counts: &BTreeMap<String, u64>| counts.values().sum::<u64>();
+        eprintln!(
+            "{} acknowledged, {} overloaded, {} unknown, {:?}",
+            sum(&tally.acknowledged),
+            tally.overloaded,
+            sum(&tally.unknown),
+            tally.others
+        );
+    }
+    assert_eq!(tallies[2].count() + tallies[3].count(), offered);
+    assert!(overloaded > 0, "nothing was refused");
+
+    for node in [&mut first, &mut third, &mut stopped] {
+        node.wait("serving", |answer| answer == "true");
+        node.wait("waiting", |answer| answer == "0");
+    }
+    let mut points: BTreeMap<String, u64> = from_hex(&third.ask("points mine"));
+    points.extend(from_hex::<BTreeMap<String, u64>>(
+        &third.ask("points theirs"),
+    ));
+    for (key, total) in points {
+        let sum = |of: fn(&Tally) -> &BTreeMap<String, u64>| -> u64 {
+            tallies.iter().filter_map(|t| of(t).get(&key)).sum()
+        };
+        let (acknowledged, unknown) = (sum(|t| &t.acknowledged), sum(|t| &t.unknown));
+        assert!(
+            (acknowledged..=acknowledged + unknown).contains(&total),
+            "{key}: {total} points, {acknowledged} acknowledged, {unknown} unknown"
+        );
+    }
+    // Another flood takes no more memory, so the first one has leaked nothing. (What the allocator
+    // returns to the system, and when, is not tested.)
+    for (node, peak_max) in [&mut first, &mut third].into_iter().zip(limits) {
+        assert_eq!(node.ask(&format!("flood {}", few())), "offered");
+        let _: Tally = from_hex(&node.answer());
+        let peak = node.memory("VmHWM");
+        assert!(peak < peak_max, "{}: {peak} bytes of memory", node.name);
+        node.wait("waiting", |answer| answer == "0");
+    }
+}
+
+#[test]
+fn a_flood_is_refused_while_a_stopped_node_is_evicted() {
+    overload(at_depth("8000", "20000", "20000"), false);
+}
+
+#[test]
+fn a_flood_is_refused_while_a_stopped_node_stays_a_member() {
+    overload("120000", true);
+}

@@ -1,0 +1,5 @@
+//! The examples and recipes, while nodes are killed.
+
+mod chat;
+mod recipes;
+mod shop;

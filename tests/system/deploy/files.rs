@@ -1,0 +1,243 @@
+//! Parses the files of `examples/deploy`: how a container and a pod are started, and how their
+//! health is checked.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_yaml_ng::Deserializer;
+
+pub(super) const UNIT: &str = include_str!("../../../examples/deploy/statekeeper.service");
+const IMAGE: &str = include_str!("../../../examples/deploy/Containerfile");
+const COMPOSE: &str = include_str!("../../../examples/deploy/compose.yaml");
+const KUBERNETES: &str = include_str!("../../../examples/deploy/kubernetes.yaml");
+
+/// The `PATH` that the base image sets.
+const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
+
+/// Disables draining. The tests stop many nodes, and have no load balancer that a node would have
+/// to wait for.
+pub(super) const NO_DRAIN: &str = "STATEKEEPER_HTTP_DRAIN=0";
+
+/// How a container is started.
+#[derive(Debug)]
+pub(super) struct Container {
+    /// The uid of its user, which is also the gid.
+    pub(super) user: u32,
+    /// The environment, as `NAME=VALUE` entries.
+    pub(super) variables: Vec<String>,
+    pub(super) command: Vec<String>,
+}
+
+impl Container {
+    /// A container of the image with these arguments.
+    fn new(arguments: Vec<String>) -> Self {
+        let user = instruction("USER").split(':').next();
+        let mut command = words(&json(instruction("ENTRYPOINT")));
+        command.extend(arguments);
+        let variables = instructions("ENV").flat_map(|line| line.split(' '));
+        Self {
+            user: user.and_then(|user| user.parse().ok()).expect("a number"),
+            variables: variables
+                .chain([PATH, NO_DRAIN])
+                .map(str::to_owned)
+                .collect(),
+            command,
+        }
+    }
+
+    /// The command line that runs the container's command as its user.
+    pub(super) fn first_process(&self) -> Vec<String> {
+        self.as_user(&self.command)
+    }
+
+    /// The command line that runs the binary in the container, as `docker exec` and Kubernetes
+    /// probes do.
+    pub(super) fn beside(&self, arguments: &[&str]) -> Vec<String> {
+        let program = [&*self.command[0]];
+        self.as_user(&[&program, arguments].concat())
+    }
+
+    fn as_user(&self, command: &[impl ToString]) -> Vec<String> {
+        let mut line = as_user(self.user);
+        line.extend(["env", "-i"].map(str::to_owned));
+        line.extend(self.variables.iter().cloned());
+        line.extend(command.iter().map(ToString::to_string));
+        line
+    }
+
+    /// A container of the compose file.
+    pub(super) fn composed() -> Self {
+        let service = service();
+        let mut container = Self::new(words(&service["command"]));
+        let variables = service["environment"].as_object().expect("a map").iter();
+        let variables = variables.map(|(name, value)| format!("{name}={}", word(value)));
+        container.variables.extend(variables);
+        container
+    }
+
+    /// The container of the pod of this name.
+    pub(super) fn of_pod(name: &str) -> Self {
+        let node = pod();
+        let named = |word: String| word.replace("$(POD)", name);
+        let mut container = Self::new(words(&node["args"]).into_iter().map(named).collect());
+        let variables = node["env"].as_array().expect("a list");
+        // The other variables come from the pod itself.
+        let fixed = variables.iter().filter(|it| it["value"].is_string());
+        let fixed = fixed.map(|it| format!("{}={}", word(&it["name"]), word(&it["value"])));
+        container.variables.extend(fixed);
+        container
+    }
+}
+
+/// The prefix that runs a command as that user. The command is killed when its parent ends.
+pub(super) fn as_user(user: u32) -> Vec<String> {
+    let line = format!("setpriv --reuid {user} --regid {user} --clear-groups --pdeathsig KILL");
+    line.split(' ').map(str::to_owned).collect()
+}
+
+/// The health check command of the image.
+pub(super) fn health_check() -> Vec<String> {
+    let (_, command) = IMAGE.split_once(" CMD ").expect("a health check");
+    words(&json(command))
+}
+
+/// The health check command with which the compose file overrides it.
+pub(super) fn composed_health_check() -> Vec<String> {
+    let test = words(&service()["healthcheck"]["test"]);
+    assert_eq!(test[0], "CMD", "the image has no shell");
+    test[1..].to_vec()
+}
+
+/// The startup probe, which Kubernetes runs beside a pod's node until the pod has started.
+pub(super) fn startup_probe() -> Vec<String> {
+    words(&pod()["startupProbe"]["exec"]["command"])
+}
+
+/// The URL of that Kubernetes probe, for a pod with that address.
+pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
+    let get = &pod()[probe]["httpGet"];
+    format!(
+        "http://{address}:{}{}",
+        pod_port(&get["port"]),
+        word(&get["path"])
+    )
+}
+
+/// The pods' target port of the service for clients.
+pub(super) fn clients_port() -> u64 {
+    let all = documents(KUBERNETES);
+    let service = all.iter().find(|it| it["metadata"]["name"] == "game-http");
+    pod_port(&service.expect("a service")["spec"]["ports"][0]["targetPort"])
+}
+
+/// The grace period of each platform: how long it lets a node stop before it kills the node.
+pub(super) fn stop_times() -> [(&'static str, Duration); 4] {
+    let after = |file: &'static str, start: &str| {
+        let (_, remainder) = file
+            .split_once(start)
+            .unwrap_or_else(|| panic!("no {start}"));
+        let seconds = remainder
+            .split(|letter: char| !letter.is_ascii_digit())
+            .next();
+        Duration::from_secs(seconds.and_then(|it| it.parse().ok()).expect("seconds"))
+    };
+    [
+        ("systemd", after(UNIT, "\nTimeoutStopSec=")),
+        ("docker run", after(IMAGE, "--stop-timeout ")),
+        ("compose", after(COMPOSE, " stop_grace_period: ")),
+        (
+            "Kubernetes",
+            after(KUBERNETES, " terminationGracePeriodSeconds: "),
+        ),
+    ]
+}
+
+/// Whether Kubernetes runs a lifecycle hook in a pod before it sends SIGTERM.
+pub(super) fn pods_have_hooks() -> bool {
+    pod().get("lifecycle").is_some()
+}
+
+/// The mount point and the owner of the compose file's volume. Docker takes the owner from the
+/// image.
+pub(super) fn composed_volume() -> (String, u32) {
+    let compose = &documents(COMPOSE)[0];
+    let mount = word(&compose["services"]["game"]["volumes"][0]);
+    let (name, place) = mount.split_once(':').expect("a name and a place");
+    assert!(compose["volumes"].get(name).is_some(), "a named volume");
+    let copy = IMAGE.lines().find(|line| line.ends_with(place));
+    let owner = copy.and_then(|line| line.split_once("--chown=")?.1.split_once(':'));
+    let owner = owner.map_or(0, |(user, _)| user.parse().expect("a number"));
+    (place.to_owned(), owner)
+}
+
+/// Every environment variable of the binary that one of the files names.
+pub(super) fn variables() -> BTreeSet<&'static str> {
+    let is_other = |letter: char| !letter.is_ascii_uppercase() && letter != '_';
+    let words = |file: &'static str| file.split(is_other);
+    let words = [UNIT, IMAGE, COMPOSE, KUBERNETES]
+        .into_iter()
+        .flat_map(words);
+    words
+        .filter(|word| word.starts_with("STATEKEEPER_"))
+        .collect()
+}
+
+/// The service of the compose file.
+fn service() -> Value {
+    documents(COMPOSE)[0]["services"]["game"].clone()
+}
+
+/// The number of the port that has that name in the pods.
+fn pod_port(name: &Value) -> u64 {
+    let pod = pod();
+    let mut ports = pod["ports"].as_array().expect("a list").iter();
+    let port = ports
+        .find(|it| it["name"] == *name)
+        .expect("a port of that name");
+    port["containerPort"].as_u64().expect("a number")
+}
+
+/// The container of the pods.
+fn pod() -> Value {
+    let all = documents(KUBERNETES);
+    let set = all.iter().find(|it| it["kind"] == "StatefulSet");
+    set.expect("a set")["spec"]["template"]["spec"]["containers"][0].clone()
+}
+
+fn documents(text: &str) -> Vec<Value> {
+    let documents = Deserializer::from_str(text);
+    let read = |document| Value::deserialize(document).expect("YAML");
+    documents.map(read).collect()
+}
+
+/// The arguments of the first instruction of that name in the Containerfile.
+fn instruction(name: &str) -> &'static str {
+    instructions(name)
+        .next()
+        .unwrap_or_else(|| panic!("no {name}"))
+}
+
+/// The arguments of each instruction of that name.
+fn instructions(name: &str) -> impl Iterator<Item = &'static str> {
+    IMAGE
+        .lines()
+        .filter_map(move |line| line.strip_prefix(name)?.strip_prefix(' '))
+}
+
+/// Parses the JSON value at the beginning of a text.
+fn json(text: &str) -> Value {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter();
+    values.next().expect("a value").expect("JSON")
+}
+
+fn words(list: &Value) -> Vec<String> {
+    let list = list.as_array().expect("a list");
+    list.iter().map(|it| word(it).to_owned()).collect()
+}
+
+fn word(value: &Value) -> &str {
+    value.as_str().expect("a word")
+}

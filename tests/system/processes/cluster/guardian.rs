@@ -1,0 +1,134 @@
+//! The guardian process reports the crash of its node, so failover need not wait for the lease to
+//! expire.
+
+use std::env;
+use std::process::Stdio;
+
+use nix::sys::signal::{self, Signal};
+use nix::unistd::Pid;
+use statekeeper::guardian;
+use tokio::runtime::Runtime;
+
+use crate::support::cluster::Cluster;
+use crate::support::node::Spec;
+use crate::support::sandbox::{Sandbox, is_running};
+use crate::support::{reexec, wait_until};
+
+fn is_alive(pid: Pid) -> bool {
+    is_running(pid.as_raw().unsigned_abs())
+}
+
+/// Nodes whose lease is longer than the call timeout.
+fn start_with_long_lease(count: u8) -> Cluster {
+    Cluster::start_with(Sandbox::new(), count, with_long_lease)
+}
+
+fn with_long_lease(spec: Spec) -> Spec {
+    let spec = spec
+        .option("--lease", "300000")
+        .option("--suspicion", "300000");
+    spec.option("--call-timeout", "60000")
+}
+
+#[test]
+fn after_a_witnessed_death_nobody_waits_for_the_lease() {
+    let cluster = start_with_long_lease(3);
+    let player = cluster.player_on("a", "b");
+    let a = cluster.kill9("a");
+    assert_eq!(cluster.node("c").reward(&player, 1), "2");
+    // The guardian notifies one node at a time. The first may notify the second before the guardian
+    // does.
+    let hears = |name| cluster.sandbox.log(name).contains("says its guardian");
+    assert!(hears("b") || hears("c"));
+    cluster.restart(&a);
+    cluster.wait_serving();
+    assert_eq!(cluster.node("a").reward(&player, 1), "3");
+}
+
+#[test]
+fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
+    let cluster = start_with_long_lease(2);
+    let player = cluster.player_on("a", "b");
+    cluster.kill9("a");
+    let b = cluster.node("b");
+    wait_until("b is alone", || b.view().state == "alone");
+    cluster.add_as(with_long_lease(cluster.spec("c")));
+    assert_eq!(b.ask("connect c"), "true");
+    cluster.wait_serving();
+    assert_eq!(cluster.node("c").reward(&player, 1), "2");
+}
+
+#[test]
+fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
+    let cluster = Cluster::start(3);
+    let player = cluster.player_on("a", "b");
+    let guardian = cluster.node("a").guardian();
+    // A frozen node cannot replace its guardian.
+    cluster.stop("a");
+    signal::kill(guardian, Signal::SIGKILL).expect("a guardian to kill");
+    cluster.kill9("a");
+    assert_eq!(cluster.node("c").reward(&player, 1), "2");
+    assert!(!cluster.sandbox.log("b").contains("says its guardian"));
+}
+
+#[test]
+fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
+    let cluster = start_with_long_lease(3);
+    let player = cluster.player_on("a", "b");
+    let a = cluster.node("a");
+    let first = a.guardian();
+    signal::kill(first, Signal::SIGKILL).expect("a guardian to kill");
+    wait_until("a successor has taken over", || {
+        let log = cluster.sandbox.log("a");
+        log.contains("another one has taken its place")
+    });
+    let successor = a.guardian();
+    assert_ne!(successor, first);
+    // A guardian accepts no death notice from a parent that it has not seen yet.
+    wait_until("the successor reads its input", || {
+        let waits_in = std::fs::read_to_string(format!("/proc/{successor}/wchan"));
+        waits_in.is_ok_and(|function| function.contains("pipe"))
+    });
+    cluster.kill9("a");
+    assert_eq!(cluster.node("c").reward(&player, 1), "2");
+}
+
+#[test]
+fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
+    let cluster = Cluster::start(3);
+    cluster.stop("b");
+    cluster.wait_members(&["a", "c"]);
+    cluster.cont("b");
+    cluster.wait_serving();
+    let leaver = cluster.take("c");
+    let guardian = leaver.guardian();
+    assert_eq!(leaver.ask_to_exit("leave"), "left");
+    wait_until("the guardian ends with its node", || !is_alive(guardian));
+    cluster.wait_serving();
+    assert!(!cluster.sandbox.log("a").contains("says its guardian"));
+}
+
+#[test]
+fn a_guardian_ends_after_its_node_was_killed() {
+    let cluster = Cluster::start(2);
+    let guardian = cluster.node("a").guardian();
+    cluster.kill9("a");
+    wait_until("the guardian ends after its node", || !is_alive(guardian));
+}
+
+/// The test re-executes itself as the guardian of an application whose `main` is async.
+#[test]
+fn a_program_can_be_its_own_guardian_inside_a_runtime() {
+    const GUARDS: &str = "STATEKEEPER_TEST_GUARDS";
+    if env::var_os(GUARDS).is_some() {
+        let runtime = Runtime::new().expect("a runtime");
+        return runtime.block_on(async { guardian::watch() });
+    }
+    let mut guardian = reexec::again(concat!(
+        module_path!(),
+        "::a_program_can_be_its_own_guardian_inside_a_runtime"
+    ));
+    guardian.env(GUARDS, "1").stdin(Stdio::null());
+    let ended = guardian.output().expect("it runs");
+    assert!(ended.status.success(), "{ended:?}");
+}

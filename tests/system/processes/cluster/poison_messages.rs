@@ -1,0 +1,300 @@
+//! Poison messages: a call that crashes its node must not crash one node after another.
+//!
+//! The binary has no such call. So each test re-executes itself as five nodes built on the library:
+//! four host the actors, and the fifth runs the clients.
+
+use std::hint::black_box;
+use std::process::ExitStatus;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use futures_util::future::{join, join_all, join3};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
+
+use crate::support::depth::at_depth;
+use crate::support::sandbox::{KillOnDrop, Sandbox};
+use crate::support::{WAIT_TIMEOUT, reexec, wait_for, wait_until};
+
+const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
+/// The node of the clients. It hosts no actors.
+const FRONT: &str = "front";
+const ALL: [&str; 5] = ["a", "b", "c", "d", FRONT];
+/// How many other actors are called meanwhile.
+const OTHERS: u64 = 40;
+/// How many calls to the other actors may be quarantined by mistake. A node retries one possible
+/// poison message at a time, but sends the next if that takes long. So on a busy machine, a
+/// harmless call may be in flight with the poison message.
+const BLAMED_MAX: u64 = 3;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Add(u64, ReplyTo<u64>),
+    Recurse(ReplyTo<u64>),
+    Abort(ReplyTo<u64>),
+    /// Recurses a moment later, in a timer, when no caller waits for a reply.
+    SetTimer(ReplyTo<u64>),
+    Fire,
+    /// Returns the process id.
+    Pid(ReplyTo<i32>),
+    Hang(ReplyTo<u64>),
+}
+
+struct Sum;
+
+impl GenServer for Sum {
+    const NAME: &'static str = "sum";
+    type State = u64;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+        Ok(0)
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        call: Call,
+        sum: &mut u64,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            Call::Add(number, to) => {
+                *sum += number;
+                to.reply(sum)
+            }
+            Call::Recurse(to) => to.reply(&endless(*sum)),
+            // What a panic does under `panic = "abort"`.
+            Call::Abort(_) => std::process::abort(),
+            Call::SetTimer(to) => {
+                cx.send_after(Duration::from_millis(1), Call::Fire)?;
+                to.reply(sum)
+            }
+            Call::Fire => {
+                endless(*sum);
+                Ok(Answer::NONE)
+            }
+            Call::Pid(to) => to.reply(&Pid::this().as_raw()),
+            Call::Hang(_) => std::future::pending().await,
+        }
+    }
+}
+
+#[expect(unconditional_recursion, reason = "that is what ends the process")]
+fn endless(depth: u64) -> u64 {
+    black_box(endless(black_box(depth) + 1)) + 1
+}
+
+/// Runs the named test, in which `deaths` nodes crash. In a node's process, runs that node. The
+/// node without actors runs `clients`.
+fn run_scenario(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
+    let Some(name) = reexec::name() else {
+        return drive(test, deaths);
+    };
+    reexec::run(async {
+        let config = Config {
+            call_timeout: WAIT_TIMEOUT,
+            ..reexec::config(&name, &ALL)
+        };
+        let builder = Node::builder(config);
+        let builder = match &*name {
+            FRONT => builder,
+            _ => builder.register(Sum),
+        };
+        let node = builder.start().await.expect("the node starts");
+        if name == FRONT {
+            node.wait_for(|view| view.members.len() == ALL.len() && view.status == Status::Serving)
+                .await;
+            clients(&node).await;
+        } else {
+            reexec::input_ends().await;
+        }
+    })
+}
+
+/// Starts the nodes, and checks how many crash. If two do, a log must name the call.
+fn drive(test: &str, deaths: usize) {
+    let sandbox = Sandbox::new();
+    let test = format!("{}::{test}", module_path!());
+    let start = |name| reexec::start(&sandbox, &test, name);
+    let mut hosts = HOSTS.map(start);
+    let mut front = start(FRONT);
+    let ended = |process: &mut KillOnDrop| process.0.try_wait().expect("its status");
+    let status = wait_for("the clients are through", || ended(&mut front));
+    assert!(status.success(), "{status}");
+    let names_the_call = |name: &str| {
+        let log = sandbox.log(name);
+        let mut crashes = log
+            .lines()
+            .filter(|line| line.contains("statekeeper::crash"));
+        let report = "crashed: each of these processes ended while it had the call";
+        crashes
+            .any(|line| line.contains("sum ") && line.contains("deadly") && line.contains(report))
+    };
+    wait_until("a log names actor and call", || {
+        deaths < 2 || HOSTS.into_iter().any(names_the_call)
+    });
+    let dead: Vec<ExitStatus> = hosts.iter_mut().filter_map(ended).collect();
+    assert_eq!(dead.len(), deaths, "{dead:?}");
+}
+
+async fn add(node: &Node, key: &str, number: u64) -> Result<u64, CallError> {
+    let server = node.server::<Sum>(key);
+    server.call(|to| Call::Add(number, to)).await
+}
+
+/// Keeps calling all other actors until `deadly` completes, and then checks all states.
+async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
+    assert_eq!(add(node, key, 5).await, Ok(5));
+    let (is_over, answered, blamed) =
+        (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+    let call = async |number: u64| {
+        let (key, mut sum) = (format!("other{number}"), 0);
+        while !is_over.load(SeqCst) {
+            match add(node, &key, number).await {
+                // This call was on the same crashed nodes, and was not executed.
+                Err(CallError::Crashed(_)) => drop(blamed.fetch_add(1, SeqCst)),
+                answer => {
+                    sum += number;
+                    assert_eq!(answer, Ok(sum), "{key}");
+                }
+            }
+            answered.fetch_add(1, SeqCst);
+        }
+        (key, sum)
+    };
+    let others = join_all((0..OTHERS).map(call));
+    let deadly = async {
+        deadly.await;
+        is_over.store(true, SeqCst);
+    };
+    // While one node is missing, calls are answered, and again while two are.
+    let progress = async {
+        for missing in 1..=2 {
+            let left = ALL.len() - missing;
+            node.wait_for(|view| view.members.len() <= left).await;
+            let before = answered.load(SeqCst);
+            while !is_over.load(SeqCst) && answered.load(SeqCst) == before {
+                tokio::task::yield_now().await;
+            }
+        }
+    };
+    let (sums, (), ()) = join3(others, deadly, progress).await;
+    for (key, sum) in sums {
+        assert_eq!(add(node, &key, 0).await, Ok(sum), "{key}");
+    }
+    assert_eq!(add(node, key, 1).await, Ok(6));
+    let blamed = blamed.into_inner();
+    assert!(blamed <= BLAMED_MAX, "{blamed}");
+}
+
+/// Asserts that the error names the nodes that crashed with the call.
+fn check(outcome: Result<u64, CallError>, call: &str) {
+    let Err(CallError::Crashed(crash)) = outcome else {
+        panic!("{outcome:?}");
+    };
+    assert_eq!((&*crash.kind, &*crash.key), ("sum", "deadly"));
+    assert_eq!(crash.node.split(", ").count(), 2, "{crash}");
+    assert!(crash.reason.contains(call), "{crash}");
+}
+
+#[test]
+fn endless_recursion_ends_two_nodes_and_no_third() {
+    run_scenario(
+        "endless_recursion_ends_two_nodes_and_no_third",
+        2,
+        async |node| {
+            let deadly = async {
+                let server = node.server::<Sum>("deadly");
+                check(server.call(Call::Recurse).await, "'Recurse'");
+            };
+            meanwhile(node, "deadly", deadly).await;
+        },
+    );
+}
+
+#[test]
+fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
+    run_scenario(
+        "a_handler_that_aborts_ends_two_nodes_and_no_third",
+        2,
+        async |node| {
+            let deadly = async {
+                let server = node.server::<Sum>("deadly");
+                check(server.call(Call::Abort).await, "'Abort'");
+            };
+            meanwhile(node, "deadly", deadly).await;
+        },
+    );
+}
+
+/// An actor's home fires its timers. Here the actor lives on its home, which crashes with the call.
+#[test]
+fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
+    let test = "a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third";
+    run_scenario(test, 2, async |node| {
+        let key = with_its_home(node).await;
+        let deadly = async {
+            let server = node.server::<Sum>(&key);
+            assert_eq!(server.call(Call::SetTimer).await, Ok(5));
+            let left = HOSTS.len() - 1;
+            node.wait_for(|view| view.members.len() <= left).await;
+        };
+        meanwhile(node, &key, deadly).await;
+    });
+}
+
+/// A node is killed while it has both slow and quick calls. The retries of the quick calls need not
+/// wait for each slow one.
+#[test]
+fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
+    let test = "calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever";
+    run_scenario(test, 1, async |node| {
+        let pid = async |number: u64| {
+            let server = node.server::<Sum>(&format!("server{number}"));
+            let pid = server.call(Call::Pid).await.expect("it answers");
+            (pid, server)
+        };
+        let servers = join_all((0..at_depth(1_000, 5_000, 5_000)).map(pid)).await;
+        let victim = servers[0].0;
+        let (there, elsewhere): (Vec<_>, Vec<_>) =
+            servers.into_iter().partition(|(pid, _)| *pid == victim);
+        let signal = |signal| kill(Pid::from_raw(victim), signal).expect("it is there");
+        signal(Signal::SIGSTOP);
+        let (slow, quick) = there.split_at(100);
+        let hanging = join_all(slow.iter().map(|(_, server)| server.call(Call::Hang)));
+        let answers = join_all(quick.iter().map(|(_, s)| s.call(|to| Call::Add(1, to))));
+        let killing = async {
+            // The shards of this node handle these calls after those above.
+            let later = elsewhere.iter().take(50);
+            join_all(later.map(|(_, server)| server.call(Call::Pid))).await;
+            signal(Signal::SIGKILL);
+        };
+        let answers = async {
+            let (answers, ()) = join(answers, killing).await;
+            assert!(answers.iter().all(|answer| *answer == Ok(1)), "{answers:?}");
+        };
+        tokio::select! {
+            biased;
+            _ = hanging => panic!("they take for ever"),
+            () = answers => {}
+        }
+    });
+}
+
+/// The key of an actor that lives on its home. The home is the owner or the first keeper, and an
+/// actor lives elsewhere only if its home is the node without actors.
+async fn with_its_home(node: &Node) -> String {
+    for number in 0.. {
+        let key = format!("deadly{number}");
+        add(node, &key, 0).await.expect("it answers");
+        let found = node.whereis::<Sum>(&key).await.expect("the home answers");
+        let found = found.expect("it was just called");
+        if !found.keepers.iter().any(|keeper| keeper.short() == FRONT) {
+            return key;
+        }
+    }
+    unreachable!("there are enough names")
+}

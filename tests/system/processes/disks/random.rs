@@ -1,0 +1,88 @@
+//! Randomized fault injection: nodes stop, start, and have disk faults, in an order that a seed
+//! decides.
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use super::stage::{ABC, Stage};
+use crate::support::depth::at_depth;
+use crate::support::rng::Rng;
+
+/// Set this variable to the seed of a failed run to reproduce its faults.
+const SEED: &str = "STATEKEEPER_TEST_SEED";
+
+/// An RNG whose seed a failed test prints.
+pub(super) fn seeded_rng() -> Rng {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = now.expect("a clock after 1970").subsec_nanos();
+    let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
+    eprintln!("to have these faults again: {SEED}={seed}");
+    Rng::new(seed)
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    Kill,
+    Terminate,
+    /// The command `stop_all`.
+    Command,
+}
+
+#[test]
+fn whatever_stops_and_whichever_disk_fails_nothing_is_lost_that_the_disks_had() {
+    let (stage, mut rng) = (Stage::new(), seeded_rng());
+    let end = Instant::now() + Duration::from_secs(at_depth(6, 50, 900));
+    while Instant::now() < end {
+        round(&stage, &mut rng);
+        stage.check_all();
+    }
+}
+
+/// Stops some nodes, perhaps while one disk takes nothing, and starts them again.
+fn round(stage: &Stage, rng: &mut Rng) {
+    let stops = [
+        Stop::Kill,
+        Stop::Kill,
+        Stop::Kill,
+        Stop::Terminate,
+        Stop::Terminate,
+        Stop::Command,
+    ];
+    let stop = rng.pick(&stops).expect("a stop");
+    let mut names = shuffled(rng);
+    let fault = rng.pick(&["full", "slow"]).zip(rng.pick(&ABC));
+    let fault = fault.filter(|_| rng.percent(40) && !matches!(stop, Stop::Command));
+    if !matches!(stop, Stop::Command) {
+        names.truncate(rng.between(1, 4) as usize);
+    }
+    eprintln!("{stop:?} of {names:?}, fault: {fault:?}");
+
+    if rng.percent(70) {
+        stage.wait_on_disk();
+    }
+    if let Some((fault, name)) = fault {
+        stage.break_disk(name, fault);
+    }
+    stage.wait_acknowledged(rng.between(0, 60) as usize);
+    match stop {
+        Stop::Kill if names.len() == 1 => stage.kill(&names),
+        Stop::Kill => stage.lose_power_of(&names),
+        Stop::Terminate => assert!(stage.terminate(&names) || fault.is_some()),
+        Stop::Command => stage.stop_all(),
+    }
+    if let Some((_, name)) = fault {
+        stage.fix_disk(name);
+    }
+    for name in names {
+        if matches!(stop, Stop::Kill) && rng.percent(30) {
+            eprintln!("the small file of {name} is empty");
+            stage.empty_membership_record(name);
+        }
+        stage.start(&[name]);
+    }
+}
+
+fn shuffled(rng: &mut Rng) -> Vec<&'static str> {
+    let mut left = ABC.to_vec();
+    let take = |_| left.remove(rng.between(0, left.len() as u64) as usize);
+    ABC.map(take).into()
+}

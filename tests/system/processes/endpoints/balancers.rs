@@ -1,0 +1,359 @@
+//! Tests the nginx and HAProxy files in `examples/deploy`, each with its real load balancer in
+//! front of real nodes. Only addresses and paths are replaced.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use nix::unistd::geteuid;
+use serde_json::json;
+
+use crate::support::cluster::Cluster;
+use crate::support::http::{
+    Request, Response, SITE, TOKEN, http_addr, make_certificate, with_http,
+};
+use crate::support::sandbox::{KillOnDrop, Sandbox, run};
+use crate::support::skipped::skipped;
+use crate::support::wait_until;
+
+const NGINX: &str = include_str!("../../../../examples/deploy/nginx.conf");
+const HAPROXY: &str = include_str!("../../../../examples/deploy/haproxy.cfg");
+
+/// The main nginx file, which includes ours. As a single process, nginx exits with its test.
+const AROUND_NGINX: &str = "daemon off; master_process off; pid nginx.pid; events {} http { include statekeeper.conf;
+    client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp; access_log off; }";
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+const PLAIN_PORT: u16 = 8080;
+const TLS_PORT: u16 = 8443;
+
+/// How many clients generate the load.
+const CLIENTS: usize = 4;
+/// The pause between two requests of one client, since all tests share the machine.
+const PAUSE: Duration = Duration::from_millis(5);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    Nginx,
+    Haproxy,
+}
+
+#[test]
+fn behind_nginx_a_drained_and_a_killed_node_cost_no_request() {
+    with_nodes(Kind::Nginx, lose_nodes_under_load);
+}
+
+#[test]
+fn behind_haproxy_a_drained_and_a_killed_node_cost_no_request() {
+    with_nodes(Kind::Haproxy, lose_nodes_under_load);
+}
+
+#[test]
+fn nginx_asks_the_next_node_and_a_reward_counts_once() {
+    with_nodes(Kind::Nginx, reward_past_bad_nodes);
+}
+
+#[test]
+fn haproxy_asks_the_next_node_and_a_reward_counts_once() {
+    with_nodes(Kind::Haproxy, reward_past_bad_nodes);
+}
+
+#[test]
+fn nginx_passes_on_what_a_browser_needs_and_logs_no_token() {
+    with_nodes(Kind::Nginx, browse);
+}
+
+#[test]
+fn haproxy_passes_on_what_a_browser_needs_and_logs_no_token() {
+    with_nodes(Kind::Haproxy, browse);
+}
+
+/// Runs a scenario with three nodes that share a token, if that load balancer is installed.
+fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
+    for program in [kind.program(), "openssl", "curl"] {
+        if Command::new(program).arg("-h").output().is_err() {
+            return skipped("a balancer", &format!("{program} is not installed"));
+        }
+    }
+    // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
+    let cluster = Cluster::empty(Sandbox::lenient());
+    let spec = |name| with_http(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
+    let nodes = cluster.add_all(NODES.map(spec));
+    for other in &NODES[1..] {
+        assert_eq!(nodes[0].ask(&format!("connect {other}")), "true");
+    }
+    cluster.wait_serving();
+    scenario(kind, &cluster);
+}
+
+fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
+    let balancer = Balancer::start(kind, &cluster.sandbox, upstreams(cluster));
+    let stop = AtomicBool::new(false);
+    let all_get_requests = || {
+        for node in cluster.nodes() {
+            let before = calls(cluster, node.name());
+            wait_until(&format!("{} gets requests", node.name()), || {
+                assert!(!stop.load(Relaxed), "a client has failed");
+                calls(cluster, node.name()) >= before + 20
+            });
+        }
+    };
+    thread::scope(|scope| {
+        // Stop the clients also if this thread panics, because the scope waits for them.
+        let _stopped = StopOnDrop(&stop);
+        for number in 0..CLIENTS {
+            let (balancer, stop) = (&balancer, &stop);
+            scope.spawn(move || count(balancer, &format!("client{number}"), stop));
+        }
+        all_get_requests();
+
+        let drained = cluster.take("a");
+        drained.signal(Signal::SIGTERM);
+        assert!(drained.wait_for_end().success());
+        all_get_requests();
+
+        let back = cluster.restart(&drained);
+        cluster.wait_serving();
+        assert_eq!(back.ask("wait_safe"), "ok");
+        all_get_requests();
+
+        cluster.kill9("b");
+        all_get_requests();
+    });
+}
+
+/// Rewards a player until the test stops. This client sends no idempotency keys, and never retries.
+fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
+    let _stopped = StopOnDrop(stop);
+    for total in (1..).take_while(|_| !stop.load(Relaxed)) {
+        balancer.rewards(&reward(player), total);
+        thread::sleep(PAUSE);
+    }
+}
+
+/// One node executes each reward, but its response is lost. Another node is in no cluster, and
+/// answers 503.
+fn reward_past_bad_nodes(kind: Kind, cluster: &Cluster) {
+    let sandbox = &cluster.sandbox;
+    let (lossy, lost) = lose_answers(sandbox, http_addr(sandbox, "a"));
+    cluster.add_as(with_http(sandbox, cluster.spec("d")));
+    let balancer = Balancer::start(
+        kind,
+        sandbox,
+        [lossy, http_addr(sandbox, "d"), http_addr(sandbox, "b")],
+    );
+    if kind == Kind::Haproxy {
+        let is_out = |line: &str| line.contains("node2 is DOWN") && line.contains("code: 503");
+        wait_until("/readyz takes the node out", || {
+            sandbox.log("balancer").lines().any(is_out)
+        });
+    }
+    for total in 1..=6 {
+        balancer.rewards(&reward("player1"), total);
+    }
+    assert!(lost.load(Relaxed) > 0, "no answer was lost");
+
+    // The balancer preserves a client's idempotency key, even one that the balancer generated.
+    let response = balancer.rewards(&reward("player1"), 7);
+    let given = response.header("idempotency-key").expect("the key");
+    for (key, total) in [(given, 7), ("mine, 1", 8), ("mine, 1", 8), ("mine, 2", 9)] {
+        balancer.rewards(&reward("player1").header("idempotency-key", key), total);
+    }
+}
+
+fn browse(kind: Kind, cluster: &Cluster) {
+    let sandbox = &cluster.sandbox;
+    let balancer = Balancer::start(kind, sandbox, upstreams(cluster));
+    let site = format!("{SITE}:{TLS_PORT}");
+    let follow = Request::new(&format!("GET /servers/player/a%2Fb/changes?token={TOKEN}"));
+    let mut events = balancer.send(&follow.without("authorization"));
+    assert_eq!(events.status, 200);
+    for total in 1..=2 {
+        let request = reward("a%2Fb").header("host", &site);
+        balancer.rewards(&request.header("origin", &format!("https://{site}")), total);
+        let mut seen = String::new();
+        wait_until("the event comes", || {
+            seen += &events.piece().expect("an event");
+            seen.contains(&format!("data: {{\"points\":{total}}}"))
+        });
+    }
+
+    let mut curl = sandbox.command("curl");
+    curl.arg("--cacert").arg(sandbox.path("statekeeper.pem"));
+    curl.args(["--resolve", &format!("{site}:{}", balancer.addr.ip())]);
+    curl.arg(format!("https://{site}/counts/player?token={TOKEN}"));
+    let ended = run(curl, "");
+    assert_eq!(ended.stdout, "{\"count\":1}\n", "{ended:?}");
+    wait_until("the request is logged", || {
+        sandbox.log("balancer").contains("/counts/player")
+    });
+    assert!(!sandbox.log("balancer").contains(TOKEN));
+}
+
+/// A running load balancer. It logs to the sandbox.
+struct Balancer {
+    addr: SocketAddr,
+    _process: KillOnDrop,
+}
+
+impl Balancer {
+    fn start(kind: Kind, sandbox: &Sandbox, upstreams: [SocketAddr; 3]) -> Self {
+        make_certificate(sandbox);
+        let (addr, dir) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
+        let mut config = kind.config(sandbox);
+        for (number, upstream) in (1..).zip(upstreams) {
+            config = replaced(&config, &format!("host{number}:21580"), upstream);
+        }
+        config = replaced(&config, "127.0.0.1:8080", addr);
+        config = replaced(&config, "/etc/ssl/", dir.display());
+        fs::write(sandbox.path("statekeeper.conf"), config).expect("a file");
+
+        let mut command = sandbox.command(kind.program());
+        match kind {
+            Kind::Nginx => {
+                fs::write(sandbox.path("nginx.conf"), AROUND_NGINX).expect("a file");
+                command
+                    .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
+                    .arg(&dir)
+            }
+            Kind::Haproxy => command.args(["-db", "-f", "statekeeper.conf"]),
+        };
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(sandbox.log_file("balancer"));
+        command.current_dir(&dir).stderr(log.expect("a log"));
+        let mut process = KillOnDrop(command.spawn().expect("it starts"));
+        wait_until("the balancer listens", || {
+            assert_eq!(process.0.try_wait().expect("its status"), None);
+            TcpStream::connect(addr).is_ok()
+        });
+        Self {
+            addr,
+            _process: process,
+        }
+    }
+
+    fn send(&self, request: &Request) -> Response {
+        request.send(self.addr).expect("the balancer answers")
+    }
+
+    /// Sends a reward once, and expects that total.
+    #[track_caller]
+    fn rewards(&self, request: &Request, total: u64) -> Response {
+        let mut response = self.send(request);
+        let answer = response.text().expect("a body");
+        assert_eq!(
+            (response.status, answer),
+            (200, format!("{}\n", json!({ "Ok": total })))
+        );
+        response
+    }
+}
+
+impl Kind {
+    /// The path on Debian. Few users have that directory in their `PATH`.
+    fn program(self) -> &'static str {
+        match self {
+            Self::Nginx => "/usr/sbin/nginx",
+            Self::Haproxy => "/usr/sbin/haproxy",
+        }
+    }
+
+    /// The balancer's configuration, with the sandbox's own TLS port and log.
+    fn config(self, sandbox: &Sandbox) -> String {
+        let tls = format!(" {} ssl", sandbox.addr(TLS_PORT));
+        match self {
+            Self::Nginx => {
+                let log = sandbox.log_file("balancer");
+                replaced(
+                    &replaced(NGINX, " 443 ssl", tls),
+                    "/var/log/nginx/statekeeper.log",
+                    log.display(),
+                )
+            }
+            Self::Haproxy => {
+                let config = replaced(&replaced(HAPROXY, " :443 ssl", tls), "/dev/log", "stderr");
+                // Only root can become another user.
+                match geteuid().is_root() {
+                    true => config,
+                    false => replaced(&config, "user haproxy", ""),
+                }
+            }
+        }
+    }
+}
+
+struct StopOnDrop<'a>(&'a AtomicBool);
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+/// A proxy in front of a node's HTTP API. When the node answers a `POST`, the proxy closes the
+/// connection instead, and counts that.
+fn lose_answers(sandbox: &Sandbox, upstream: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
+    let listener = TcpListener::bind(sandbox.addr(0)).expect("a port");
+    let (addr, lost) = (
+        listener.local_addr().expect("its address"),
+        Arc::new(AtomicU64::new(0)),
+    );
+    let counted = Arc::clone(&lost);
+    let relay = move |client: TcpStream| -> io::Result<()> {
+        let (node, mut first) = (TcpStream::connect(upstream)?, [0]);
+        client.peek(&mut first)?;
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                io::copy(&mut &client, &mut &node).and_then(|_| node.shutdown(Shutdown::Both))
+            });
+            if first != *b"P" {
+                // HAProxy resets the connections of its checks.
+                let _ = io::copy(&mut &node, &mut &client);
+            } else if (&node).read_exact(&mut [0]).is_ok() {
+                counted.fetch_add(1, Relaxed);
+            }
+            client.shutdown(Shutdown::Both)
+        })
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let relay = relay.clone();
+            thread::spawn(move || relay(client));
+        }
+    });
+    (addr, lost)
+}
+
+fn reward(player: &str) -> Request {
+    Request::new(&format!("POST /servers/player/{player}")).json(r#"{"Reward": [1]}"#)
+}
+
+fn upstreams(cluster: &Cluster) -> [SocketAddr; 3] {
+    NODES.map(|name| http_addr(&cluster.sandbox, name))
+}
+
+/// How many calls the clients of that node have made.
+fn calls(cluster: &Cluster, node: &str) -> u64 {
+    let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, node));
+    let metrics = response.and_then(|mut it| it.text()).expect("the metrics");
+    let count = |line: &str| {
+        line.strip_prefix("statekeeper_calls_total{type=\"player\"} ")?
+            .parse()
+            .ok()
+    };
+    metrics.lines().find_map(count).unwrap_or(0)
+}
+
+#[track_caller]
+fn replaced(config: &str, old: &str, new: impl ToString) -> String {
+    assert!(config.contains(old), "the file has no '{old}'");
+    config.replace(old, &new.to_string())
+}

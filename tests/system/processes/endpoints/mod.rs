@@ -1,0 +1,6 @@
+//! The HTTP API, the dashboard and the Erlang listener of the binary.
+
+mod balancers;
+mod dashboard;
+mod erlang;
+mod web;

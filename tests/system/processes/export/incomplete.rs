@@ -1,0 +1,147 @@
+//! An export that is truncated, or that was made while nodes were missing, never passes for a complete one.
+
+use std::fs;
+
+use statekeeper::door::Question;
+use statekeeper::transfer::{self, TransferReply, TransferRequest};
+use statekeeper::{BoxError, Node};
+
+use super::{RECORDED, Safe, eval, import, player, program, servers};
+use crate::support::cluster::Cluster;
+use crate::support::sandbox::Sandbox;
+
+type Res = Result<(), BoxError>;
+
+/// The export of a cluster with three players.
+fn export_of_three() -> Result<String, BoxError> {
+    let cluster = Cluster::lenient(2);
+    let lines = player("ann", 1) + &player("bob", 2) + &player("cy", 3);
+    import(&cluster.sandbox, "a", &lines, "")?;
+    Ok(eval(&cluster.sandbox, "a", "export -")? + "\n")
+}
+
+#[test]
+fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
+    let (whole, cluster) = (export_of_three()?, Cluster::lenient(2));
+    let lines: Vec<&str> = whole.split_inclusive('\n').collect();
+    let sandbox = &cluster.sandbox;
+    for (text, why) in [
+        (lines[..2].concat(), "the last line"),
+        (whole[..whole.len() - 5].to_owned(), "the last line"),
+        ([lines[0], "\n", lines[2]].concat(), "only 2 of 3"),
+    ] {
+        let error = import(sandbox, "a", &text, "").expect_err("it is incomplete");
+        assert!(
+            error.starts_with("error: nothing was imported, in.jsonl is incomplete: ")
+                && error.contains(why)
+                && error.contains("--allow-incomplete"),
+            "{error}"
+        );
+    }
+
+    let pipe = |line, input| sandbox.run(&["--remsh", "a", "--eval", line], input);
+    let piped = pipe("import -", lines[0]);
+    let reported = "error: imported 1 server; standard input is incomplete: ";
+    assert!(
+        piped.code == Some(1) && piped.stderr.starts_with(reported),
+        "{piped:?}"
+    );
+    let piped = pipe("import --allow-incomplete -", lines[0]);
+    assert!(
+        piped.code == Some(0) && piped.stderr.starts_with("warning: "),
+        "{piped:?}"
+    );
+
+    let done = import(
+        sandbox,
+        "a",
+        &lines[..2].concat(),
+        "--allow-incomplete --replace",
+    )?;
+    assert_eq!(done, "imported 1 server, and replaced 1");
+    let from_windows = format!("\u{feff}{}", whole.replace('\n', "\r\n"));
+    let done = import(sandbox, "a", &from_windows, "--replace")?;
+    assert_eq!(done, "imported 1 server, and replaced 2");
+    let misspelt = import(sandbox, "a", &whole, "--allow").expect_err("no such option");
+    assert!(misspelt.contains("usage: import"), "{misspelt}");
+
+    let empty = pipe("import -", "\n");
+    assert_eq!(
+        (empty.code, &*empty.stdout),
+        (Some(0), "imported 0 servers\n")
+    );
+    assert!(
+        empty.stderr.starts_with("warning: standard input is empty"),
+        "{empty:?}"
+    );
+    Ok(())
+}
+
+/// Answers like a node whose first export page lacks the actors of two missing nodes.
+async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door::Answer {
+    let order = match &question {
+        Question::Run { line, .. } => line.strip_prefix(transfer::REQUEST_PREFIX),
+        Question::Complete { .. } => None,
+    };
+    let order = order.map(|word| transfer::decode(word.trim()));
+    let answer = node.answer(question).await?;
+    let Some(Ok(TransferRequest::Export {
+        from: None,
+        allows_incomplete: true,
+    })) = order
+    else {
+        return Ok(answer);
+    };
+    let mut reply: TransferReply = transfer::decode(&answer[0])?;
+    if let TransferReply::Exported { missing, .. } = &mut reply {
+        *missing = vec!["app@h2".to_owned(), "app@h3".to_owned()];
+    }
+    Ok(vec![transfer::encode(&reply)])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_import() -> Res {
+    let sandbox = Sandbox::new();
+    let _nodes = program(&sandbox, ["a", "b"], |_, node| {
+        node.register(Safe).commands(with_missing_nodes)
+    })
+    .await?;
+    import(&sandbox, "a", RECORDED, "")?;
+    for (file, to) in [("-", "standard output"), ("all.jsonl", "all.jsonl")] {
+        let error = eval(&sandbox, "a", &format!("export {file}")).expect_err("it is incomplete");
+        let reported = format!(
+            "error: exported 1 server to {to}, but the export is incomplete: these nodes are missing: app@h2, app@h3; start them"
+        );
+        assert!(
+            error.starts_with(&reported) && error.contains("--export-stores"),
+            "{error}"
+        );
+    }
+    let lines = fs::read_to_string(sandbox.path("all.jsonl"))?;
+    assert_eq!(servers(&lines), servers(RECORDED));
+    let error = import(&sandbox, "a", &lines, "").expect_err("it is incomplete");
+    assert!(
+        error.contains("exported without app@h2, app@h3;"),
+        "{error}"
+    );
+    import(&sandbox, "a", &lines, "--allow-incomplete")?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_option_works_with_a_node_that_does_not_know_it() -> Res {
+    let sandbox = Sandbox::new();
+    let of_0_2_7 = async |node: Node, question: Question| match &question {
+        Question::Run { line, .. } if line.contains("--allow-incomplete") => {
+            Err("error: usage: import FILE [--replace]".to_owned())
+        }
+        _ => node.answer(question).await,
+    };
+    let _nodes = program(&sandbox, ["a", "b"], |_, node| {
+        node.register(Safe).commands(of_0_2_7)
+    })
+    .await?;
+    let done = import(&sandbox, "a", RECORDED, "--allow-incomplete")?;
+    assert_eq!(done, "imported 1 server");
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! Addresses, names and clocks, and peers that must be rejected.
+
+mod addresses;
+mod clocks;
+pub(crate) mod own_tls;
+mod rejected_peers;
+mod service_names;
+mod unlinked;

@@ -1,0 +1,233 @@
+//! `--remsh`: a remote shell into a running node, in any state and of any application.
+
+use std::fs;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
+use statekeeper::door::{Answer, Question};
+use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
+
+use crate::support::cluster::Cluster;
+use crate::support::sandbox::{Ended, KillOnDrop, Sandbox};
+use crate::support::{reexec, wait_until};
+
+/// Runs one command in a running node.
+fn eval(sandbox: &Sandbox, node: &str, command: &str) -> Ended {
+    sandbox.run(&["--remsh", node, "--eval", command], "")
+}
+
+fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
+    let files = fs::read_dir(sandbox.path("run")).expect("the runtime directory");
+    let is_socket = |path: &PathBuf| {
+        let file = fs::metadata(path).expect("a file");
+        file.file_type().is_socket()
+    };
+    files
+        .flatten()
+        .map(|file| file.path())
+        .filter(is_socket)
+        .collect()
+}
+
+#[test]
+fn one_command_prints_its_answer_and_ends_with_its_status() {
+    let cluster = Cluster::lenient(2);
+    let reward = eval(&cluster.sandbox, "a", "reward_player player1 5");
+    assert_eq!(
+        (reward.code, reward.stdout.as_str()),
+        (Some(0), "5\n"),
+        "{reward:?}"
+    );
+    assert_eq!(cluster.node("b").points("player1"), 5);
+    let crash = eval(&cluster.sandbox, "a", "reward_player player1 x");
+    assert_eq!(
+        (crash.code, crash.stdout.as_str()),
+        (Some(1), ""),
+        "{crash:?}"
+    );
+    assert!(crash.stderr.contains("** CRASH "), "{crash:?}");
+    // A script can be piped in as well.
+    let script = cluster
+        .sandbox
+        .run(&["--remsh", "b"], "nodes\nreward_player player1 1\nquit\n");
+    assert_eq!(script.code, Some(0), "{script:?}");
+    assert!(script.stdout.ends_with("\n6\n"), "{script:?}");
+    cluster.wait_serving();
+}
+
+#[test]
+fn a_node_that_does_not_run_is_named_with_those_that_do() {
+    let cluster = Cluster::empty(Sandbox::lenient());
+    cluster.add("a");
+    let nobody = eval(&cluster.sandbox, "nobody", "view");
+    assert_eq!(
+        (nobody.code, nobody.stdout.as_str()),
+        (Some(1), ""),
+        "{nobody:?}"
+    );
+    assert!(
+        nobody
+            .stderr
+            .contains("no node called nobody runs here; there are: a"),
+        "{nobody:?}"
+    );
+}
+
+#[test]
+fn the_socket_is_its_users_alone_and_goes_with_the_node() {
+    let cluster = Cluster::empty(Sandbox::lenient());
+    let a = cluster.add("a");
+    let socket = sockets(&cluster.sandbox).pop().expect("a socket");
+    let mode = fs::metadata(&socket)
+        .expect("a socket")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o600);
+    a.kill9();
+    assert!(socket.exists(), "nobody was left to remove it");
+    let dead = eval(&cluster.sandbox, "a", "view");
+    assert!(
+        dead.code == Some(1) && dead.stderr.contains("no node called a runs"),
+        "{dead:?}"
+    );
+    let a = cluster.restart(&a);
+    assert_eq!(eval(&cluster.sandbox, "a", "view").code, Some(0));
+    assert_eq!(a.ask_to_exit("quit"), "left");
+    a.wait_for_end();
+    assert!(sockets(&cluster.sandbox).is_empty());
+}
+
+#[test]
+fn a_suspended_node_can_be_asked_what_it_waits_for() {
+    let cluster = Cluster::start(3);
+    for name in ["a", "b"] {
+        cluster.stop(name);
+    }
+    cluster.wait_state("c", "suspended");
+    let view = eval(&cluster.sandbox, "c", "view");
+    assert!(
+        view.code == Some(0) && view.stdout.contains("waiting for: "),
+        "{view:?}"
+    );
+    let nodes = eval(&cluster.sandbox, "c", "nodes");
+    assert_eq!(nodes.stdout, "(none)\n", "it is connected to nobody");
+    let refused = eval(&cluster.sandbox, "c", "reward_player player1 5");
+    assert!(
+        refused.code == Some(1) && refused.stderr.starts_with("error: suspended"),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
+    let cluster = Cluster::lenient(2);
+    assert_eq!(cluster.node("a").reward("player1", 5), "5");
+    cluster.stop("a");
+    let silent = eval(&cluster.sandbox, "a", "reward_player player1 1");
+    assert!(
+        silent.code == Some(1)
+            && silent.stderr.contains("a@")
+            && silent.stderr.contains("does not answer"),
+        "{silent:?}"
+    );
+    cluster.cont("a");
+    let total = eval(&cluster.sandbox, "a", "reward_player player1 0");
+    assert_eq!(total.stdout, "5\n", "{total:?}");
+}
+
+/// An actor type other than the player.
+struct Counter;
+
+#[derive(Serialize, Deserialize)]
+struct Add(i64, ReplyTo<i64>);
+
+impl GenServer for Counter {
+    const NAME: &'static str = "counter";
+    type State = i64;
+    type Call = Add;
+
+    async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> {
+        Ok(0)
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        Add(n, to): Add,
+        total: &mut i64,
+    ) -> Result<statekeeper::Answer, BoxError> {
+        *total += n;
+        to.reply(total)
+    }
+}
+
+/// The custom commands of an application.
+async fn commands(node: Node, question: Question) -> Answer {
+    if let Question::Run { line, .. } = &question
+        && let Some(("add", n)) = line.split_once(' ')
+    {
+        let n = n.parse().map_err(|_| "error: add a number".to_owned())?;
+        let visits = node.server::<Counter>("visits");
+        let total = visits.call(|to| Add(n, to)).await;
+        return total
+            .map(|total| vec![total.to_string()])
+            .map_err(|e| format!("error: {e}"));
+    }
+    node.answer(question).await
+}
+
+/// Not a test: the application that the test below starts.
+#[test]
+#[ignore = "a program that the test below starts"]
+fn program_of_its_own() {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let builder = Node::builder(Config::new("own")).register(Counter);
+        let node = builder.commands(commands).start().await.expect("a node");
+        node.connect("a").await.expect("a cluster");
+        node.stopped().await;
+    });
+}
+
+#[test]
+fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_every_node() {
+    let cluster = Cluster::start(2);
+    let sandbox = &cluster.sandbox;
+    let mut program = sandbox.isolate(reexec::again(concat!(
+        module_path!(),
+        "::program_of_its_own"
+    )));
+    program.stdin(Stdio::null()).stdout(Stdio::null());
+    let mut program = KillOnDrop(program.spawn().expect("a program"));
+    wait_until("it serves", || {
+        eval(sandbox, "own", "view")
+            .stdout
+            .contains("state: serving")
+    });
+    let total = eval(sandbox, "own", "add 5");
+    assert_eq!(
+        (total.code, total.stdout.as_str()),
+        (Some(0), "5\n"),
+        "{total:?}"
+    );
+    assert_eq!(eval(sandbox, "own", "add x").code, Some(1));
+    let servers = eval(sandbox, "own", "servers counter");
+    assert!(
+        servers.stdout.starts_with("visits node own@"),
+        "{servers:?}"
+    );
+    let found = eval(sandbox, "own", "whereis counter visits");
+    assert!(found.stdout.contains("version 1"), "{found:?}");
+    let left = eval(sandbox, "own", "leave");
+    assert_eq!(
+        (left.code, left.stdout.as_str()),
+        (Some(0), "ok\n"),
+        "{left:?}"
+    );
+    wait_until("it ends", || {
+        program.0.try_wait().expect("its status").is_some()
+    });
+}
