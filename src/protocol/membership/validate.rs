@@ -351,7 +351,7 @@ mod tests {
             known: vec![member(2, 1); 2_049],
             ..empty_hello(Role::Looking)
         };
-        let reason = "a greeting has 2049 known nodes; expected at most 2048";
+        let reason = "a hello has 2049 known nodes; expected at most 2048";
         refuses(node, Msg::Hello(Box::new(hello)), reason);
 
         let (member, met) = (member(2, 9), Vec::new());

@@ -32,9 +32,9 @@ fn a_seed_repeats_its_trace_and_a_few_seeds_have_all_faults() {
     assert_eq!(traces, (0..6).map(trace).collect::<String>());
     for fault in [
         "is lost",
-        "is cut off",
+        "is partitioned",
         "is killed",
-        "goes to rest",
+        "is passivated",
         "gets no answer",
         "starts again",
         "by its id",

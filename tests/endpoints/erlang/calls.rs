@@ -54,7 +54,7 @@ fn each_failure_says_whether_anything_was_done_and_the_connection_stays() {
             (r#"Call({a, {add_item, "tea", 1}})"#, "{exit,{{not_done,bad_call,<<…as a binary…"),
             ("gen_server:stop({cart, N})", "{exit,{{not_done,bad_call,<<…`sys`…"),
             ("Call(show)", "{exit,{{not_done,bad_call,<<…takes {Key, Call}…"),
-            ("Call({1.5, show})", "{exit,{{not_done,bad_call,<<\"1.5 is no key…"),
+            ("Call({1.5, show})", "{exit,{{not_done,bad_call,<<\"1.5 is not a valid key…"),
             ("Call({<<>>, show})", "{exit,{{not_done,bad_request,<<\"bad name…"),
             ("Call({a, {note, 1}})", "{exit,{{done,answer_lost,…"),
             ("gen_server:call({shelf, N}, a)", "{exit,{noproc,…"),

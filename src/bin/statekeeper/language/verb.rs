@@ -283,7 +283,7 @@ impl Verb {
                 example: "stop_all",
                 about: "stops the whole cluster, losing nothing",
                 details: "A full shutdown: all members write everything to their disks, and exit. When all are restarted, they restore it. \
-                          If a member has no disk, or one that rejects writes, no node stops.",
+                          If a member has no disk, or one that accepts no writes, no node stops.",
             },
             Self::Leave => HelpEntry {
                 name: "leave",

@@ -11,7 +11,7 @@ use crate::support::sandbox::Sandbox;
 
 /// The answer to a late attempt whose reply has left the dedup window.
 const LATE: &str =
-    "error: carried out, but the answer is lost: the server keeps only its latest answers";
+    "error: carried out, but the answer is lost: the actor keeps only its latest answers";
 
 #[test]
 fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {

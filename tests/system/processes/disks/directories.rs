@@ -23,7 +23,7 @@ fn an_old_copy_of_a_store_counts_as_missing() {
     stage.stop_all();
     copy(&backup.join("a.disk"), &stage.store_dir("a"));
     stage.start(&ABC);
-    stage.wait_logged("b", "the folder is an old copy");
+    stage.wait_logged("b", "the store is an old copy");
     stage.forget("a");
     stage.check_all();
 }
@@ -59,7 +59,10 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
             |line: &String| line.contains(", b@") && line.contains("older than the others");
         lines.iter().any(is_reported)
     });
-    stage.wait_logged("c", "a backup must replace the folders of all nodes");
+    stage.wait_logged(
+        "c",
+        "a backup must replace the data directories of all nodes",
+    );
 }
 
 #[test]
@@ -83,7 +86,7 @@ fn the_log_names_a_store_that_was_emptied_and_the_command_that_goes_on_without_i
     stage.stop_all();
     fs::remove_dir_all(stage.data("a")).expect("its data");
     stage.start(&ABC);
-    let line = stage.wait_logged("b", "the folder is empty");
+    let line = stage.wait_logged("b", "the data directory is empty");
     assert!(line.contains("'forget a"), "{line}");
     stage.forget("a");
     stage.check_all();

@@ -13,16 +13,16 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
     stage.wait_safe("a");
     stage.wait_on_disk();
     stage.break_disk("a", "full");
-    stage.wait_logged("a", "the disk of this node takes nothing");
+    stage.wait_logged("a", "the disk of this node accepts no writes");
     stage.work();
     let b = stage.cluster.node("b");
     wait_until("the disk is given up", || {
         disk_line(&b, "a").contains("given up")
     });
-    stage.wait_logged("c", "has taken nothing for 10 s");
+    stage.wait_logged("c", "has accepted no writes for 10 s");
     let refused = b.ask("stop_all");
     assert!(
-        refused.starts_with("error: the disk takes nothing on a"),
+        refused.starts_with("error: the disk accepts no writes on a"),
         "{refused}"
     );
     stage.work();
@@ -39,7 +39,7 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
 fn a_disk_that_was_given_up_counts_again_when_it_has_caught_up() {
     let stage = Stage::new();
     stage.break_disk("a", "slow");
-    stage.wait_logged("b", "has taken nothing for 10 s");
+    stage.wait_logged("b", "has accepted no writes for 10 s");
     stage.work();
     stage.fix_disk("a");
     stage.wait_logged("b", "counts again");
@@ -61,7 +61,7 @@ fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     stage.fill(&"long".repeat(50), 5_500);
     let line = stage.wait_logged("a", "reached their limit");
     assert!(
-        line.contains("--disk-max") && line.contains("answers go on"),
+        line.contains("--disk-max") && line.contains("calls are still answered"),
         "{line}"
     );
     stage.work();
@@ -85,7 +85,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.break_disk("a", "full");
-    stage.wait_logged("a", "the disk of this node takes nothing");
+    stage.wait_logged("a", "the disk of this node accepts no writes");
     stage.kill(&["b"]);
     stage.work();
     stage.wait_on_disks_of(&stage.others("a"));
@@ -102,7 +102,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.break_disk("a", "slow");
-    stage.wait_logged("b", "has taken nothing for 10 s");
+    stage.wait_logged("b", "has accepted no writes for 10 s");
     stage.start_as(vec![stage.spec_among("d", &["a", "b", "c", "d"])]);
     stage.cluster.wait_serving();
     let a = stage.cluster.take("a");
@@ -126,7 +126,7 @@ fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_with
     stage.wait_safe("a");
     for name in ["a", "b"] {
         stage.break_disk(name, "full");
-        stage.wait_logged(name, "the disk of this node takes nothing");
+        stage.wait_logged(name, "the disk of this node accepts no writes");
     }
     stage.start(&["c"]);
     stage.cluster.wait_serving();

@@ -117,7 +117,7 @@ fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
         let answer = twin.ask("reward_player nobody 1");
         assert!(answer.starts_with("error: "), "{answer}");
         answer
-            .contains("a copy of this node's folder")
+            .contains("a copy of this node's data directory")
             .then_some(answer)
     });
     assert!(refusal.contains("empty data directory"), "{refusal}");

@@ -93,7 +93,7 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     // On a slow machine the disk of d may have been given up. Then d is the one node that may be missing.
     if ABC
         .iter()
-        .any(|name| stage.log(name).contains("has taken nothing for"))
+        .any(|name| stage.log(name).contains("has accepted no writes for"))
     {
         stage.start(&ABC);
         stage.go_on_without("d");

@@ -162,7 +162,7 @@ fn stop_all_is_refused_if_a_disk_has_failed_a_moment_ago() {
     stage.break_disk("b", "full");
     let refused = stage.cluster.node("a").ask("stop_all");
     assert!(
-        refused.starts_with("error: the disk takes nothing on b"),
+        refused.starts_with("error: the disk accepts no writes on b"),
         "{refused}"
     );
     stage.check("b");

@@ -30,7 +30,7 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
     let old = files(&records);
     stage.break_disk("a", "full");
     stage.start(&["a"]);
-    let line = stage.wait_logged("a", "the disk of this node takes nothing");
+    let line = stage.wait_logged("a", "the disk of this node accepts no writes");
     assert!(line.contains("aside-1"), "{line}");
     let mut kept = files(&records);
     assert!(kept.remove(std::path::Path::new("refused")).is_some());

@@ -268,7 +268,7 @@ except ConnectionError:
     };
     let log = cluster.sandbox.log("a");
     let (_, tail) = log
-        .split_once("the door for Erlang listens on ")
+        .split_once("the Erlang listener is open on ")
         .expect("its address");
     let addr = tail.split_whitespace().next().expect("its address");
     for (machine, answer) in [("a", "sok\n"), ("b", "\n")] {

@@ -195,7 +195,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
     let before = files();
     for (file, why) in [
         ("~/all.jsonl", "this node is alone"),
-        ("~/no/all.jsonl", "its folder does not exist"),
+        ("~/no/all.jsonl", "its directory does not exist"),
     ] {
         let error = eval(&cluster.sandbox, "a", &format!("export {file}")).expect_err("it fails");
         assert!(

@@ -140,7 +140,7 @@ fn what_cannot_be_exported_is_refused_with_its_cause() -> Res {
     let stderr = String::from_utf8(ended.stderr)?;
     assert!(
         ended.status.code() == Some(1)
-            && stderr.contains("error: the export broke off: Broken pipe"),
+            && stderr.contains("error: the export was interrupted: Broken pipe"),
         "{stderr}"
     );
     Ok(())

@@ -265,7 +265,7 @@ fn a_peer_that_cannot_be_reached_is_refused_within_five_seconds() {
         let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
         let _ = stream.read(&mut [0; 1024]);
     });
-    assert!(refused(&a, &format!("b@{addr}")).contains("no statekeeper node"));
+    assert!(refused(&a, &format!("b@{addr}")).contains("not a statekeeper node"));
     stranger.join().expect("the stranger ends");
     // A node with another name.
     let b = cluster.add("b");
