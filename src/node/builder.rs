@@ -1,0 +1,396 @@
+//! The builder of a node: its options, and the actor types that it hosts.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::Node;
+use super::admin::CommandFn;
+use super::platform::{Platform, Rebalancing};
+use crate::config::{Config, OnPossibleLoss};
+use crate::door::{Answer, Question};
+use crate::error::StartError;
+use crate::gen_server::GenServer;
+use crate::log::warn;
+use crate::net::Partitions;
+use crate::protocol::defect::Planted;
+use crate::protocol::types::ActorKind;
+use crate::runtime::server::hosted::{Hosted, ServerType};
+use crate::storage::Limit;
+
+/// Builds a node from its configuration and the actor types that it hosts.
+pub struct NodeBuilder {
+    config: Config,
+    platform: Platform,
+    is_solo: bool,
+    begins_anew: bool,
+    types: Vec<(ActorKind, Arc<dyn ServerType>)>,
+    commands: CommandFn,
+    planted: Planted,
+    /// The simulated network partitions of a test.
+    partitions: Option<Arc<Partitions>>,
+}
+
+impl NodeBuilder {
+    /// Registers an actor type, which this node then hosts. Each of its actors gets a ractor actor,
+    /// supervised by the ractor actor of its shard.
+    ///
+    /// A node forwards calls for all other types to nodes that host them. So a cluster can have
+    /// frontends that host nothing. Like all nodes, they keep backups and vote.
+    ///
+    /// A task that calls an idle actor on the same node runs the handler inline until it first
+    /// suspends (like a thread pool's *caller runs* policy), so that no other task has to be woken.
+    /// Up to that point the handler sees the caller's task-locals. The node's own tasks run all
+    /// other calls, many per task. A handler that suspends continues in a task of its own. To see
+    /// the caller's spans in each handler, add a [`CallLayer`](crate::CallLayer).
+    ///
+    /// So, like any tokio code, a handler should not compute for long or block its thread. That
+    /// delays the calling task, timeouts included, or calls from other nodes, and tokio may leave
+    /// the network unread meanwhile. Use [`tokio::task::spawn_blocking`] for such work.
+    #[must_use]
+    pub fn register<G: GenServer>(self, server: G) -> Self {
+        self.host(Hosted::new(server, false))
+    }
+
+    /// Like [`register`](Self::register), but actors of this type share the ractor actor of their
+    /// shard. Use this for very many actors: each takes a tenth of the memory (see
+    /// [speed](crate::guide::speed)).
+    ///
+    /// The guarantees are the same, but these actors are not visible in ractor. Nodes of one
+    /// cluster may register the same type in different ways.
+    #[must_use]
+    pub fn register_shared<G: GenServer>(self, server: G) -> Self {
+        self.host(Hosted::new(server, true))
+    }
+
+    /// Sets the function that answers the shells [attached](crate::door) to the node's admin
+    /// socket. It can pass unknown commands to [`Node::answer`], which implements the built-in
+    /// commands and is the default. Shells can also connect through other nodes, so whoever has the
+    /// cookie can run these commands.
+    #[must_use]
+    pub fn commands<F>(
+        mut self,
+        answer: impl Fn(Node, Question) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Answer> + Send + 'static,
+    {
+        self.commands = Arc::new(move |node, question| Box::pin(answer(node, question)));
+        self
+    }
+
+    /// Makes the node standalone, so that it answers at once: without a network, backups or an
+    /// admin socket, and without files unless it has a [disk](Self::disk). One process can have any
+    /// number of such nodes. This is for getting started, and for testing your own actors:
+    ///
+    /// ```
+    /// # use serde::{Deserialize, Serialize};
+    /// # use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+    /// # struct Counter;
+    /// # #[derive(Serialize, Deserialize)]
+    /// # struct Add(i64, ReplyTo<i64>);
+    /// # impl GenServer for Counter {
+    /// #     const NAME: &'static str = "counter";
+    /// #     type State = i64;
+    /// #     type Call = Add;
+    /// #     async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> { Ok(0) }
+    /// #     async fn handle_call(&self, _: &Context<Self>, Add(n, to): Add, total: &mut i64)
+    /// #         -> Result<Answer, BoxError> {
+    /// #         *total += n;
+    /// #         to.reply(total)
+    /// #     }
+    /// # }
+    /// #[tokio::main]
+    /// async fn main() -> Result<(), BoxError> {
+    ///     let node = Node::builder("test").register(Counter).solo().start().await?;
+    ///     let visits = node.server::<Counter>("visits");
+    ///     assert_eq!(visits.call(|to| Add(1, to)).await?, 1);
+    ///     Ok(())
+    /// }
+    /// ```
+    #[must_use]
+    pub fn solo(mut self) -> Self {
+        self.is_solo = true;
+        self
+    }
+
+    /// Makes the node persist what it holds to a store in [`Config::data`], with a lag of at most a
+    /// second (write-behind). The cluster then survives a full shutdown: see
+    /// [disks](crate::guide::disks). Only the answer to a durable call ([`Server::sure`]) waits for
+    /// the disk.
+    ///
+    /// Give all nodes a disk, even those that host nothing, since they keep backups. A
+    /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
+    /// database, keep that type [off the disk](GenServer::ON_DISK).
+    #[must_use]
+    pub fn disk(mut self) -> Self {
+        self.platform.disk.is_on = true;
+        self
+    }
+
+    /// Sets how many bytes the records on the [disk](Self::disk) may take: 32 GiB by default, and
+    /// at least 1 MiB. Allow eight times the size of the node's actors and backups. At the limit
+    /// the node continues without its disk, and reports that.
+    #[must_use]
+    pub fn disk_max(mut self, bytes: u64) -> Self {
+        self.platform.disk.limit = Limit(bytes);
+        self
+    }
+
+    /// Gives up the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does.
+    /// The actors that only those nodes had then start from scratch, and the alarm stays until
+    /// [`Node::accept_loss`]. This suits caches and sessions. By default these actors stay
+    /// unavailable until the nodes return or an operator acts, however long that takes.
+    ///
+    /// Set it on all nodes: the shortest limit applies. It needs a majority, and cannot be combined
+    /// with [`Refuse`](crate::config::OnPossibleLoss::Refuse).
+    #[must_use]
+    pub fn give_up_after(mut self, limit: Duration) -> Self {
+        self.platform.give_up_after = Some(limit);
+        self
+    }
+
+    /// Sets the memory budget: how many bytes the process may use, including the application's own
+    /// memory. At least 64 MiB. The default is the limit of the container, or else the memory of
+    /// the machine. Near the budget, writes that create or grow a state fail with
+    /// [`CallError::Full`]: see [memory](crate::guide::memory).
+    ///
+    /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a container does by default.
+    #[must_use]
+    pub fn memory_max(mut self, bytes: u64) -> Self {
+        self.platform.budget.bytes = Some(bytes);
+        self
+    }
+
+    /// Makes the cluster refuse growth as soon as the survivors of a lost node could not hold all
+    /// copies. By default that only raises an [alarm](crate::AlarmKind::NoFailoverRoom). It applies
+    /// to the whole cluster if any member sets it.
+    #[must_use]
+    pub fn reserve_for_failover(mut self) -> Self {
+        self.platform.budget.reserves_for_failover = true;
+        self
+    }
+
+    /// Sets how long the membership must be stable before actors are
+    /// [rebalanced](crate::guide::placement): 30 seconds by default. Allow more than the pause
+    /// between two nodes of a rolling restart. After a member has gone, the wait is ten times as
+    /// long.
+    ///
+    /// In a [`testing::Cluster`](crate::testing::Cluster), actors are rebalanced automatically only
+    /// if this is set.
+    #[must_use]
+    pub fn rebalance_after(mut self, time: Duration) -> Self {
+        self.platform.rebalancing = Some(Rebalancing::After(time));
+        self
+    }
+
+    /// Disables automatic rebalancing, so that actors move only on [`Node::rebalance`]. It applies
+    /// to the whole cluster if any member sets it.
+    #[must_use]
+    pub fn never_rebalance(mut self) -> Self {
+        self.platform.rebalancing = Some(Rebalancing::OnRequest);
+        self
+    }
+
+    /// Simulates power loss: when the node ends, its disk loses everything that was not fsynced.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn simulate_power_losses(mut self) -> Self {
+        self.platform.disk.simulates_power_losses = true;
+        self
+    }
+
+    /// For tests: sets how long the node waits for a missing store if the others have all the data.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wait_for_stores(mut self, timeout: Duration) -> Self {
+        self.platform.store_timeout = Some(timeout);
+        self
+    }
+
+    /// Forgets the cluster of the last node that had this name here. Otherwise the node tries to
+    /// rejoin that cluster. Records on the [disk](Self::disk) are set aside.
+    #[must_use]
+    pub fn begin_anew(mut self) -> Self {
+        self.begins_anew = true;
+        self
+    }
+
+    /// Sets the advertised address, as `HOST` or `HOST:PORT`, if other nodes reach this one at a
+    /// different address than it listens on: behind the published ports of a container, for
+    /// example.
+    ///
+    /// By default they use the listen address. If the node listens on all interfaces, they use the
+    /// host in its name, and the address at which they have seen it.
+    #[must_use]
+    pub fn advertise(mut self, addr: impl Into<String>) -> Self {
+        self.platform.advertise = Some(addr.into());
+        self
+    }
+
+    /// Sets the zone (failure domain) of the node's machine, such as a data centre. Each actor has
+    /// a backup on another machine, and in another zone, if there is one. For that, some actors
+    /// have one backup more than [`Config::backups`]. Nodes tell machines apart automatically.
+    #[must_use]
+    pub fn zone(mut self, name: impl Into<String>) -> Self {
+        self.platform.zone = name.into();
+        self
+    }
+
+    /// Bootstraps the cluster when this many nodes are present, including this one, whatever their
+    /// names are. By default it bootstraps when all nodes of [`Config::connect`] are present.
+    ///
+    /// This is for replicas that discover each other through a service name, and that come and go
+    /// under new names and addresses. The cluster does not wait for a node that is known to have
+    /// ended. Give all nodes the same number: the total number of replicas. With a lower number,
+    /// two clusters may bootstrap (split brain). With [disks](Self::disk), this many nodes wait a
+    /// minute for missing stores, and then continue without them.
+    #[must_use]
+    pub fn begin_with(mut self, nodes: usize) -> Self {
+        self.platform.begin_with = nodes;
+        self
+    }
+
+    /// Graceful shutdown: keeps the node answering for this time after it is told to leave. It is
+    /// not [ready](Node::is_ready) meanwhile, so that a load balancer's health check has time to
+    /// notice. The leave takes that much longer. By default it begins at once.
+    #[must_use]
+    pub fn drain(mut self, time: Duration) -> Self {
+        self.platform.drain = time;
+        self
+    }
+
+    /// Puts the node into a test cluster: it gets its name, its peers and its files from `place`.
+    pub(crate) fn in_test(mut self, place: &Config, partitions: &Arc<Partitions>) -> Self {
+        let place = place.clone();
+        self.config = Config {
+            name: place.name,
+            listen: place.listen,
+            connect: place.connect,
+            data: place.data,
+            cookie_file: place.cookie_file,
+            guardian: None,
+            ..self.config
+        };
+        (self.is_solo, self.begins_anew) = (false, false);
+        self.partitions = Some(Arc::clone(partitions));
+        self.platform.budget.ignores_process = true;
+        self.platform
+            .rebalancing
+            .get_or_insert(Rebalancing::OnRequest);
+        self.simulate_power_losses()
+    }
+
+    fn host<G: GenServer>(mut self, hosted: Hosted<G>) -> Self {
+        self.types.push((ActorKind::of(G::NAME), Arc::new(hosted)));
+        self
+    }
+
+    /// Injects a defect that breaks a protocol rule, for tests that must detect it.
+    #[cfg(debug_assertions)]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn plant(mut self, defect: crate::protocol::defect::Defect) -> Self {
+        warn!(
+            ?defect,
+            "A DEFECT IS PLANTED: this node breaks its promises on purpose"
+        );
+        self.planted = defect.into();
+        self
+    }
+
+    /// Starts the node: it listens, and looks for its cluster or waits to be connected. Dropping
+    /// the future leaves no node behind.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn start(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        // Boxed, the future is compiled with the library. Otherwise each application would compile
+        // the whole node.
+        Box::pin(self.run())
+    }
+
+    async fn run(self) -> Result<Node, StartError> {
+        let Self {
+            config,
+            platform,
+            is_solo,
+            begins_anew,
+            types,
+            commands,
+            planted,
+            partitions,
+        } = self;
+        config.check()?;
+        platform.check(!config.connect.is_empty())?;
+        if platform.give_up_after.is_some() && config.on_possible_loss == OnPossibleLoss::Refuse {
+            let both = "a node cannot both refuse a loss and give missing disks up; leave out --give-up-after (NodeBuilder::give_up_after), or --on-possible-loss refuse";
+            return Err(StartError::Other(both.to_owned()));
+        }
+        warn_if_fatal();
+        let mut known: HashMap<ActorKind, Arc<dyn ServerType>> = HashMap::new();
+        for (kind, server) in types {
+            let name = server.name();
+            if known.insert(kind, server).is_some() {
+                return Err(StartError::Registered(name));
+            }
+        }
+        if is_solo {
+            return Node::start_solo(config, platform, known, planted).await;
+        }
+        // The start runs in a task of its own: if the caller gives up, the node still finishes
+        // starting, and then leaves.
+        let started = Node::start(config, platform, begins_anew, known, planted, partitions);
+        let node = match tokio::spawn(started).await {
+            Ok(started) => started?,
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                Err(_) => return Err(StartError::Other("the tokio runtime ends".to_owned())),
+            },
+        };
+        node.open_admin_socket(commands);
+        Ok(node)
+    }
+}
+
+impl fmt::Debug for NodeBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let types: Vec<&str> = self.types.iter().map(|(_, t)| t.name()).collect();
+        f.debug_struct("NodeBuilder")
+            .field("config", &self.config)
+            .field("types", &types)
+            .finish()
+    }
+}
+
+impl Node {
+    /// Begins to build a node from a configuration or a name.
+    pub fn builder(config: impl Into<Config>) -> NodeBuilder {
+        NodeBuilder {
+            config: config.into(),
+            platform: Platform::default(),
+            is_solo: false,
+            begins_anew: false,
+            types: Vec::new(),
+            commands: Arc::new(|node, question| {
+                Box::pin(async move { node.answer(question).await })
+            }),
+            planted: Planted::NONE,
+            partitions: None,
+        }
+    }
+}
+
+/// Warns if the application was built with `panic = "abort"`, so that no panic can be contained.
+fn warn_if_fatal() {
+    if cfg!(panic = "abort") {
+        warn!(
+            "this application was built with `panic = \"abort\"`: a panic in a handler ends the whole process, and all actors of this \
+             node with it; build it with `panic = \"unwind\"`, and only the call fails"
+        );
+    }
+}

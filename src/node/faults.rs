@@ -1,0 +1,35 @@
+//! Fault injection for tests: a crash, a power loss, and the failure of an internal ractor actor.
+
+use super::Node;
+use crate::runtime::disk_writer::DiskWriter;
+
+impl Node {
+    /// Simulates a crash of the node's process: the others are not notified, and nothing that still
+    /// runs reaches them.
+    pub(crate) async fn crash(&self) {
+        self.lose_power();
+        self.shared.begin_leave();
+        if let Some(net) = self.shared.net() {
+            net.crash().await;
+        }
+        self.shared.fail("a test has killed it".to_owned());
+        self.shutdown.stopped().await;
+    }
+
+    /// Simulates a power loss: no further write reaches the node's disk.
+    pub(crate) fn lose_power(&self) {
+        self.shared
+            .writer()
+            .into_iter()
+            .for_each(DiskWriter::simulate_power_loss);
+    }
+
+    /// Kills an internal ractor actor of the node, for fault-injection tests.
+    #[cfg(debug_assertions)]
+    #[doc(hidden)]
+    pub fn break_down(&self) {
+        if let Some(actor) = self.shared.members.actor() {
+            actor.kill();
+        }
+    }
+}
