@@ -8,9 +8,9 @@
 
 use super::effect::Effects;
 use super::leave::LeaveState;
-use super::messages::{CallAnswer, Request};
 use super::moves::Moves;
 use super::pending::{Origin, PendingRequest, PendingRequests};
+use super::request::{CallAnswer, Request};
 use super::server;
 use super::slots::{Slots, Swept};
 use super::unrouted::Unrouted;

@@ -2,7 +2,8 @@
 
 use super::super::blob::Blob;
 use super::super::types::{Epoch, Key, NodeId};
-use super::messages::{CallAnswer, Located, Msg, Request};
+use super::messages::Msg;
+use super::request::{CallAnswer, Located, Request};
 use super::selection::Page;
 
 /// The progress of the barrier of an epoch.

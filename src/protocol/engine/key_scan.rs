@@ -33,7 +33,8 @@ use std::ops::Range;
 
 use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::messages::{CallAnswer, Msg};
+use super::messages::Msg;
+use super::request::CallAnswer;
 use super::selection::{Page, Selection};
 use super::slots::{Slot, Slots};
 use crate::protocol::defect::Defect;

@@ -8,8 +8,8 @@
 //! to the unrouted requests, or ends them in [`PendingRequests`].
 
 use super::effect::{Effect, Effects};
-use super::messages::CallAnswer;
 use super::pending::{PendingRequest, PendingRequests};
+use super::request::CallAnswer;
 use super::slots::Own;
 use super::unrouted::Unrouted;
 use crate::protocol::types::Key;

@@ -17,8 +17,9 @@ use super::context::StepContext;
 use super::directory::has_authority;
 use super::effect::{Effect, Effects};
 use super::key_recovery::KeyRecoveries;
-use super::messages::{CallAnswer, Located, Msg};
+use super::messages::Msg;
 use super::pending::{LocateQuery, PendingRequests};
+use super::request::{CallAnswer, Located};
 use super::slots::{Slot, Slots, Swept};
 use crate::protocol::types::{Key, NodeId};
 

@@ -37,6 +37,7 @@ mod context;
 mod directory;
 mod effect;
 mod forwards;
+mod input;
 mod keeper;
 mod key_recovery;
 mod key_scan;
@@ -53,6 +54,7 @@ mod patch;
 mod pending;
 mod poison;
 mod proof;
+mod request;
 mod room;
 mod routing;
 mod selection;
@@ -69,13 +71,13 @@ pub(super) use containers::bases::Bases;
 pub(super) use containers::index::Index;
 pub(crate) use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
+pub use input::{Input, Ran};
 pub(crate) use key_scan::SCANS_MAX;
 pub use machine::Engine;
-pub use messages::{
-    CallAnswer, Copied, Input, Located, Msg, Patch, REQUEST_BYTES, Ran, Record, Report, Request,
-};
+pub use messages::{Copied, Msg, Patch, Record, Report};
 pub use pending::Origin;
 pub use proof::Proof;
+pub use request::{CallAnswer, Located, REQUEST_BYTES, Request};
 pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{

@@ -13,8 +13,9 @@
 
 use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::messages::{CallAnswer, Ran, Request};
+use super::input::Ran;
 use super::pending::{HeldReply, Origin, PendingRequest, PendingRequests};
+use super::request::{CallAnswer, Request};
 use super::server;
 use super::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
 use crate::protocol::blob::Blob;

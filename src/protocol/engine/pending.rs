@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::containers::peer_requests::PeerRequests;
 use super::effect::{Effect, Effects};
-use super::messages::{CallAnswer, Msg, REQUEST_BYTES, Request};
+use super::messages::Msg;
+use super::request::{CallAnswer, REQUEST_BYTES, Request};
 use crate::protocol::blob::Blob;
 use crate::protocol::dedup::Issuer;
 use crate::protocol::defect::Planted;

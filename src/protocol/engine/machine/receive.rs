@@ -3,8 +3,9 @@
 use super::Engine;
 use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::key_recovery;
-use crate::protocol::engine::messages::{CallAnswer, Copied, Msg, Patch};
+use crate::protocol::engine::messages::{Copied, Msg, Patch};
 use crate::protocol::engine::pending::Origin;
+use crate::protocol::engine::request::CallAnswer;
 use crate::protocol::engine::slots::{PREFETCHED, Slot};
 use crate::protocol::engine::validate::{self, RejectReason};
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};

@@ -1,0 +1,14 @@
+//! The basic types of the protocol.
+
+mod key;
+mod member;
+mod node;
+mod request_id;
+mod time;
+
+pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
+pub(crate) use key::{FixedTables, Unhashed, set_table_secret, spread};
+pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss};
+pub use node::{ClusterId, NodeId, NodeName, StoreId};
+pub use request_id::RequestId;
+pub use time::{Epoch, Mark, Millis};

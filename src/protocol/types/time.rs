@@ -1,0 +1,88 @@
+//! Logical and physical time: epochs, and milliseconds.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::node::{ClusterId, NodeId};
+
+/// The sequence number of a view within its cluster. Only one view is decided for each epoch.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct Epoch(pub u64);
+
+/// The fewest epochs that the first view after a loss skips. The dead nodes cannot have decided a
+/// million views that no live node has learnt of.
+const LOSS_STEP: u64 = 1 << 20;
+
+impl Epoch {
+    /// The epoch after this one.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+
+    /// The epoch of the first view after a loss. `self` is the latest epoch that any live node
+    /// knows of. Two nodes that continue with different values of `random` almost certainly get
+    /// different epochs.
+    #[must_use]
+    pub fn after_loss(self, random: u64) -> Self {
+        Self(self.0 + LOSS_STEP + random % LOSS_STEP)
+    }
+
+    /// The epoch of a view that the incarnation `by` restores from disk in a cold start.
+    ///
+    /// Later epochs may have been used than the stores record: the stores may be old copies, or
+    /// power failed again before all disks had recorded the last start. So the epoch is also at
+    /// least the wall clock time, taken from the incarnation, in tenths of a millisecond. That
+    /// clock overtakes the jump of [`after_loss`](Self::after_loss) within four minutes, and stays
+    /// below the epoch limit for four hundred years.
+    #[must_use]
+    pub fn after_stop(self, random: u64, by: &NodeId) -> Self {
+        self.after_loss(random).max(Self(by.incarnation / 100))
+    }
+
+    /// Whether a loss lies between the view of the epoch `before` and the view of this epoch.
+    pub fn is_after_loss(self, before: Self) -> bool {
+        self.0 >= before.0.saturating_add(LOSS_STEP)
+    }
+}
+
+impl fmt::Display for Epoch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.0)
+    }
+}
+
+/// Identifies one view of one cluster. The greater mark is the later one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Mark {
+    /// The epoch of the view. This must be the first field, since marks are ordered by it first.
+    pub epoch: Epoch,
+    /// The view's cluster.
+    pub cluster: ClusterId,
+}
+
+/// A reading of a node's own monotonic clock, or a span of it, in milliseconds.
+///
+/// The protocol has no clock: its caller passes the time in.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct Millis(pub u64);
+
+impl std::ops::Add for Millis {
+    type Output = Self;
+    fn add(self, other: Self) -> Self {
+        Self(self.0.saturating_add(other.0))
+    }
+}
+
+impl std::ops::Sub for Millis {
+    type Output = Self;
+    /// The span from `other` to `self`, zero if `other` is later.
+    fn sub(self, other: Self) -> Self {
+        Self(self.0.saturating_sub(other.0))
+    }
+}
