@@ -530,7 +530,7 @@ impl Driver {
             Effect::ShowView(peer) => shared.show_view(&peer, self.shard.engine().view()),
             Effect::WantView(peer) => shared.want_view(&peer),
             Effect::Progress(epoch, progress) => {
-                debug!(node = %shared.name, epoch = epoch.0, shard, "barrier {progress:?}");
+                debug!(node = %shared.name, epoch = epoch.0, part = shard, "barrier {progress:?}");
                 shared.progress(shard, epoch, progress == BarrierProgress::Complete);
             }
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
@@ -540,7 +540,9 @@ impl Driver {
                 }
             }
 
-            Effect::Broken(what) => error!(node = %shared.name, shard, "broken invariant: {what}"),
+            Effect::Broken(what) => {
+                error!(node = %shared.name, part = shard, "broken invariant: {what}")
+            }
             Effect::Refused { from, reason } => shared.refused(&from, &reason),
         }
     }
