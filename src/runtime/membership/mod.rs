@@ -2,29 +2,25 @@
 //! publishes the node's status.
 
 pub(crate) mod address_book;
+mod dial;
 pub(crate) mod solo;
+mod status;
 mod storage_driver;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use crate::error::waits_for;
 use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
-use crate::log::unlinked::{self, Reason, Why};
-use crate::log::{debug, error, info, warn};
-use crate::net::DialError;
+use crate::log::{error, info, warn};
 use crate::net::auth::incarnation::{self, is_credible};
 use crate::protocol::SHARDS;
-use crate::protocol::durability::{self, Absence};
-use crate::protocol::membership::{
-    Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status, StoreWait,
-};
+use crate::protocol::durability;
+use crate::protocol::membership::{Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::storage::RESCUE;
@@ -33,8 +29,7 @@ use crate::wire::{self, DecodeError};
 use self::address_book::AddressBook;
 use self::storage_driver::StorageDriver;
 use super::disk_writer::WriterCommand;
-use super::events::cluster_log::{self, ClusterState, Departure, LogLine};
-use super::events::config_log;
+use super::events::cluster_log::{self, ClusterState, Departure};
 use super::handle::inbox::Wake;
 use super::handle::messages::{CommandReplySender, ToMembers, ToShard};
 use super::shared::Shared;
@@ -467,87 +462,6 @@ impl MembersActor {
         }
     }
 
-    /// Reads this machine's registry while the node needs it for discovery, at most once per
-    /// heartbeat.
-    fn read_registry(&self, s: &mut MembersState) {
-        let (now, pause) = (
-            self.shared.lease.now(),
-            self.shared.config.timings.heartbeat,
-        );
-        if s.machine.looks_around() && s.registry_read_at.is_none_or(|last| now - last >= pause) {
-            s.registry_read_at = Some(now);
-            let neighbours = s.address_book.neighbours().into_iter().map(credible);
-            self.step(s, Input::Neighbours(neighbours.collect()));
-        }
-    }
-
-    /// Dials a node. If the node is listed, or a different node answers, reports who answered to
-    /// the state machine.
-    fn dial(&self, s: &MembersState, name: NodeName, known: &str) {
-        let (place, is_listed) = (
-            s.address_book.find(&name, known),
-            s.address_book.is_listed(&name),
-        );
-        if place.addr.is_empty() {
-            return;
-        }
-        let member = s.machine.view().named(&name).map(|old| old.id.clone());
-        let (shared, known) = (self.shared.clone(), known.to_owned());
-        tokio::spawn(async move {
-            let Some(net) = shared.net() else { return };
-            // The list may be older than the address at which the node was seen last.
-            net.add_alias(&place.addr, &known);
-            let addr = place.addr.as_str().into();
-            let answered = |peer| {
-                let called = name.clone();
-                shared.members.push(ToMembers::Answered { called, peer });
-            };
-            match net.seek(&name, &place).await {
-                Ok(peers) => {
-                    // The link to a later incarnation may lead to another process that only has the
-                    // same name. So the link does not prove the member dead, but an answer at the
-                    // listed address does.
-                    let is_later = |peer: &Member| {
-                        peer.id.name == name && member.as_ref().is_some_and(|old| *old < peer.id)
-                    };
-                    let (later, others): (Vec<_>, Vec<_>) = peers.into_iter().partition(is_later);
-                    let should_report = |peer: &Member| is_listed || peer.id.name != name;
-                    others.into_iter().filter(should_report).for_each(answered);
-                    if is_listed
-                        && !later.is_empty()
-                        && let Ok(peer) = net.identify(&place.addr).await
-                        && peer.id.name == name
-                    {
-                        answered(peer);
-                    }
-                }
-                Err(DialError::Myself(me)) if me != name => {
-                    answered(Member::new(shared.me(), addr));
-                }
-                Err(DialError::Unlinked(Reason {
-                    why: Why::NobodyListens,
-                    ..
-                })) => shared.members.push(ToMembers::DialRefused { name, addr }),
-                Err(_) => {}
-            }
-        });
-    }
-
-    fn identify(&self, called: NodeName, addr: Arc<str>) {
-        let shared = self.shared.clone();
-        tokio::spawn(async move {
-            let Some(net) = shared.net() else { return };
-            match net.identify(&addr).await {
-                Ok(peer) if peer.id.name == called => {
-                    shared.members.push(ToMembers::Answered { called, peer });
-                }
-                answered => {
-                    debug!(node = %shared.name, %called, %addr, ?answered, "it does not answer there");
-                }
-            }
-        });
-    }
-
     fn install(&self, s: &mut MembersState, view: View) {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
@@ -561,143 +475,6 @@ impl MembersActor {
             view: view.clone(),
             left: left.clone(),
         });
-    }
-
-    /// The node's status. The node counts as suspended only after a whole lease duration without a
-    /// lease: a view change revokes the lease briefly, and requests wait meanwhile.
-    fn status(&self, s: &mut MembersState) -> Status {
-        let now = self.shared.lease.now();
-        let status = s.machine.status(now);
-        if !matches!(status, Status::Suspended | Status::Joining) {
-            s.unleased = None;
-            return status;
-        }
-        let since = match s.unleased {
-            Some((last, since)) if last == status => since,
-            _ => now,
-        };
-        s.unleased = Some((status, since));
-        if status == Status::Joining {
-            Status::Joining
-        } else if now - since < self.shared.config.timings.lease {
-            Status::Syncing
-        } else {
-            Status::Suspended
-        }
-    }
-
-    /// Whether the node fails requests fast. While the node joins a cluster, requests wait, but
-    /// only for one suspicion timeout: by then the node has usually found its cluster, but it may
-    /// never find one. If the node is alone and has a list of peers, requests wait that long after
-    /// its start, because the peers may be about to start.
-    fn refuses(&self, s: &MembersState, status: Status) -> bool {
-        let config = &self.shared.config;
-        let waited = || {
-            let since = s.unleased.map_or(Millis(0), |(_, since)| since);
-            self.shared.lease.now() - since >= config.timings.suspicion
-        };
-        match status {
-            Status::Refusing | Status::Suspended => true,
-            Status::Alone => config.connect.is_empty() || waited(),
-            Status::Joining => waited(),
-            Status::Serving | Status::Syncing | Status::Leaving => false,
-        }
-    }
-
-    fn publish(&self, s: &mut MembersState) {
-        let status = self.status(s);
-        let mut now = info_of(&s.machine, status);
-        let standings = s.machine.standings(self.shared.lease.now());
-        storage_driver::publish(&self.shared, now.epoch, standings);
-        self.record_waits(s);
-        if let Some((wanted, there)) = s.machine.begins_later() {
-            let me = self.shared.name.as_str();
-            let names = now.waiting_for.iter().map(NodeName::as_str);
-            names.for_each(|name| unlinked::record_too_few(me, name, there, wanted));
-        }
-        let waiting = now.waiting_for.iter();
-        now.other_cookie = waiting
-            .filter(|name| unlinked::has_another_cookie(self.shared.name.as_str(), name.as_str()))
-            .cloned()
-            .collect();
-        let refuses = self.refuses(s, status);
-        self.shared.refuses.store(refuses, Ordering::Release);
-        if refuses {
-            self.log_waits(s, &now);
-        }
-        if *self.shared.info.borrow() == now {
-            return;
-        }
-        let now = ClusterState {
-            view: s.machine.view().clone(),
-            info: now,
-        };
-        if let Some(text) = config_log::change_line(&s.seen.view, &now.view) {
-            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
-        }
-        for line in cluster_log::lines(&s.seen, &now, &s.ends) {
-            match line {
-                LogLine::Info(text) => {
-                    info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
-                }
-                LogLine::Warning(text) => {
-                    warn!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
-                }
-            }
-        }
-        self.shared
-            .stats
-            .record_view_change(&s.seen.view, &now.view, &s.ends);
-        s.ends.retain(|id, _| now.view.contains(id));
-        self.shared.info.send_replace(now.info.clone());
-        s.seen = now;
-    }
-
-    /// Records why this node waits for the stores of other nodes, for all messages that name those
-    /// nodes.
-    fn record_waits(&self, s: &MembersState) {
-        let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
-        for name in &s.seen.info.waiting_for {
-            if waits.iter().all(|(awaited, _)| awaited != name) {
-                unlinked::end_wait(me, name.as_str());
-            }
-        }
-        let brief = waits.iter().filter(|_| s.machine.waits_run_out());
-        unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());
-        for (name, wait) in waits {
-            unlinked::record_wait(me, name.as_str(), why_of(wait));
-        }
-    }
-
-    /// Logs whom this node waits for, once the reasons are known.
-    fn log_waits(&self, s: &MembersState, now: &ViewInfo) {
-        let mut names = now.waiting_for.iter().map(NodeName::as_str);
-        if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
-            return;
-        }
-        let text = waits_for(&now.waiting_for);
-        let text = match now.status {
-            Status::Joining if !s.machine.view().waits() => {
-                format!("looking for a cluster: {text}")
-            }
-            _ => text,
-        };
-        if s.waits.pass(&text).is_some() {
-            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
-        }
-    }
-}
-
-fn why_of(wait: StoreWait) -> Why {
-    match wait {
-        StoreWait::Absent(Absence::NotThere) => Why::StoreNeeded,
-        StoreWait::Absent(Absence::OtherStore) => Why::OtherStore,
-        StoreWait::Absent(Absence::OldCopy) => Why::OldStore,
-        StoreWait::Absent(Absence::Outdated) => Why::OutdatedStore,
-        StoreWait::Absent(Absence::Damaged) => Why::DamagedStore,
-        StoreWait::IsForeign => Why::OtherCluster,
-        StoreWait::Reads => Why::ReadingStore,
-        StoreWait::HasSameStore => Why::ClonedStore,
     }
 }
 

@@ -1,0 +1,371 @@
+//! The payload format of the request that an actor receives.
+//!
+//! ```text
+//!   [id of the client]  [call chain, if a handler calls]  operation  …
+//! ```
+
+use std::cell::Cell;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use smallvec::SmallVec;
+
+use super::outcome::{CallFailure, Transient, answered, failed};
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::shard::requests;
+use crate::protocol::types::RequestId;
+
+/// The opcode, the first byte of an operation: handle this call.
+const CALL: u8 = 0;
+/// The caller is a handler. The number of its call and the call chain follow, and then the
+/// operation.
+const OF_HANDLER: u8 = 1;
+/// Delete the state. The next call creates it anew.
+const DELETE: u8 = 2;
+// 3 and 4 are the requests that a shard interprets: see `protocol/shard/requests.rs`.
+/// A deadlock probe: see [`DeadlockProbe`].
+const DEADLOCK_PROBE: u8 = 5;
+/// List the timers.
+const TIMERS: u8 = 6;
+/// Apply the content of an import. One byte follows for whether it replaces a state, and then the
+/// content.
+const IMPORT: u8 = 7;
+/// Return the state.
+const STATE: u8 = 8;
+
+/// See [`arrival`]. The second byte distinguishes it from a request for the timers.
+const ARRIVAL: [u8; 2] = [TIMERS, 1];
+
+/// The longest call chain in which a cycle is detected. In a longer chain, a call that returns to a
+/// waiting actor blocks until it times out.
+pub(crate) const CALL_CHAIN_MAX: usize = 256;
+
+/// The call chain: the key hashes of the actors that wait for a call, the first caller at the
+/// front.
+pub(crate) type CallChain = SmallVec<[u64; 2]>;
+
+/// A call whose answer a handler waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct HandlersCall {
+    /// The key hash of the calling actor.
+    pub(crate) caller: u64,
+    /// A number that is unique to this call.
+    pub(crate) number: u64,
+}
+
+thread_local! {
+    /// The key hash of the actor whose handler is running on this thread.
+    static RUNNING: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// Sets the actor whose handler is running on this thread, and returns the previous one.
+pub(crate) fn set_running(server: Option<u64>) -> Option<u64> {
+    RUNNING.replace(server)
+}
+
+/// The actor whose handler is running on this thread. A handler may call other actors through a
+/// node instead of its context.
+pub(crate) fn running() -> Option<u64> {
+    RUNNING.get()
+}
+
+/// What a request asks its actor to do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Operation<'a> {
+    /// Handle this serialized call.
+    Call {
+        /// The chain of actors that wait for the answer.
+        waiting: CallChain,
+        /// The call.
+        call: &'a [u8],
+    },
+    /// Delete the state.
+    Delete,
+    /// Handle a timer's call, if the timer is still due.
+    Timer,
+    /// A deadlock probe: report whom the handler waits for. An actor answers at once, even if it is
+    /// not idle: see [`DeadlockProbe`].
+    DeadlockProbe,
+    /// Return the version of the state. The shard notifies the requesting node of the next change:
+    /// see [`requests::watcher`].
+    Version,
+    /// List the timers.
+    Timers,
+    /// Return the serialized state.
+    State,
+    /// Apply the serialized content of an import. Answers whether the actor existed.
+    Import {
+        /// Whether to overwrite an existing actor.
+        replaces: bool,
+        /// See `transfer/mod.rs`.
+        content: &'a [u8],
+    },
+}
+
+impl<'a> Operation<'a> {
+    /// Parses the operation of a request. None if no node of this release sends such a request.
+    pub(crate) fn read(asked: &'a [u8]) -> Option<Self> {
+        let (_, waiting, asked) = read_call_chain(asked)?;
+        let (&what, tail) = asked.split_first()?;
+        Some(match what {
+            CALL => {
+                let call = tail;
+                Self::Call { waiting, call }
+            }
+            DELETE => Self::Delete,
+            requests::WATCH => Self::Version,
+            DEADLOCK_PROBE => Self::DeadlockProbe,
+            TIMERS => Self::Timers,
+            STATE => Self::State,
+            IMPORT => {
+                let (replaces, content) = tail.split_first()?;
+                Self::Import {
+                    replaces: *replaces > 0,
+                    content,
+                }
+            }
+            _ => requests::time_of(asked).map(|_| Self::Timer)?,
+        })
+    }
+}
+
+/// A request that has an answer even if its actor does not exist.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ExistenceProbe {
+    Delete,
+    State,
+    Timers,
+}
+
+impl ExistenceProbe {
+    /// Also None for a request with a client's id, since a deleted actor may have another answer to
+    /// it in its dedup window.
+    pub(crate) fn of(request: &Request) -> Option<Self> {
+        match read_call_chain(request.call()).filter(|_| !request.once)?.2 {
+            [DELETE] => Some(Self::Delete),
+            [STATE] => Some(Self::State),
+            [TIMERS] => Some(Self::Timers),
+            _ => None,
+        }
+    }
+
+    /// The outcome if the actor does not exist.
+    pub(crate) fn outcome_if_absent(self) -> Result<Blob, CallError> {
+        let outcome = match self {
+            Self::Delete => answered(&false),
+            Self::State => answered(&None::<()>),
+            Self::Timers => answered(&Vec::<()>::new()),
+        };
+        outcome.map_err(CallError::Codec)
+    }
+}
+
+/// Parses the number of a handler's call and the call chain. Also returns the operation that
+/// follows.
+fn read_call_chain(asked: &[u8]) -> Option<(u64, CallChain, &[u8])> {
+    let mut waiting = CallChain::new();
+    let [OF_HANDLER, tail @ ..] = asked else {
+        return Some((0, waiting, asked));
+    };
+    let (number, tail) = tail.split_first_chunk()?;
+    let (count, mut tail) = tail.split_first_chunk()?;
+    for _ in 0..u16::from_le_bytes(*count) {
+        let (hash, after) = tail.split_first_chunk()?;
+        waiting.push(u64::from_le_bytes(*hash));
+        tail = after;
+    }
+    Some((u64::from_le_bytes(*number), waiting, tail))
+}
+
+/// The caller and number of a request, if a handler waits for its answer.
+pub(crate) fn of_handler(request: &Request) -> Option<HandlersCall> {
+    let (number, waiting, _) = read_call_chain(request.call())?;
+    let caller = *waiting.last()?;
+    Some(HandlersCall { caller, number })
+}
+
+/// Writes the header of a request: the client's id, and the call chain.
+fn begin(once: Option<RequestId>, waiting: &[u64], to: &mut Vec<u8>) {
+    if let Some(id) = once {
+        to.extend(<[u8; 16]>::from(id));
+    }
+    if !waiting.is_empty() {
+        let latest = &waiting[waiting.len().saturating_sub(CALL_CHAIN_MAX)..];
+        to.push(OF_HANDLER);
+        to.extend(rand::random::<u64>().to_le_bytes());
+        to.extend((latest.len() as u16).to_le_bytes());
+        latest.iter().for_each(|hash| to.extend(hash.to_le_bytes()));
+    }
+}
+
+/// Serializes a client's request. With `once`, its retries are deduplicated by that id.
+pub(crate) fn request(
+    once: Option<RequestId>,
+    waiting: &[u64],
+    call: &impl Serialize,
+) -> Result<Request, String> {
+    let payload = encoding::collect(|to| {
+        begin(once, waiting, to);
+        to.push(CALL);
+        encoding::append(call, to)
+    })?;
+    Ok(request_of(payload, once.is_some()))
+}
+
+/// Checks that the actor will deserialize the same call.
+pub(crate) fn checked<T: Serialize + DeserializeOwned>(
+    request: Request,
+    call: &T,
+) -> Result<Request, String> {
+    encoding::check_wide(call, request.call())?;
+    Ok(request)
+}
+
+/// The request to delete an actor.
+pub(crate) fn delete() -> Request {
+    request_of(Blob::from(&[DELETE]), false)
+}
+
+/// The request for the timers of an actor.
+pub(crate) fn timers() -> Request {
+    request_of(Blob::from(&[TIMERS]), false)
+}
+
+/// The request that activates an actor on the target of its move. It asks for the timers, which needs no handler.
+pub(crate) fn arrival() -> Request {
+    request_of(Blob::from(&ARRIVAL), false)
+}
+
+/// Whether [`arrival`] has made the request.
+pub(crate) fn is_arrival(request: &Request) -> bool {
+    request.call() == ARRIVAL
+}
+
+/// The request for the state of an actor.
+pub(crate) fn state() -> Request {
+    request_of(Blob::from(&[STATE]), false)
+}
+
+/// The request to apply the serialized content of an import.
+pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
+    request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
+}
+
+/// The failure for a request that this release cannot parse.
+pub(crate) fn of_another_release() -> CallFailure {
+    CallFailure::Codec("another release sent it".to_owned())
+}
+
+/// The same request, with this client id and this call chain.
+pub(crate) fn asked_by(request: &Request, once: Option<RequestId>, waiting: &[u64]) -> Request {
+    let mut payload = Vec::new();
+    begin(once, waiting, &mut payload);
+    payload.extend(request.call());
+    request_of(payload.into(), once.is_some())
+}
+
+/// The request for a serialized call, with a client's id.
+pub(crate) fn of_encoded(once: RequestId, call: &[u8]) -> Request {
+    let payload = [&<[u8; 16]>::from(once)[..], &[CALL], call].concat();
+    request_of(payload.into(), true)
+}
+
+/// The request for a serialized call, without an id.
+pub(crate) fn without_id(call: &[u8]) -> Request {
+    request_of([&[CALL], call].concat().into(), false)
+}
+
+/// A deadlock probe about a handler's call. The called actor answers at once, even if it is not
+/// idle: whether the call is in its queue, and whom its own handler waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct DeadlockProbe {
+    /// The number of the call.
+    pub(crate) number: u64,
+    /// Whether to abort the call first, if it is still queued.
+    pub(crate) aborts: bool,
+}
+
+impl DeadlockProbe {
+    /// The request that carries this probe.
+    pub(crate) fn request(self) -> Request {
+        let payload = [
+            &[DEADLOCK_PROBE, self.aborts.into()][..],
+            &self.number.to_le_bytes(),
+        ]
+        .concat();
+        request_of(payload.into(), false)
+    }
+
+    /// Whether this request is the call that the probe is about.
+    pub(crate) fn is_about(self, request: &Request) -> bool {
+        of_handler(request).is_some_and(|call| call.number == self.number)
+    }
+
+    /// The outcome of a call that a probe has aborted.
+    pub(crate) fn refusal() -> Blob {
+        failed(&CallFailure::Transient(Transient::Loop))
+    }
+
+    /// Parses the probe in a request, if it is one.
+    pub(crate) fn read(request: &Request) -> Option<Self> {
+        let [DEADLOCK_PROBE, aborts, number @ ..] = request.call() else {
+            return None;
+        };
+        let (number, aborts) = (u64::from_le_bytes(number.try_into().ok()?), *aborts > 0);
+        Some(Self { number, aborts })
+    }
+}
+
+fn request_of(payload: Blob, once: bool) -> Request {
+    Request {
+        once,
+        ..requests::plain(payload)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::shard::requests::{timer, watch, watcher};
+    use crate::protocol::types::NodeName;
+
+    #[test]
+    fn a_request_says_what_is_asked_and_who_waits() {
+        let id = RequestId(7);
+        for (once, waiting) in [(None, &[][..]), (Some(id), &[3, 4]), (None, &[5])] {
+            let request = request(once, waiting, &"hello").expect("it is written");
+            assert_eq!(request.ids().once, once);
+            let Some(Operation::Call {
+                waiting: read,
+                call,
+            }) = Operation::read(request.call())
+            else {
+                unreachable!("it is a call");
+            };
+            assert_eq!(
+                (&read[..], encoding::read(call)),
+                (waiting, Ok("hello".to_owned()))
+            );
+        }
+        assert_eq!(Operation::read(delete().call()), Some(Operation::Delete));
+        assert_eq!(Operation::read(timer(7, 9).call()), Some(Operation::Timer));
+        let node = NodeName::new("a@h");
+        assert_eq!(watcher(&watch(&node)), Some(node));
+        assert_eq!(watcher(&timer(7, 9)), None);
+        assert_eq!(Operation::read(&[9]), None);
+        assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
+    }
+
+    #[test]
+    fn of_a_long_chain_the_latest_are_recognised() {
+        let waiting: Vec<u64> = (0..1_000).collect();
+        let request = request(None, &waiting, &()).expect("it is written");
+        let Some(Operation::Call { waiting: read, .. }) = Operation::read(request.call()) else {
+            unreachable!("it is a call");
+        };
+        assert_eq!(read[..], waiting[1_000 - CALL_CHAIN_MAX..]);
+    }
+}

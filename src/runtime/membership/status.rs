@@ -1,0 +1,154 @@
+//! Publishes the status of the node, and logs what it waits for.
+
+use std::sync::atomic::Ordering;
+
+use crate::error::waits_for;
+use crate::info::ViewInfo;
+use crate::log::unlinked::{self, Why};
+use crate::log::{info, warn};
+use crate::protocol::durability::Absence;
+use crate::protocol::membership::{Status, StoreWait};
+use crate::protocol::types::{Millis, NodeName};
+
+use super::super::events::cluster_log::{self, ClusterState, LogLine};
+use super::super::events::config_log;
+use super::{MembersActor, MembersState, info_of, storage_driver};
+
+impl MembersActor {
+    /// The node's status. The node counts as suspended only after a whole lease duration without a
+    /// lease: a view change revokes the lease briefly, and requests wait meanwhile.
+    pub(super) fn status(&self, s: &mut MembersState) -> Status {
+        let now = self.shared.lease.now();
+        let status = s.machine.status(now);
+        if !matches!(status, Status::Suspended | Status::Joining) {
+            s.unleased = None;
+            return status;
+        }
+        let since = match s.unleased {
+            Some((last, since)) if last == status => since,
+            _ => now,
+        };
+        s.unleased = Some((status, since));
+        if status == Status::Joining {
+            Status::Joining
+        } else if now - since < self.shared.config.timings.lease {
+            Status::Syncing
+        } else {
+            Status::Suspended
+        }
+    }
+
+    /// Whether the node fails requests fast. While the node joins a cluster, requests wait, but
+    /// only for one suspicion timeout: by then the node has usually found its cluster, but it may
+    /// never find one. If the node is alone and has a list of peers, requests wait that long after
+    /// its start, because the peers may be about to start.
+    pub(super) fn refuses(&self, s: &MembersState, status: Status) -> bool {
+        let config = &self.shared.config;
+        let waited = || {
+            let since = s.unleased.map_or(Millis(0), |(_, since)| since);
+            self.shared.lease.now() - since >= config.timings.suspicion
+        };
+        match status {
+            Status::Refusing | Status::Suspended => true,
+            Status::Alone => config.connect.is_empty() || waited(),
+            Status::Joining => waited(),
+            Status::Serving | Status::Syncing | Status::Leaving => false,
+        }
+    }
+
+    pub(super) fn publish(&self, s: &mut MembersState) {
+        let status = self.status(s);
+        let mut now = info_of(&s.machine, status);
+        let standings = s.machine.standings(self.shared.lease.now());
+        storage_driver::publish(&self.shared, now.epoch, standings);
+        self.record_waits(s);
+        if let Some((wanted, there)) = s.machine.begins_later() {
+            let me = self.shared.name.as_str();
+            let names = now.waiting_for.iter().map(NodeName::as_str);
+            names.for_each(|name| unlinked::record_too_few(me, name, there, wanted));
+        }
+        let waiting = now.waiting_for.iter();
+        now.other_cookie = waiting
+            .filter(|name| unlinked::has_another_cookie(self.shared.name.as_str(), name.as_str()))
+            .cloned()
+            .collect();
+        let refuses = self.refuses(s, status);
+        self.shared.refuses.store(refuses, Ordering::Release);
+        if refuses {
+            self.log_waits(s, &now);
+        }
+        if *self.shared.info.borrow() == now {
+            return;
+        }
+        let now = ClusterState {
+            view: s.machine.view().clone(),
+            info: now,
+        };
+        if let Some(text) = config_log::change_line(&s.seen.view, &now.view) {
+            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
+        }
+        for line in cluster_log::lines(&s.seen, &now, &s.ends) {
+            match line {
+                LogLine::Info(text) => {
+                    info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
+                }
+                LogLine::Warning(text) => {
+                    warn!(target: cluster_log::TARGET, node = %self.shared.name, "{text}")
+                }
+            }
+        }
+        self.shared
+            .stats
+            .record_view_change(&s.seen.view, &now.view, &s.ends);
+        s.ends.retain(|id, _| now.view.contains(id));
+        self.shared.info.send_replace(now.info.clone());
+        s.seen = now;
+    }
+
+    /// Records why this node waits for the stores of other nodes, for all messages that name those
+    /// nodes.
+    fn record_waits(&self, s: &MembersState) {
+        let (me, waits) = (self.shared.name.as_str(), s.machine.waits());
+        for name in &s.seen.info.waiting_for {
+            if waits.iter().all(|(awaited, _)| awaited != name) {
+                unlinked::end_wait(me, name.as_str());
+            }
+        }
+        let brief = waits.iter().filter(|_| s.machine.waits_run_out());
+        unlinked::record_brief_wait(me, brief.map(|(name, _)| name.to_string()).collect());
+        for (name, wait) in waits {
+            unlinked::record_wait(me, name.as_str(), why_of(wait));
+        }
+    }
+
+    /// Logs whom this node waits for, once the reasons are known.
+    fn log_waits(&self, s: &MembersState, now: &ViewInfo) {
+        let mut names = now.waiting_for.iter().map(NodeName::as_str);
+        if names.len() == 0 || !unlinked::are_known(self.shared.name.as_str(), &mut names) {
+            return;
+        }
+        let text = waits_for(&now.waiting_for);
+        let text = match now.status {
+            Status::Joining if !s.machine.view().waits() => {
+                format!("looking for a cluster: {text}")
+            }
+            _ => text,
+        };
+        if s.waits.pass(&text).is_some() {
+            info!(target: cluster_log::TARGET, node = %self.shared.name, "{text}");
+        }
+    }
+}
+
+fn why_of(wait: StoreWait) -> Why {
+    match wait {
+        StoreWait::Absent(Absence::NotThere) => Why::StoreNeeded,
+        StoreWait::Absent(Absence::OtherStore) => Why::OtherStore,
+        StoreWait::Absent(Absence::OldCopy) => Why::OldStore,
+        StoreWait::Absent(Absence::Outdated) => Why::OutdatedStore,
+        StoreWait::Absent(Absence::Damaged) => Why::DamagedStore,
+        StoreWait::IsForeign => Why::OtherCluster,
+        StoreWait::Reads => Why::ReadingStore,
+        StoreWait::HasSameStore => Why::ClonedStore,
+    }
+}
