@@ -120,7 +120,7 @@ pub use gen_server::handle::Server;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
 #[doc(hidden)]
-pub use host::permissions::is_mounted_secret;
+pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
 pub use node::Node;

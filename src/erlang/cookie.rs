@@ -2,12 +2,9 @@
 //! user's first `erl` creates it, perhaps after this node has started.
 
 use std::env;
-use std::fs::{self, File};
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::host::permissions::is_mounted_secret;
+use crate::host::secret_file::{self, GroupAccess, SecretFileError};
 use crate::node::Node;
 
 const FILE: &str = ".erlang.cookie";
@@ -58,22 +55,16 @@ fn usual_paths() -> Result<[PathBuf; 2], String> {
 }
 
 fn read(path: &Path) -> Result<ErlangCookie, String> {
-    let unreadable = |error: io::Error| {
-        format!("cannot be read: {error}; name the file that your Erlang nodes have")
+    let unreadable = |error| match error {
+        SecretFileError::Io(error) => {
+            format!("cannot be read: {error}; name the file that your Erlang nodes have")
+        }
+        SecretFileError::NotAFile => "is not a file; name one".to_owned(),
+        SecretFileError::Exposed { .. } => {
+            "others have rights on it; take them away with chmod 400".to_owned()
+        }
     };
-    // Check the file type before opening: opening a pipe would block until it has a writer.
-    let meta = fs::metadata(path).map_err(unreadable)?;
-    if !meta.is_file() {
-        return Err("is not a file; name one".to_owned());
-    }
-    if meta.mode() & 0o077 != 0 && !is_mounted_secret(path) {
-        return Err("others have rights on it; take them away with chmod 400".to_owned());
-    }
-    let mut bytes = Vec::new();
-    let mut start = File::open(path)
-        .map_err(unreadable)?
-        .take(4 * CHARS_MAX as u64);
-    start.read_to_end(&mut bytes).map_err(unreadable)?;
+    let bytes = secret_file::read(path, GroupAccess::Refuse, 4 * CHARS_MAX as u64).map_err(unreadable)?;
     let wrong = || format!("must have one line of 1 to {CHARS_MAX} characters of ASCII");
     secret_in(&bytes)
         .map(|it| ErlangCookie(it.to_vec()))

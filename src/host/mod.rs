@@ -6,3 +6,5 @@ pub(crate) mod names;
 pub(crate) mod permissions;
 mod record;
 pub(crate) mod registry;
+#[doc(hidden)]
+pub mod secret_file;

@@ -1,4 +1,4 @@
-//! Checks and tightens the file permissions of the cookie and the data directory. Platforms change
+//! Checks and tightens the file permissions of secrets and the data directory. Platforms change
 //! these permissions, so they say little about the operator's intent: Kubernetes opens a volume to
 //! a group at each mount, and a mounted secret to every user in the container.
 
@@ -12,40 +12,6 @@ use crate::log::warn;
 
 /// The mounts that this process sees. Only Linux has this file.
 const MOUNTS: &str = "/proc/self/mountinfo";
-
-/// Ensures that only authorized users can read the cookie file.
-///
-/// A file that we own is for this user alone. If its group can read it, we remove that permission,
-/// which Kubernetes grants at each mount of a volume. If we cannot, or if another user owns the
-/// file, the group may read it: that is how containers get secrets. The file may be world-readable
-/// only if a platform has mounted it into a container as a secret.
-pub(crate) fn secure_cookie(path: &Path, ours: bool, mode: u32) -> Result<(), String> {
-    let file = path.display();
-    if mode & 0o007 != 0 {
-        if is_mounted_secret(path) {
-            return Ok(());
-        }
-        let remedy = match ours {
-            true => format!("run: chmod 600 {file}"),
-            false => format!("make it belong to the user of this node, and run: chmod 600 {file}"),
-        };
-        let mounted = "if it is mounted, do that where it comes from";
-        return Err(format!("everybody can read it; {remedy} ({mounted})"));
-    }
-    if ours && mode & 0o070 != 0 {
-        match restrict_to_owner(path) {
-            Ok(()) => {
-                warn!("its group could read the cookie {file}: this node has taken that right away")
-            }
-            // A mounted secret.
-            Err(e) if e.kind() == io::ErrorKind::ReadOnlyFilesystem => {}
-            Err(e) => warn!(
-                "its group can read the cookie {file}, and this node cannot change that ({e}): keep others out of this group"
-            ),
-        }
-    }
-    Ok(())
-}
 
 /// Removes the permissions of others from a data directory that they can write to. A persistent
 /// volume may open it to a group at each mount.
@@ -104,7 +70,7 @@ fn is_for_nodes(dir: &Path) -> bool {
 /// # Errors
 /// The system refuses the change, or the volume ignores it: on some volumes the mount fixes the
 /// permissions of all files.
-fn restrict_to_owner(path: &Path) -> io::Result<()> {
+pub(super) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
     let ours = file.metadata()?.mode() & 0o700;
     file.set_permissions(Permissions::from_mode(ours))?;
@@ -117,7 +83,7 @@ fn restrict_to_owner(path: &Path) -> io::Result<()> {
 /// Whether the file is a secret that a platform has mounted into a container, which means that it
 /// is in memory and read-only. Docker Swarm and Kubernetes make such files world-readable by
 /// default, but they are invisible outside the container.
-pub fn is_mounted_secret(file: &Path) -> bool {
+pub(super) fn is_mounted_secret(file: &Path) -> bool {
     let mounts = fs::read_to_string(MOUNTS).unwrap_or_default();
     // Kubernetes uses symlinks in the directory of a secret.
     fs::canonicalize(file).is_ok_and(|file| is_in_read_only_memory(&file, &mounts))
@@ -144,14 +110,6 @@ fn is_in_read_only_memory(file: &Path, mounts: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_cookie_of_another_user_may_be_readable_by_its_group() {
-        let path = Path::new("/nowhere");
-        assert!(secure_cookie(path, false, 0o100440).is_ok());
-        let refusal = secure_cookie(path, false, 0o100444).unwrap_err();
-        assert!(refusal.contains("make it belong to the user"));
-    }
 
     #[test]
     fn a_mounted_secret_is_in_memory_and_read_only() {

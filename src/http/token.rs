@@ -2,13 +2,11 @@
 //! the arguments of a process.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::MetadataExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
+use statekeeper::secret_file::{self, GroupAccess, SecretFileError};
 use subtle::ConstantTimeEq;
-use tempfile::NamedTempFile;
 
 const CHARS_MIN: usize = 16;
 const CHARS_MAX: usize = 512;
@@ -33,12 +31,11 @@ impl Token {
     /// See [`read`](Self::read), or the file cannot be created.
     pub fn read_or_create(path: impl AsRef<Path>) -> Result<Self, TokenError> {
         let path = path.as_ref();
-        if fs::symlink_metadata(path).is_err() {
-            create(path).map_err(|error| TokenError {
-                path: path.to_owned(),
-                reason: format!("cannot be created: {error}; name another file"),
-            })?;
-        }
+        let token = format!("{:032x}", rand::random::<u128>());
+        secret_file::create_if_missing(path, &token).map_err(|error| TokenError {
+            path: path.to_owned(),
+            reason: format!("cannot be created: {error}; name another file"),
+        })?;
         Self::read(path)
     }
 
@@ -73,40 +70,20 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Creates the token file atomically. Two nodes that start at once must agree, so the file gets its
-/// name only when it is complete, and never replaces another.
-fn create(path: &Path) -> io::Result<()> {
-    let dir = path.parent().filter(|dir| *dir != Path::new(""));
-    let mut draft = NamedTempFile::new_in(dir.unwrap_or(Path::new(".")))?;
-    writeln!(draft, "{:032x}", rand::random::<u128>())?;
-    draft.as_file().sync_all()?;
-    match draft.persist_noclobber(path) {
-        Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
 fn read(path: &Path) -> Result<String, String> {
     let file = path.display();
     let making = format!("(umask 077; openssl rand -hex 16 > {file}) makes one");
-    let unreadable = |error: io::Error| match error.kind() {
-        io::ErrorKind::NotFound => {
+    let unreadable = |error| match error {
+        SecretFileError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
             format!("does not exist; copy it from another node, or: {making}")
         }
-        _ => format!("cannot be read: {error}; name a file that this user can read"),
+        SecretFileError::Io(error) => {
+            format!("cannot be read: {error}; name a file that this user can read")
+        }
+        SecretFileError::NotAFile => "is not a file; name one".to_owned(),
+        SecretFileError::Exposed { .. } => format!("everybody can read it; run: chmod 600 {file}"),
     };
-    // Check the file type before opening: opening a FIFO would block until it has a writer.
-    let meta = fs::metadata(path).map_err(unreadable)?;
-    if !meta.is_file() {
-        return Err("is not a file; name one".to_owned());
-    }
-    if meta.mode() & 0o007 != 0 && !statekeeper::is_mounted_secret(path) {
-        return Err(format!("everybody can read it; run: chmod 600 {file}"));
-    }
-    let mut bytes = Vec::new();
-    let opened = File::open(path).map_err(unreadable)?;
-    let mut start = opened.take(2 * CHARS_MAX as u64);
-    start.read_to_end(&mut bytes).map_err(unreadable)?;
+    let bytes = secret_file::read(path, GroupAccess::Allow, 2 * CHARS_MAX as u64).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&bytes);
     let token = text.trim_start_matches('\u{feff}').trim();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);

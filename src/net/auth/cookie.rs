@@ -9,17 +9,14 @@
 //! changes the secret.
 
 use std::fmt;
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use ring::hmac;
-use rustix::process::geteuid;
 
 use super::noise::Binding;
 use crate::error::StartError;
-use crate::host::permissions;
+use crate::host::secret_file::{self, GroupAccess, SecretFileError};
 
 /// The default file, in the home directory.
 const FILE: &str = ".statekeeper.cookie";
@@ -81,78 +78,20 @@ impl Cookie {
         }
     }
 
-    /// Reads or atomically creates the default file. Two nodes that start at once must agree, and a
-    /// crash must not leave an empty file.
-    ///
-    /// So we write the secret to a temporary file, and hard-link that to the final name. `link`
-    /// never replaces a file: the second node reads what the first one linked.
+    /// Reads the default file, which is created with a random secret if it is missing.
     fn read_or_create(path: &Path) -> Result<Self, StartError> {
-        match fs::symlink_metadata(path) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            _ => return Self::read(path),
-        }
-        let mut secret = String::with_capacity(2 * RANDOM_BYTES + 1);
-        for byte in rand::random::<[u8; RANDOM_BYTES]>() {
-            secret.push_str(&format!("{byte:02x}"));
-        }
-        secret.push('\n');
-        let draft = path.with_extension(format!("{:016x}", rand::random::<u64>()));
-        let written = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&draft)
-            .and_then(|mut file| {
-                file.write_all(secret.as_bytes())
-                    .and_then(|()| file.sync_all())
-            })
-            .and_then(|()| match fs::hard_link(&draft, path) {
-                Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                done => done,
-            });
-        // Remove the temporary file in any case. It may not exist.
-        let _ = fs::remove_file(&draft);
-        written.map_err(|e| {
-            failed(
-                path,
-                format!("cannot be made: {e}; name another file with --cookie-file"),
-            )
+        let random = rand::random::<[u8; RANDOM_BYTES]>();
+        let secret = random.map(|byte| format!("{byte:02x}")).concat();
+        secret_file::create_if_missing(path, &secret).map_err(|e| {
+            let reason = format!("cannot be created: {e}; name another file with --cookie-file");
+            failed(path, reason)
         })?;
         Self::read(path)
     }
 
     fn read(path: &Path) -> Result<Self, StartError> {
-        let unreadable = |e: io::Error| {
-            let remedy = match e.kind() {
-                io::ErrorKind::PermissionDenied => "give this user the right to read it".to_owned(),
-                _ if path.is_symlink() && !path.exists() => {
-                    "it is a link to no file: remove it, or name another one with --cookie-file"
-                        .to_owned()
-                }
-                io::ErrorKind::NotFound => format!(
-                    "copy it from another node; for the first one, {}",
-                    generate_advice(path)
-                ),
-                _ => "name another file with --cookie-file".to_owned(),
-            };
-            failed(path, format!("cannot be read: {e}; {remedy}"))
-        };
-        // Check the file type before opening: opening a pipe would block until it has a writer.
-        if !fs::metadata(path).map_err(unreadable)?.is_file() {
-            return Err(failed(
-                path,
-                "is not a file: name a file with --cookie-file",
-            ));
-        }
-        let mut file = File::open(path).map_err(unreadable)?;
-        let meta = file.metadata().map_err(unreadable)?;
-        let ours = geteuid().as_raw() == meta.uid();
-        permissions::secure_cookie(path, ours, meta.mode()).map_err(|why| failed(path, why))?;
-        let mut secret = Vec::new();
-        Read::by_ref(&mut file)
-            .take(FILE_MAX + 1)
-            .read_to_end(&mut secret)
-            .map_err(|e| failed(path, format!("cannot be read: {e}")))?;
+        let secret = secret_file::read(path, GroupAccess::Revoke, FILE_MAX + 1)
+            .map_err(|error| failed(path, unreadable(path, error)))?;
         if secret.len() as u64 > FILE_MAX {
             return Err(failed(
                 path,
@@ -233,6 +172,37 @@ impl BoundCookie<'_> {
 
     fn bound(&self, context: &[u8]) -> Vec<u8> {
         [&self.binding.0[..], context].concat()
+    }
+}
+
+/// Why the file was not read, and the remedy.
+fn unreadable(path: &Path, error: SecretFileError) -> String {
+    match error {
+        SecretFileError::Io(e) => {
+            let remedy = match e.kind() {
+                io::ErrorKind::PermissionDenied => "give this user the right to read it".to_owned(),
+                _ if path.is_symlink() && !path.exists() => {
+                    "it is a link to no file: remove it, or name another one with --cookie-file"
+                        .to_owned()
+                }
+                io::ErrorKind::NotFound => format!(
+                    "copy it from another node; for the first one, {}",
+                    generate_advice(path)
+                ),
+                _ => "name another file with --cookie-file".to_owned(),
+            };
+            format!("cannot be read: {e}; {remedy}")
+        }
+        SecretFileError::NotAFile => "is not a file: name a file with --cookie-file".to_owned(),
+        SecretFileError::Exposed { is_ours } => {
+            let chown = match is_ours {
+                true => "",
+                false => "make it belong to the user of this node, and ",
+            };
+            let mounted = "if it is mounted, do that where it comes from";
+            let file = path.display();
+            format!("everybody can read it; {chown}run: chmod 600 {file} ({mounted})")
+        }
     }
 }
 
@@ -340,6 +310,7 @@ fn failed(path: impl Into<PathBuf>, reason: impl Into<String>) -> StartError {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
