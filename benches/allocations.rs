@@ -11,6 +11,8 @@ mod drive;
 mod naive;
 #[path = "cluster/node.rs"]
 mod node;
+#[path = "cluster/path.rs"]
+mod path;
 #[path = "cluster/report.rs"]
 mod report;
 #[allow(dead_code, reason = "the other benches use more of it")]

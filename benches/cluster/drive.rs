@@ -4,7 +4,8 @@ use std::path::Path as File;
 use std::process::Command;
 use std::time::Duration;
 
-use crate::report::{Path, Report};
+use crate::path::Path;
+use crate::report::Report;
 use crate::support::Res;
 use crate::support::options::Options;
 use crate::support::plot::{self, Chart};

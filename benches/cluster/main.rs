@@ -51,6 +51,7 @@
 mod drive;
 mod naive;
 mod node;
+mod path;
 mod report;
 #[path = "../support/mod.rs"]
 #[allow(dead_code, reason = "the other benches use more of it")]

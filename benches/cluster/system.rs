@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::node::NODES;
-use crate::report::Path;
+use crate::path::Path;
 use crate::support::Res;
 use crate::support::load::Sample;
 use crate::support::process::{Process, free_port, wire_bytes};
