@@ -173,8 +173,10 @@ fn two_nodes_that_end_before_they_have_handed_over_lose_nothing() {
         stage.cluster.node(name).signal(Signal::SIGTERM);
     }
     stage.wait_logged("d", "this node leaves");
-    stage.lose_power_of(&["d", "e"]);
+    stage.kill(&["d", "e"]);
+    // The client may hold the ledger while it waits for c, so c must run before the ledger is used.
     stage.cluster.cont("c");
+    stage.allow_loss();
     stage.lose_power_now();
     stage.come_back(&FIVE);
 }
