@@ -64,7 +64,8 @@ fn read(path: &Path) -> Result<ErlangCookie, String> {
             "others have rights on it; take them away with chmod 400".to_owned()
         }
     };
-    let bytes = secret_file::read(path, GroupAccess::Refuse, 4 * CHARS_MAX as u64).map_err(unreadable)?;
+    let bytes =
+        secret_file::read(path, GroupAccess::Refuse, 4 * CHARS_MAX as u64).map_err(unreadable)?;
     let wrong = || format!("must have one line of 1 to {CHARS_MAX} characters of ASCII");
     secret_in(&bytes)
         .map(|it| ErlangCookie(it.to_vec()))

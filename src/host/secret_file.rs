@@ -69,7 +69,11 @@ pub fn create_if_missing(path: &Path, secret: &str) -> io::Result<()> {
     }
     let draft = path.with_extension(format!("{:016x}", rand::random::<u64>()));
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(&draft)?;
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&draft)?;
     let created = writeln!(file, "{secret}").and_then(|()| {
         file.sync_all()?;
         // Some file systems have no such rename, and others have no hard links.

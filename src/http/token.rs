@@ -83,7 +83,8 @@ fn read(path: &Path) -> Result<String, String> {
         SecretFileError::NotAFile => "is not a file; name one".to_owned(),
         SecretFileError::Exposed { .. } => format!("everybody can read it; run: chmod 600 {file}"),
     };
-    let bytes = secret_file::read(path, GroupAccess::Allow, 2 * CHARS_MAX as u64).map_err(unreadable)?;
+    let bytes =
+        secret_file::read(path, GroupAccess::Allow, 2 * CHARS_MAX as u64).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&bytes);
     let token = text.trim_start_matches('\u{feff}').trim();
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);

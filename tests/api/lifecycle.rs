@@ -13,7 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -117,7 +118,7 @@ async fn start(name: &str) -> Node {
 async fn with_keeper(node: &Node) -> KillOnDrop {
     let mut keeper = Command::new(PROGRAM);
     keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
-    let keeper = KillOnDrop(keeper.spawn().expect("the program starts"));
+    let keeper = KillOnDrop::spawn(&mut keeper);
     while node.connect("keeper").await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -7,31 +7,24 @@
 //! of most others, is frozen with SIGSTOP.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::support::depth::at_depth;
-use crate::support::process::lines;
+use crate::support::process::{Process, Res, lines};
 use crate::support::{memory, reexec};
 use futures_util::FutureExt;
-use nix::sys::signal::{self, Signal};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Millis;
 use statekeeper::config::{Config, WAITING_BYTES_MIN};
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
 
-/// The variable that names the node that a process is to run.
-const ROLE: &str = "STATEKEEPER_OVERLOAD_NODE";
 /// The variable with the failure detector's timeout, in milliseconds. Even a slow machine must be
 /// able to overload a node within that time.
 const SUSPICION: &str = "STATEKEEPER_OVERLOAD_SUSPICION";
-/// The prefix of answers, which sets them apart from the output of the test harness.
-const MARK: &str = "@ ";
 /// The timeout of every wait.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -121,7 +114,7 @@ impl Tally {
 #[test]
 #[ignore = "started by the other tests of this file"]
 fn node() {
-    let Ok(name) = std::env::var(ROLE) else {
+    let Some(name) = reexec::name() else {
         return;
     };
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -139,7 +132,7 @@ async fn serve(name: &str) {
         .start()
         .await
         .expect("a node");
-    println!("{MARK}up");
+    println!("up");
     let mut commands = lines();
     while let Some(line) = commands.recv().await {
         let words: Vec<&str> = line.split(' ').collect();
@@ -168,7 +161,7 @@ async fn serve(name: &str) {
             ["flood", count] => hex(&flood(&node, count.parse().expect("a count")).await),
             _ => panic!("no such command: {line}"),
         };
-        println!("{MARK}{answer}");
+        println!("{answer}");
     }
 }
 
@@ -210,141 +203,83 @@ async fn flood(node: &Node, count: usize) -> Tally {
             while open.try_join_next().is_some() {}
         }
     }
-    println!("{MARK}offered");
+    println!("offered");
     while open.join_next().await.is_some() {}
     tally.lock().expect("a tally").clone()
 }
 
-/// A child process of this test. Dropping this kills it.
-struct Process {
-    name: &'static str,
-    child: Child,
-    stdin: ChildStdin,
-    answers: Receiver<String>,
+/// Starts this test again, as that node.
+fn start(dir: &Path, name: &str, suspicion: &str) -> Res<Process> {
+    let mut command = reexec::role(concat!(module_path!(), "::node"), name, dir);
+    command.env(SUSPICION, suspicion);
+    let mut process = Process::start(command)?;
+    process.timeout = WAIT_TIMEOUT;
+    Ok(process)
 }
 
-impl Process {
-    fn start(dir: &std::path::Path, name: &'static str, suspicion: &str) -> Self {
-        let mut command = reexec::again(concat!(module_path!(), "::node"));
-        command
-            .env(ROLE, name)
-            .env(SUSPICION, suspicion)
-            .env("HOME", dir)
-            .env("STATEKEEPER_DATA", dir.join("run"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
-        let mut child = command.spawn().expect("a node");
-        let (to, answers) = channel();
-        let out = BufReader::new(child.stdout.take().expect("a pipe"));
-        thread::spawn(move || {
-            for line in out.lines().map_while(Result::ok) {
-                // The harness does not end its own line before the test finishes.
-                if let Some((_, answer)) = line.split_once(MARK)
-                    && to.send(answer.to_owned()).is_err()
-                {
-                    return;
-                }
-            }
-        });
-        let stdin = child.stdin.take().expect("a pipe");
-        let process = Self {
-            name,
-            child,
-            stdin,
-            answers,
-        };
-        assert_eq!(process.answer(), "up");
-        process
-    }
-
-    fn say(&mut self, line: &str) {
-        writeln!(self.stdin, "{line}").expect("it reads");
-    }
-
-    fn answer(&self) -> String {
-        let answer = self.answers.recv_timeout(WAIT_TIMEOUT);
-        answer.unwrap_or_else(|e| panic!("{} does not answer: {e}", self.name))
-    }
-
-    fn ask(&mut self, line: &str) -> String {
-        self.say(line);
-        self.answer()
-    }
-
-    fn wait(&mut self, line: &str, what: impl Fn(&str) -> bool) {
-        let until = Instant::now() + WAIT_TIMEOUT;
-        loop {
-            let answer = self.ask(line);
-            if what(&answer) {
-                return;
-            }
-            assert!(Instant::now() < until, "{}: {line}: {answer}", self.name);
-            thread::sleep(Duration::from_millis(20));
+/// Repeats a command until the node gives that answer.
+fn wait(node: &mut Process, line: &str, wanted: &str) -> Res<()> {
+    let until = Instant::now() + WAIT_TIMEOUT;
+    loop {
+        let answer = node.ask(line)?;
+        if answer == wanted {
+            return Ok(());
         }
-    }
-
-    fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).expect("a number"));
-        signal::kill(pid, signal).expect("a signal to a child");
-    }
-
-    /// The resident memory in bytes: current (`VmRSS`) or peak (`VmHWM`).
-    fn memory(&self, which: &str) -> usize {
-        let bytes = memory::bytes(self.child.id(), which).expect("a process of ours");
-        usize::try_from(bytes).expect("it fits into memory")
+        assert!(Instant::now() < until, "{line}: {answer}");
+        thread::sleep(Duration::from_millis(20));
     }
 }
 
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// The resident memory in bytes: current (`VmRSS`) or peak (`VmHWM`).
+fn resident(node: &Process, which: &str) -> usize {
+    let bytes = memory::bytes(node.child.0.id(), which).expect("a process of ours");
+    usize::try_from(bytes).expect("it fits into memory")
 }
 
 /// Floods the cluster while a node is frozen. With `goes_on`, the node resumes once all requests
 /// are submitted. Otherwise it stays frozen until it is evicted.
-fn overload(suspicion: &str, goes_on: bool) {
+fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
     let dir = tempfile::tempdir().expect("a directory");
-    let [mut first, mut third, mut stopped] =
-        ["first", "third", "stopped"].map(|name| Process::start(dir.path(), name, suspicion));
+    let start = |name| start(dir.path(), name, suspicion);
+    let [mut first, mut third, mut stopped] = [start("first")?, start("third")?, start("stopped")?];
     for peer in ["first", "third"] {
-        assert_eq!(stopped.ask(&format!("connect {peer}")), "true");
+        assert_eq!(stopped.ask(&format!("connect {peer}"))?, "true");
     }
     for node in [&mut first, &mut third, &mut stopped] {
-        node.wait("serving", |answer| answer == "true");
+        wait(node, "serving", "true")?;
     }
-    first.ask("own mine");
-    stopped.ask("own theirs");
+    first.ask("own mine")?;
+    stopped.ask("own theirs")?;
     // Measure the baseline of a working cluster: actors, connections, buffers, and what the
     // allocator retains of a first small flood.
     let mut tallies: Vec<Tally> = Vec::new();
     for node in [&mut first, &mut third] {
-        assert_eq!(node.ask(&format!("flood {}", few())), "offered");
-        tallies.push(from_hex(&node.answer()));
+        assert_eq!(node.ask(&format!("flood {}", few()))?, "offered");
+        tallies.push(from_hex(&node.answer()?));
     }
-    let rss = [&first, &third].map(|node| node.memory("VmRSS"));
+    let rss = [&first, &third].map(|node| resident(node, "VmRSS"));
 
-    stopped.signal(Signal::SIGSTOP);
+    stopped.child.signal(Signal::SIGSTOP);
     // Many times more than there is room for.
     let offered = at_depth(5_000, 200_000, 1_000_000);
     let half = offered / 2;
     let start = Instant::now();
-    first.say(&format!("flood {half}"));
-    third.say(&format!("flood {half}"));
-    for node in [&first, &third] {
-        assert_eq!(node.answer(), "offered");
+    first.tell(&format!("flood {half}"))?;
+    third.tell(&format!("flood {half}"))?;
+    for node in [&mut first, &mut third] {
+        assert_eq!(node.answer()?, "offered");
     }
     eprintln!("{offered} offered within {:?}", start.elapsed());
     if goes_on {
         // The node is still a member, so the requests for it are still pending.
-        stopped.signal(Signal::SIGCONT);
+        stopped.child.signal(Signal::SIGCONT);
     }
-    tallies.extend([&first, &third].map(|node| from_hex::<Tally>(&node.answer())));
+    for node in [&mut first, &mut third] {
+        tallies.push(from_hex(&node.answer()?));
+    }
     eprintln!("all answered within {:?}", start.elapsed());
-    let peak = [&first, &third].map(|node| node.memory("VmHWM"));
-    stopped.signal(Signal::SIGCONT);
+    let peak = [&first, &third].map(|node| resident(node, "VmHWM"));
+    stopped.child.signal(Signal::SIGCONT);
 
     let limits = rss.map(|rss| rss + WAITING_BYTES_MIN + SLACK_BYTES);
     for (node, (rss, peak)) in ["first", "third"].iter().zip(rss.iter().zip(peak)) {
@@ -370,12 +305,12 @@ fn overload(suspicion: &str, goes_on: bool) {
     assert!(overloaded > 0, "nothing was refused");
 
     for node in [&mut first, &mut third, &mut stopped] {
-        node.wait("serving", |answer| answer == "true");
-        node.wait("waiting", |answer| answer == "0");
+        wait(node, "serving", "true")?;
+        wait(node, "waiting", "0")?;
     }
-    let mut points: BTreeMap<String, u64> = from_hex(&third.ask("points mine"));
+    let mut points: BTreeMap<String, u64> = from_hex(&third.ask("points mine")?);
     points.extend(from_hex::<BTreeMap<String, u64>>(
-        &third.ask("points theirs"),
+        &third.ask("points theirs")?,
     ));
     for (key, total) in points {
         let sum = |of: fn(&Tally) -> &BTreeMap<String, u64>| -> u64 {
@@ -390,20 +325,21 @@ fn overload(suspicion: &str, goes_on: bool) {
     // Another flood takes no more memory, so the first one has leaked nothing. (What the allocator
     // returns to the system, and when, is not tested.)
     for (node, peak_max) in [&mut first, &mut third].into_iter().zip(limits) {
-        assert_eq!(node.ask(&format!("flood {}", few())), "offered");
-        let _: Tally = from_hex(&node.answer());
-        let peak = node.memory("VmHWM");
-        assert!(peak < peak_max, "{}: {peak} bytes of memory", node.name);
-        node.wait("waiting", |answer| answer == "0");
+        assert_eq!(node.ask(&format!("flood {}", few()))?, "offered");
+        let _: Tally = from_hex(&node.answer()?);
+        let peak = resident(node, "VmHWM");
+        assert!(peak < peak_max, "{peak} bytes of memory");
+        wait(node, "waiting", "0")?;
     }
+    Ok(())
 }
 
 #[test]
-fn a_flood_is_refused_while_a_stopped_node_is_evicted() {
-    overload(at_depth("8000", "20000", "20000"), false);
+fn a_flood_is_refused_while_a_stopped_node_is_evicted() -> Res<()> {
+    overload(at_depth("8000", "20000", "20000"), false)
 }
 
 #[test]
-fn a_flood_is_refused_while_a_stopped_node_stays_a_member() {
-    overload("120000", true);
+fn a_flood_is_refused_while_a_stopped_node_stays_a_member() -> Res<()> {
+    overload("120000", true)
 }

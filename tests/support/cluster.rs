@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use nix::sys::signal::Signal;
 
+use super::lock;
 use super::namespaces::Namespaces;
-use super::node::{Node, Spec, Whereis, lock};
+use super::node::{Node, Spec, Whereis};
 use super::sandbox::Sandbox;
 use super::{wait_for, wait_until};
 

@@ -10,7 +10,8 @@ use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
-use super::sandbox::{KillOnDrop, Sandbox};
+use super::process::KillOnDrop;
+use super::sandbox::Sandbox;
 use super::skipped::skipped;
 use super::{WAIT_TIMEOUT, wait_for};
 
@@ -127,7 +128,7 @@ fn spawn_epmd(port: u16) -> Option<KillOnDrop> {
     let own = own.map_or(Ipv4Addr::LOCALHOST.into(), |it| it.ip());
     let mut command = Command::new("epmd");
     command.args(["-port", &port.to_string(), "-address", &own.to_string()]);
-    let mut process = KillOnDrop(command.stderr(Stdio::null()).spawn().expect("epmd starts"));
+    let mut process = KillOnDrop::spawn(command.stderr(Stdio::null()));
     let runs = wait_for("epmd listens, or ends", || match process.0.try_wait() {
         Ok(None) => names(port).map(|_| true),
         _ => Some(false),

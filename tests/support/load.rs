@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use super::cluster::Cluster;
 use super::depth::at_depth;
-use super::node::{Gone, Node, lock};
+use super::lock;
+use super::node::{Gone, Node};
 use super::wait_until;
 
 /// The pause between two requests of one client, since all tests share the machine.

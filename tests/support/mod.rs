@@ -20,8 +20,10 @@ pub(crate) mod process;
 pub(crate) mod reexec;
 pub(crate) mod rng;
 pub(crate) mod sandbox;
+pub(crate) mod shell;
 pub(crate) mod skipped;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -64,4 +66,10 @@ pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T 
         found.is_some()
     });
     found.expect("it was just found")
+}
+
+/// Ignores poisoning, so that a test that panicked with a lock held can still print its
+/// diagnostics.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -15,7 +15,7 @@ use std::io::Read;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 
-use super::sandbox::KillOnDrop;
+use super::process::KillOnDrop;
 
 /// Machines on one network. Dropping this removes them.
 #[derive(Debug)]

@@ -1,25 +1,23 @@
 //! One node under test: a process of the built binary, driven through its shell.
 
-use std::collections::VecDeque;
 use std::fmt;
-use std::fs::{self, OpenOptions};
-use std::io::{BufRead, BufReader, Write};
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::process::{Command, ExitStatus, Stdio};
+use std::sync::mpsc::channel;
+use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
 
-use nix::sys::signal::{self, Signal};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 
-use super::sandbox::{KillOnDrop, PROGRAM, Sandbox};
-use super::{WAIT_TIMEOUT, wait_for};
+use super::process::KillOnDrop;
+use super::sandbox::{PROGRAM, Sandbox};
+use super::shell::{Reply, Shell};
+use super::{WAIT_TIMEOUT, lock, wait_for};
 use super::{memory, namespaces};
-
-/// How many shell exchanges a failed test prints.
-const EXCHANGES_SHOWN: usize = 40;
 
 /// How a node is started, and restarted.
 #[derive(Clone, Debug)]
@@ -112,31 +110,11 @@ pub(crate) struct Node {
     pub(crate) spec: Spec,
     pid: u32,
     process: Mutex<KillOnDrop>,
-    shell: Mutex<Shell>,
-    /// The last exchanges, printed if the test fails.
-    shown: Arc<Mutex<VecDeque<String>>>,
+    pub(crate) shell: Shell,
+    /// Held while a caller waits for its answer, so that such commands run in order.
+    asking: Mutex<()>,
     /// Keeps the sandbox, which holds the node's log, alive.
     _sandbox: Arc<Sandbox>,
-}
-
-/// The writing end of a shell. It passes each pending question to the reader thread.
-struct Shell {
-    stdin: Option<ChildStdin>,
-    waiting: Sender<Question>,
-    asked: u64,
-}
-
-struct Question {
-    line: String,
-    /// The number of the input line, which prefixes every line of its answer.
-    number: u64,
-    answer: Sender<Answer>,
-}
-
-/// All lines of an answer, or the lines until the process exited.
-struct Answer {
-    lines: Vec<String>,
-    ended: bool,
 }
 
 impl fmt::Debug for Node {
@@ -150,45 +128,31 @@ impl fmt::Debug for Node {
 
 impl Node {
     pub(crate) fn start(sandbox: &Arc<Sandbox>, spec: Spec) -> Self {
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(sandbox.log_file(spec.short()))
-            .expect("a log file");
         let mut command = spec.command(sandbox);
         if spec.has_shell() {
             // In this mode, answers and errors go to one stream, and the last line of each is
             // marked.
             command.arg("--concurrent");
         }
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .expect("the program starts");
-        let (waiting, questions) = channel();
-        let shown = Arc::new(Mutex::new(VecDeque::new()));
-        let stdout = child.stdout.take().expect("a pipe");
-        let name = spec.short().to_owned();
-        let transcript = Arc::clone(&shown);
-        thread::spawn(move || read_answers(&name, stdout, &questions, &transcript));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = KillOnDrop::spawn(command.stderr(sandbox.open_log(spec.short())));
         Self {
             spec,
-            pid: child.id(),
-            shell: Mutex::new(Shell {
-                stdin: child.stdin.take(),
-                waiting,
-                asked: 0,
-            }),
-            process: Mutex::new(KillOnDrop(child)),
-            shown,
+            pid: process.0.id(),
+            shell: Shell::of(&mut process.0),
+            asking: Mutex::new(()),
+            process: Mutex::new(process),
             _sandbox: Arc::clone(sandbox),
         }
     }
 
     pub(crate) fn name(&self) -> &str {
         self.spec.short()
+    }
+
+    /// Distinguishes the processes that have run under one name.
+    pub(crate) fn pid(&self) -> u32 {
+        self.pid
     }
 
     pub(crate) fn has_shell(&self) -> bool {
@@ -203,43 +167,42 @@ impl Node {
 
     /// Types a line, and waits for the lines of its answer.
     pub(crate) fn try_ask(&self, line: &str) -> Result<Vec<String>, Gone> {
-        let Answer { lines, ended } = self.exchange(line)?;
-        if ended { Err(Gone) } else { Ok(lines) }
+        let Reply {
+            lines,
+            unnumbered,
+            is_complete,
+            ..
+        } = self.exchange(line);
+        is_complete
+            .then(|| [unnumbered, lines].concat())
+            .ok_or(Gone)
     }
 
-    fn exchange(&self, line: &str) -> Result<Answer, Gone> {
-        let (answer, answers) = channel();
-        // One question at a time, because the shell would answer concurrent ones in any order.
-        let mut shell = lock(&self.shell);
-        {
-            shell.asked += 1;
-            let number = shell.asked;
-            let text = format!("{line}\n");
-            let stdin = shell.stdin.as_mut().ok_or(Gone)?;
-            // The write fails once the process has exited.
-            stdin
-                .write_all(text.as_bytes())
-                .and_then(|()| stdin.flush())
-                .map_err(|_| Gone)?;
-            shell
-                .waiting
-                .send(Question {
-                    line: line.to_owned(),
-                    number,
-                    answer,
-                })
-                .map_err(|_| Gone)?;
-        }
-        match answers.recv_timeout(WAIT_TIMEOUT) {
-            Ok(answer) => Ok(answer),
-            Err(RecvTimeoutError::Disconnected) => Err(Gone),
-            Err(RecvTimeoutError::Timeout) => {
-                panic!(
-                    "{} did not answer '{line}' within {WAIT_TIMEOUT:?}",
-                    self.name()
-                )
-            }
-        }
+    fn exchange(&self, line: &str) -> Reply {
+        let _asking = lock(&self.asking);
+        self.reply_within(line, WAIT_TIMEOUT).unwrap_or_else(|| {
+            panic!(
+                "{} did not answer '{line}' within {WAIT_TIMEOUT:?}",
+                self.name()
+            )
+        })
+    }
+
+    fn reply_within(&self, line: &str, timeout: Duration) -> Option<Reply> {
+        let (to, replies) = channel();
+        self.shell.send(line, 0, &to);
+        replies.recv_timeout(timeout).ok()
+    }
+
+    /// Types a line, whatever else is pending. None if the node has exited, or does not answer in
+    /// time.
+    pub(crate) fn ask_within(&self, line: &str, timeout: Duration) -> Option<Vec<String>> {
+        let reply = self.reply_within(line, timeout)?;
+        reply.is_complete.then_some(reply.lines)
+    }
+
+    pub(crate) fn view_within(&self, timeout: Duration) -> Option<View> {
+        Some(View::of(&self.ask_within("view", timeout)?))
     }
 
     /// The lines of a command's answer.
@@ -264,14 +227,14 @@ impl Node {
     /// Types a command that ends the shell, and returns its final output.
     #[track_caller]
     pub(crate) fn ask_to_exit(&self, line: &str) -> String {
-        match self.exchange(line) {
-            Ok(Answer { lines, ended: true }) => lines.join("\n"),
-            Ok(Answer {
-                lines,
-                ended: false,
-            }) => panic!("{} goes on after '{line}': {lines:?}", self.name()),
-            Err(Gone) => panic!("{} had ended before '{line}'", self.name()),
-        }
+        let name = self.name();
+        assert!(!self.shell.has_ended(), "{name} had ended before '{line}'");
+        let reply = self.exchange(line);
+        assert!(
+            !reply.is_complete,
+            "{name} goes on after '{line}': {reply:?}"
+        );
+        [reply.lines, reply.unnumbered].concat().join("\n")
     }
 
     pub(crate) fn reward(&self, player: &str, amount: i64) -> String {
@@ -312,16 +275,15 @@ impl Node {
     /// Sends a signal. After SIGSTOP, waits until all threads have stopped, since they can run on
     /// for a moment on a busy machine.
     pub(crate) fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.pid).expect("a process number"));
-        // The child has not been reaped, so its pid cannot have been reused.
-        signal::kill(pid, signal).expect("a signal to a child");
+        lock(&self.process).signal(signal);
         let is_stopped = |thread: fs::DirEntry| {
             let status = fs::read_to_string(thread.path().join("status"));
             status.is_ok_and(|it| it.contains("State:\tT"))
         };
         if signal == Signal::SIGSTOP {
             super::wait_until("all threads have stopped", || {
-                let threads = fs::read_dir(format!("/proc/{pid}/task")).expect("its threads");
+                let threads =
+                    fs::read_dir(format!("/proc/{}/task", self.pid)).expect("its threads");
                 threads.flatten().all(is_stopped)
             });
         }
@@ -351,87 +313,37 @@ impl Node {
 
     /// Kills the process with SIGKILL, and waits for its exit.
     pub(crate) fn kill9(&self) {
-        let mut process = lock(&self.process);
-        process
-            .0
-            .kill()
-            .and_then(|()| process.0.wait())
-            .expect("a child to kill");
+        lock(&self.process).kill9().expect("a child to kill");
     }
 
     /// Closes the shell's input.
     pub(crate) fn end_input(&self) {
-        lock(&self.shell).stdin = None;
+        self.shell.end_input();
+    }
+
+    /// None while the process runs.
+    pub(crate) fn exit_status(&self) -> Option<ExitStatus> {
+        lock(&self.process).0.try_wait().expect("its status")
     }
 
     /// Waits until the process ends by itself.
     #[track_caller]
     pub(crate) fn wait_for_end(&self) -> ExitStatus {
         let what = format!("{} ends", self.name());
-        wait_for(&what, || {
-            lock(&self.process).0.try_wait().expect("its status")
-        })
+        wait_for(&what, || self.exit_status())
     }
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
         if thread::panicking() {
-            let shown: Vec<String> = lock(&self.shown).iter().cloned().collect();
             eprintln!(
                 "---- shell of {} (process {}) ----\n{}",
                 self.name(),
                 self.pid,
-                shown.join("\n")
+                self.shell.transcript()
             );
         }
-    }
-}
-
-/// Reads the answers, and routes each to its caller.
-fn read_answers(
-    name: &str,
-    stdout: ChildStdout,
-    questions: &Receiver<Question>,
-    transcript: &Mutex<VecDeque<String>>,
-) {
-    let show = |question: &str, answer: &[String]| {
-        let mut shown = lock(transcript);
-        if shown.len() == EXCHANGES_SHOWN {
-            shown.pop_front();
-        }
-        shown.push_back(format!("{name}> {question} => {}", answer.join("\n      ")));
-    };
-    let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-    while let Ok(question) = questions.recv() {
-        let (more, last) = (
-            format!("{}- ", question.number),
-            format!("{}: ", question.number),
-        );
-        let mut answer = Answer {
-            lines: Vec::new(),
-            ended: false,
-        };
-        loop {
-            let Some(line) = lines.next() else {
-                answer.ended = true;
-                break;
-            };
-            if let Some(line) = line.strip_prefix(&last) {
-                // A line without a command has an empty answer.
-                answer
-                    .lines
-                    .extend((!line.is_empty()).then(|| line.to_owned()));
-                break;
-            }
-            // The message of a node that leaves has no number.
-            let line = line.strip_prefix(&more).unwrap_or(&line);
-            answer.lines.push(line.to_owned());
-        }
-        show(&question.line, &answer.lines);
-        // The caller may have given up. Once the output has ended, every question gets an empty
-        // answer.
-        let _ = question.answer.send(answer);
     }
 }
 
@@ -489,10 +401,4 @@ impl Whereis {
 
 pub(crate) fn short(name: &str) -> &str {
     name.split_once('@').map_or(name, |(short, _)| short)
-}
-
-/// Ignores poisoning, so that a test that panicked with a lock held can still print its
-/// diagnostics.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

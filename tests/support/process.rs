@@ -1,13 +1,17 @@
-//! Child processes with a line-based protocol: this same executable in a role. Also reads their CPU
-//! time, memory and traffic from `/proc`.
+//! Child processes: the handle that all tests and benchmarks use, and a line-based protocol with
+//! this same executable in a role. Also reads CPU time, memory and traffic from `/proc`.
 
 use std::error::Error;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::thread;
 use std::time::Duration;
 
+use nix::sys::signal::{self, Signal};
+use nix::unistd::Pid;
 use tokio::sync::mpsc;
 
 use super::memory;
@@ -19,28 +23,67 @@ pub(crate) type Res<T> = Result<T, Failed>;
 /// second.
 const TICK_US: u64 = 10_000;
 
+/// A child process that is killed when dropped, so it does not outlive its test.
+#[derive(Debug)]
+pub(crate) struct KillOnDrop(pub(crate) Child);
+
+impl KillOnDrop {
+    #[track_caller]
+    pub(crate) fn spawn(command: &mut Command) -> Self {
+        match command.spawn() {
+            Ok(child) => Self(child),
+            Err(error) => panic!("{command:?} does not start: {error}"),
+        }
+    }
+
+    /// Sends a signal. The child must not have been reaped, or its pid may have been reused.
+    pub(crate) fn signal(&self, signal: Signal) {
+        let pid = Pid::from_raw(self.0.id().cast_signed());
+        signal::kill(pid, signal).expect("a signal to a child");
+    }
+
+    /// Kills the process with SIGKILL, and waits for its exit.
+    pub(crate) fn kill9(&mut self) -> std::io::Result<()> {
+        self.0.kill()?;
+        self.0.wait().map(drop)
+    }
+}
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        // The process may have exited already.
+        let _ = self.kill9();
+    }
+}
+
 /// A process that answers a line with a line. Dropping this ends it.
 pub(crate) struct Process {
-    child: Child,
+    pub(crate) child: KillOnDrop,
+    /// How long an answer may take. Without a limit by default.
+    pub(crate) timeout: Duration,
     stdin: Option<ChildStdin>,
-    stdout: BufReader<ChildStdout>,
+    answers: Receiver<String>,
 }
 
 impl Process {
     pub(crate) fn start(mut command: Command) -> Res<Self> {
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|e| format!("{command:?}: {e}"))?;
-        let stdin = child.stdin.take();
-        let stdout = BufReader::new(child.stdout.take().ok_or("no output")?);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut child = KillOnDrop(child.map_err(|e| format!("{command:?}: {e}"))?);
+        let stdout = BufReader::new(child.0.stdout.take().ok_or("no output")?);
+        let (to, answers) = channel();
+        thread::spawn(move || {
+            stdout
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| to.send(line))
+        });
         let mut process = Self {
+            stdin: child.0.stdin.take(),
             child,
-            stdin,
-            stdout,
+            timeout: Duration::MAX,
+            answers,
         };
-        // Skip the output of the test harness.
+        // The test harness prints some lines first.
         while process.answer()? != "up" {}
         Ok(process)
     }
@@ -59,11 +102,11 @@ impl Process {
     }
 
     pub(crate) fn answer(&mut self) -> Res<String> {
-        let mut line = String::new();
-        if self.stdout.read_line(&mut line)? == 0 {
-            return Err("a process has ended; see above".into());
+        match self.answers.recv_timeout(self.timeout) {
+            Ok(line) => Ok(line.trim_end().to_owned()),
+            Err(RecvTimeoutError::Timeout) => Err("a process does not answer".into()),
+            Err(RecvTimeoutError::Disconnected) => Err("a process has ended; see above".into()),
         }
-        Ok(line.trim_end().to_owned())
     }
 
     pub(crate) fn expect(&mut self, wanted: &str) -> Res<()> {
@@ -83,19 +126,17 @@ impl Process {
 
     /// Kills the process with SIGKILL.
     pub(crate) fn kill9(&mut self) -> Res<()> {
-        self.child.kill()?;
-        self.child.wait()?;
-        Ok(())
+        Ok(self.child.kill9()?)
     }
 
     /// The resident memory of the process, in bytes.
     pub(crate) fn resident(&self) -> Res<u64> {
-        Ok(memory::bytes(self.child.id(), "VmRSS")?)
+        Ok(memory::bytes(self.child.0.id(), "VmRSS")?)
     }
 
     /// The CPU time that the process has used, in microseconds.
     pub(crate) fn cpu_us(&self) -> Res<u64> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.0.id()))?;
         let after = stat.rsplit(") ").next().ok_or("an odd stat")?;
         let fields: Vec<&str> = after.split(' ').collect();
         let (user, system): (u64, u64) = (fields[11].parse()?, fields[12].parse()?);
@@ -108,13 +149,11 @@ impl Drop for Process {
         self.stdin = None;
         // Kill the process if it does not exit at the end of its input.
         for _ in 0..100 {
-            if self.child.try_wait().is_ok_and(|status| status.is_some()) {
+            if self.child.0.try_wait().is_ok_and(|status| status.is_some()) {
                 return;
             }
-            std::thread::sleep(Duration::from_millis(50));
+            thread::sleep(Duration::from_millis(50));
         }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -135,7 +174,7 @@ pub(crate) fn wire_bytes() -> Res<u64> {
 /// The lines of standard input, until it ends.
 pub(crate) fn lines() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(16);
-    std::thread::spawn(move || {
+    thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {
             if sender.blocking_send(line).is_err() {
                 return;

@@ -5,7 +5,6 @@
 //!   test ── start ──▶ the same test in a child process: name() names its node, run() runs it
 //! ```
 
-use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio, exit};
@@ -14,8 +13,9 @@ use std::{env, io};
 use statekeeper::config::Config;
 use tokio::runtime::Runtime;
 
+use super::process::KillOnDrop;
 use super::process::Res;
-use super::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use super::sandbox::{PROGRAM, Sandbox};
 
 /// The variable that tells a process which node it is.
 const NODE: &str = "STATEKEEPER_TEST_NODE";
@@ -38,17 +38,13 @@ pub(crate) fn again(test: &str) -> Command {
 
 /// Re-executes the test of that path as that node. The node logs to the sandbox.
 pub(crate) fn start(sandbox: &Sandbox, test: &str, node: &str) -> KillOnDrop {
-    let log = File::options()
-        .create(true)
-        .append(true)
-        .open(sandbox.log_file(node));
     let mut command = sandbox.isolate(again(test));
     command
         .env(NODE, node)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
-        .stderr(log.expect("a log file"));
-    KillOnDrop(command.spawn().expect("it starts"))
+        .stderr(sandbox.open_log(node));
+    KillOnDrop::spawn(&mut command)
 }
 
 /// The name of the node that this process is to run. None in the parent test process.

@@ -5,12 +5,13 @@ use std::io::{Read, Seek, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread;
 
 use tempfile::TempDir;
 
+use super::process::KillOnDrop;
 use super::wait_for;
 
 /// The built binary.
@@ -101,6 +102,13 @@ impl Sandbox {
         fs::read_to_string(self.log_file(name)).unwrap_or_default()
     }
 
+    /// Opens the log of the node called `name`, to append to it.
+    pub(crate) fn open_log(&self, name: &str) -> File {
+        let mut options = File::options();
+        let log = options.create(true).append(true).open(self.log_file(name));
+        log.expect("a log file")
+    }
+
     pub(crate) fn log_file(&self, name: &str) -> PathBuf {
         self.path("log").join(name)
     }
@@ -186,18 +194,6 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
         code: status.code(),
         stdout: text(stdout),
         stderr: text(stderr),
-    }
-}
-
-/// A child process that is killed when dropped, so it does not outlive its test.
-#[derive(Debug)]
-pub(crate) struct KillOnDrop(pub(crate) Child);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

@@ -311,7 +311,7 @@ fn failed(path: impl Into<PathBuf>, reason: impl Into<String>) -> StartError {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     use super::*;
 

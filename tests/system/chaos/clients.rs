@@ -14,10 +14,10 @@ use std::time::{Duration, Instant};
 
 use super::fleet::Fleet;
 use super::history::{Call, Outcome};
-use super::process::Reply;
 use crate::support::load;
-use crate::support::node::lock;
+use crate::support::lock;
 use crate::support::rng::Rng;
+use crate::support::shell::Reply;
 
 /// How many players are in use at a time. Now and then a new player replaces one of them.
 const PLAYERS: usize = 24;
@@ -274,7 +274,7 @@ impl<'a> Clients<'a> {
             lock(&self.tickets).begin(&call.player);
         }
         call.tries.push((node.name().to_owned(), "…".to_owned()));
-        node.send(line, call.tries.len() - 1, to);
+        node.shell.send(line, call.tries.len() - 1, to);
         true
     }
 
@@ -301,8 +301,18 @@ impl<'a> Clients<'a> {
     }
 
     /// Records one reply. Returns whether its outcome is definite.
-    fn record_reply(&self, call: &mut Call, Reply { tag, lines }: Reply) -> bool {
-        let text = lines.map_or_else(|| "ended".to_owned(), |lines| lines.join(" / "));
+    fn record_reply(&self, call: &mut Call, reply: Reply) -> bool {
+        let Reply {
+            tag,
+            lines,
+            is_complete,
+            ..
+        } = reply;
+        let text = if is_complete {
+            lines.join(" / ")
+        } else {
+            "ended".to_owned()
+        };
         text.clone_into(&mut call.tries[tag].1);
         if text == "ended" {
             return false;

@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::process::Process;
+use crate::support::WAIT_TIMEOUT;
+use crate::support::lock;
 use crate::support::namespaces::Namespaces;
-use crate::support::node::{Spec, View, lock};
+use crate::support::node::Node;
+use crate::support::node::{Spec, View};
 use crate::support::sandbox::Sandbox;
 
 /// The timeout of a quick query to a node's shell.
@@ -42,10 +44,10 @@ pub(crate) struct Plan {
 
 /// A cluster of separate hosts.
 pub(crate) struct Fleet {
-    pub(crate) sandbox: Sandbox,
+    pub(crate) sandbox: Arc<Sandbox>,
     plan: Plan,
     machines: Namespaces,
-    nodes: Mutex<BTreeMap<String, Arc<Process>>>,
+    nodes: Mutex<BTreeMap<String, Arc<Node>>>,
     frozen: Mutex<BTreeSet<String>>,
     /// The unplugged machines. `broken` holds the blocked directions.
     unplugged: Mutex<BTreeSet<String>>,
@@ -65,7 +67,7 @@ impl Fleet {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         Ok(Self {
             machines: Namespaces::new(&names)?,
-            sandbox: Sandbox::new(),
+            sandbox: Arc::new(Sandbox::new()),
             plan: plan.clone(),
             nodes: Mutex::default(),
             frozen: Mutex::default(),
@@ -121,7 +123,7 @@ impl Fleet {
     }
 
     /// The running nodes, including frozen ones.
-    pub(crate) fn nodes(&self) -> Vec<Arc<Process>> {
+    pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
         lock(&self.nodes).values().cloned().collect()
     }
 
@@ -148,17 +150,16 @@ impl Fleet {
             .listen((address, PORT).into())
             .option("--call-timeout", CALL_TIMEOUT_MS)
             .option("--backups", &self.plan.backups.to_string());
-        spec.options.push("--concurrent".to_owned());
         // Alternate between starts with and without a guardian.
         if self.starts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
             spec.options.push("--no-guardian".to_owned());
         }
         spec.namespace = Some(self.machines.file(name));
-        let node = Arc::new(Process::start(
-            &self.sandbox,
-            spec,
-            self.plan.defect.as_deref(),
-        ));
+        if let Some(defect) = &self.plan.defect {
+            // A disk would restore what the defect has lost.
+            spec = spec.env("STATEKEEPER_DEFECT", defect).flag("--no-disk");
+        }
+        let node = Arc::new(Node::start(&self.sandbox, spec));
         lock(&self.nodes).insert(name.to_owned(), node);
     }
 
@@ -170,7 +171,10 @@ impl Fleet {
         self.within(&format!("{name} joins"), || {
             let joined = others.iter().any(|other| {
                 let peer = format!("connect {other}@{}", self.machines.address(other));
-                said = node.ask(&peer).unwrap_or_default().join(" ");
+                said = node
+                    .ask_within(&peer, WAIT_TIMEOUT)
+                    .unwrap_or_default()
+                    .join(" ");
                 said == "true"
             });
             // The others may have discovered the node meanwhile.
@@ -198,7 +202,7 @@ impl Fleet {
         node.signal(Signal::SIGTERM);
         let mut status = None;
         self.within(&format!("{name} leaves"), || {
-            status = node.ended_with();
+            status = node.exit_status().map(|status| status.success());
             status.is_some()
         })?;
         if status == Some(true) {
@@ -316,7 +320,7 @@ impl Fleet {
         Ok(())
     }
 
-    fn node(&self, name: &str) -> Result<Arc<Process>, String> {
+    fn node(&self, name: &str) -> Result<Arc<Node>, String> {
         let node = lock(&self.nodes).get(name).cloned();
         node.ok_or_else(|| format!("{name} does not run"))
     }

@@ -19,7 +19,6 @@ mod fleet;
 mod history;
 mod linear;
 mod linear_tests;
-mod process;
 mod run;
 mod witness;
 

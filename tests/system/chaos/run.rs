@@ -19,6 +19,7 @@ use super::faults::Fault;
 use super::fleet::{Fleet, Plan};
 use super::history::{self, Call, Loss, Outcome};
 use super::witness::Observer;
+use crate::support::WAIT_TIMEOUT;
 use crate::support::rng::Rng;
 
 /// The pause between two faults, in milliseconds: time for calls on a healthy cluster.
@@ -168,7 +169,7 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
     for (player, sum) in history::sums(calls) {
         for node in fleet.nodes() {
             let (name, invoked) = (node.name(), fleet.now());
-            let answer = node.ask(&format!("reward_player {player} 0"));
+            let answer = node.ask_within(&format!("reward_player {player} 0"), WAIT_TIMEOUT);
             let answer = answer.unwrap_or_default().join(" / ");
             let Ok(total) = answer.parse::<i64>() else {
                 return Err(format!("final read, {name} says of {player}: {answer}"));

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::clients::Clients;
 use super::fleet::Fleet;
-use super::process::Process;
+use crate::support::node::Node;
 use crate::support::node::{View, short};
 use crate::support::rng::Rng;
 
@@ -68,7 +68,7 @@ impl Observer {
     }
 
     /// Checks that no two nodes own one player in one epoch.
-    fn owners_on(&mut self, fleet: &Fleet, node: &Arc<Process>) {
+    fn owners_on(&mut self, fleet: &Fleet, node: &Arc<Node>) {
         let Some(before) = self.view_of(node) else {
             return;
         };
@@ -99,7 +99,7 @@ impl Observer {
     }
 
     /// Checks that a player's owner is not one of its keepers, and that no keeper is named twice.
-    fn place_of(&mut self, fleet: &Fleet, node: &Arc<Process>, player: &str) {
+    fn place_of(&mut self, fleet: &Fleet, node: &Arc<Node>, player: &str) {
         let lines = node.ask_within(&format!("whereis {player}"), QUERY_TIMEOUT);
         let line = lines.unwrap_or_default().join(" ");
         let ["node", owner, "keeper", keepers, "version", _] =
@@ -121,7 +121,7 @@ impl Observer {
         }
     }
 
-    fn view_of(&mut self, node: &Process) -> Option<View> {
+    fn view_of(&mut self, node: &Node) -> Option<View> {
         let lines = node.ask_within("view", QUERY_TIMEOUT)?;
         let losses = lines.iter().filter(|it| it.starts_with("POSSIBLE LOSS"));
         self.losses.extend(losses.cloned());
@@ -138,7 +138,7 @@ impl Observer {
     /// Checks that no node exited by itself, and that none logged an error or a panic.
     pub(crate) fn read_logs(&mut self, fleet: &Fleet) {
         for node in fleet.nodes() {
-            if node.has_ended() {
+            if node.shell.has_ended() {
                 self.find(fleet, format!("{} ended by itself", node.name()));
             }
         }

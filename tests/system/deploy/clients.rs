@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use super::Platform;
 use crate::support::load::{Outcome, outcome_of};
-use crate::support::sandbox::KillOnDrop;
+use crate::support::process::KillOnDrop;
 use crate::support::wait_until;
 
 /// How many clients there are.

@@ -13,9 +13,10 @@ use std::sync::Mutex;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
+use crate::support::lock;
 use crate::support::namespaces::{Namespaces, enter};
-use crate::support::node::lock;
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{wait_for, wait_until};
 
 /// The script that makes a directory the root of a machine.
@@ -97,7 +98,7 @@ impl Machines {
         parent.args([name, PROGRAM]).arg(self.sandbox.path("log"));
         parent.args(command).stdin(Stdio::null());
         parent.stdout(Stdio::null()).stderr(log.expect("a log"));
-        let parent = KillOnDrop(parent.spawn().expect("it starts"));
+        let parent = KillOnDrop::spawn(&mut parent);
         let children = format!("/proc/{0}/task/{0}/children", parent.0.id());
         let first = wait_for("the first process", || {
             fs::read_to_string(&children).ok()?.trim().parse().ok()

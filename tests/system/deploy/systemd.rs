@@ -10,7 +10,7 @@ use super::Platform;
 use super::files::{NO_DRAIN, UNIT, as_user};
 use super::machine::{COOKIE, Machines, give, write, write_names};
 use crate::support::http::TOKEN;
-use crate::support::node::lock;
+use crate::support::lock;
 use crate::support::wait_until;
 
 /// The names that the unit lists, and two more.

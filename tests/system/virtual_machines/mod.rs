@@ -22,7 +22,8 @@ use serde_json::Value;
 
 use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, outcome_of};
-use crate::support::node::{Node, lock};
+use crate::support::lock;
+use crate::support::node::Node;
 use crate::support::skipped::{say, skipped};
 use crate::support::{wait_for, wait_until};
 use guests::{DURABLE, Guests, NAMES};

@@ -12,7 +12,8 @@ use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::{Node, Spec};
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::{wait_for, wait_until};
 
 /// `docker stop` kills a process this long after SIGTERM.
@@ -274,7 +275,7 @@ fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log());
-        let mut node = KillOnDrop(command.spawn().expect("the program starts"));
+        let mut node = KillOnDrop::spawn(&mut command);
         let ended = wait_for("it ends", || node.0.try_wait().expect("its status"));
         let log = sandbox.log("a");
         assert_eq!(ended.code(), Some(1), "{options:?}: {log}");

@@ -5,22 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals};
+use crate::support::rng::Rng;
 
 /// The variable with the seed of a failed run, to reproduce its faults.
 const SEED: &str = "STATEKEEPER_TEST_SEED";
-
-/// A small RNG (splitmix64).
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut x = self.0;
-        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((x ^ (x >> 31)) % bound as u64).expect("below a usize")
-    }
-}
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -56,13 +44,16 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
     let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
     // Shown when the test fails.
     eprintln!("to reproduce these faults: {SEED}={seed}");
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     let names = ["a", "b", "c", "d"];
     let cluster = Cluster::start(4);
     let players = load::players("player", 16);
     let ledger = Load::run(&cluster, &names, &players, |load| {
         for _ in 0..at_depth(4, 10, 10) {
-            let (fault, name) = (KINDS[rng.below(KINDS.len())], names[rng.below(names.len())]);
+            let (fault, name) = (
+                rng.pick(&KINDS).expect("a fault"),
+                rng.pick(&names).expect("a node"),
+            );
             let others: Vec<&str> = names.into_iter().filter(|other| *other != name).collect();
             eprintln!("{fault:?} {name}");
             match fault {

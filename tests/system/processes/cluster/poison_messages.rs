@@ -16,7 +16,8 @@ use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
 
 use crate::support::depth::at_depth;
-use crate::support::sandbox::{KillOnDrop, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::Sandbox;
 use crate::support::{WAIT_TIMEOUT, reexec, wait_for, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];

@@ -18,7 +18,8 @@ use crate::support::cluster::Cluster;
 use crate::support::http::{
     Request, Response, SITE, TOKEN, http_addr, make_certificate, with_http,
 };
-use crate::support::sandbox::{KillOnDrop, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
 
@@ -229,7 +230,7 @@ impl Balancer {
             .append(true)
             .open(sandbox.log_file("balancer"));
         command.current_dir(&dir).stderr(log.expect("a log"));
-        let mut process = KillOnDrop(command.spawn().expect("it starts"));
+        let mut process = KillOnDrop::spawn(&mut command);
         wait_until("the balancer listens", || {
             assert_eq!(process.0.try_wait().expect("its status"), None);
             TcpStream::connect(addr).is_ok()

@@ -9,7 +9,8 @@ use std::thread;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
 
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
 
@@ -55,7 +56,7 @@ fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
     command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
     command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let cluster = KillOnDrop(command.stderr(log).spawn().expect("the program starts"));
+    let cluster = KillOnDrop::spawn(command.stderr(log));
     let address = wait_for("the program tells the address of its dashboard", || {
         let log = sandbox.log("cluster");
         let (line, _) = log.split_once("dashboard: ")?.1.split_once('\n')?;
@@ -296,7 +297,7 @@ fn start_chromium(sandbox: &Sandbox) -> (KillOnDrop, WebSocket<TcpStream>) {
     }
     command.arg(format!("--user-data-dir={}", dir.display()));
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let process = KillOnDrop(command.spawn().expect("the browser starts"));
+    let process = KillOnDrop::spawn(&mut command);
     let socket = wait_for("the browser takes a driver", || {
         let address = fs::read_to_string(dir.join("DevToolsActivePort")).ok()?;
         let (port, path) = address.split_once('\n')?;

@@ -9,7 +9,8 @@ use crate::support::cluster::Cluster;
 use crate::support::erlang::{Epmd, Shell, has, write_cookie};
 use crate::support::namespaces;
 use crate::support::node::Spec;
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
@@ -36,7 +37,7 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDro
         .args(["--cluster", "3", "--erlang", "--no-http"])
         .args(options);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
-    let cluster = KillOnDrop(command.stderr(log).spawn().expect("the program starts"));
+    let cluster = KillOnDrop::spawn(command.stderr(log));
     let line = wait_for("the program tells the line to type", || {
         let log = sandbox.log("cluster");
         let (_, tail) = log.split_once("from Erlang: start 'erl -sname shell', and type: ")?;

@@ -11,8 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use bytes::Bytes;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use statekeeper::config::{Config, Millis, Timings};
@@ -23,7 +22,8 @@ use statekeeper::{
 
 use crate::support::cluster::Cluster;
 use crate::support::load::{self, Load, Outcome};
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{WAIT_TIMEOUT, wait_until};
 
 type Res = Result<(), BoxError>;
@@ -124,7 +124,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
         command
             .args(["--remsh", "a", "--eval", "export -"])
             .stdout(Stdio::piped());
-        let mut shell = KillOnDrop(command.spawn().expect("it starts"));
+        let mut shell = KillOnDrop::spawn(&mut command);
         let output = BufReader::new(shell.0.stdout.take().expect("a pipe"));
         for line in output.lines() {
             // The first shard does not fit into the pipe, so the other shards are still to come.
@@ -218,7 +218,7 @@ fn an_export_that_fails_or_is_interrupted_leaves_no_file() -> Res {
             files() > before || shell.0.try_wait().is_ok_and(|it| it.is_some())
         });
         if shell.0.try_wait()?.is_none() {
-            kill(Pid::from_raw(shell.0.id().try_into()?), Signal::SIGTERM)?;
+            shell.signal(Signal::SIGTERM);
         }
         Ok(shell.0.wait()?.code() != Some(1))
     };

@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 
 use tempfile::{NamedTempFile, TempPath};
 
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
@@ -68,7 +69,7 @@ impl Replica {
             .env("STATEKEEPER_POWER_CUTS", "1000")
             .stdin(Stdio::null())
             .stderr(log);
-        self.process = Some(KillOnDrop(command.spawn().expect("the program starts")));
+        self.process = Some(KillOnDrop::spawn(&mut command));
     }
 
     fn ask(&self, line: &str) -> String {

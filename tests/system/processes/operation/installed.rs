@@ -5,7 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
-use crate::support::sandbox::{Ended, KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
 use crate::support::wait_for;
 
 /// The allocator option that the binary needs to release the memory of passivated players.
@@ -57,7 +58,7 @@ fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_proces
         node.args(["a", "--no-shell"])
             .envs(given.map(|value| (OPTION, value)))
             .stderr(Stdio::null());
-        let node = KillOnDrop(node.spawn().expect("the program starts"));
+        let node = KillOnDrop::spawn(&mut node);
         let of_node = |file: &str| {
             let path = format!("/proc/{}/{file}", node.0.id());
             fs::read_to_string(path).unwrap_or_default()
@@ -86,7 +87,7 @@ fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
-    let mut node = KillOnDrop(node.spawn().expect("a shell"));
+    let mut node = KillOnDrop::spawn(&mut node);
     drop(node.0.stdout.take());
     let mut input = node.0.stdin.take().expect("a pipe");
     input.write_all(b"view\n").expect("a command");

@@ -15,7 +15,8 @@ use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use crate::support::sandbox::{KillOnDrop, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::Sandbox;
 use crate::support::{reexec, wait_for};
 use crate::system::processes::network::own_tls;
 
@@ -156,7 +157,7 @@ impl LoggingNode {
             .stdin(Stdio::piped())
             .stdout(stdout)
             .stderr(stderr);
-        let mut process = KillOnDrop(command.spawn().expect("the program starts"));
+        let mut process = KillOnDrop::spawn(&mut command);
         let input = process.0.stdin.take().expect("a pipe");
         Self {
             process,

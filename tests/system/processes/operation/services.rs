@@ -5,11 +5,11 @@ use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 use std::{fs, str};
 
-use nix::sys::signal::{self, Signal};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
 
 /// Starts a node that logs like a service, and has no input.
@@ -22,12 +22,11 @@ fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> K
         .stdout(Stdio::null())
         .stderr(log);
     prepare(&mut command);
-    KillOnDrop(command.spawn().expect("the program starts"))
+    KillOnDrop::spawn(&mut command)
 }
 
 fn terminate(service: &mut KillOnDrop) -> Option<i32> {
-    let pid = Pid::from_raw(i32::try_from(service.0.id()).expect("a number"));
-    signal::kill(pid, Signal::SIGTERM).expect("a signal to a child");
+    service.signal(Signal::SIGTERM);
     wait_for("the service ends", || {
         service.0.try_wait().expect("its status")
     })

@@ -11,7 +11,8 @@ use nix::unistd::Pid;
 
 use super::starting::{built, start_sh};
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, KillOnDrop, PROGRAM, Sandbox, is_running};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{Ended, PROGRAM, Sandbox, is_running};
 use crate::support::{wait_for, wait_until};
 
 /// A terminal emulator that runs a shell.
@@ -33,7 +34,7 @@ impl Window {
             .env("TERM", "xterm")
             .stdin(Stdio::piped())
             .stdout(File::create(&log).expect("a log"));
-        let mut program = KillOnDrop(command.spawn().expect("a terminal"));
+        let mut program = KillOnDrop::spawn(&mut command);
         let keys = program.0.stdin.take().expect("a pipe");
         Self { program, keys, log }
     }
@@ -154,7 +155,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     command
         .args(["c", "--connect", "a", "--no-shell"])
         .stderr(File::create(cluster.sandbox.log_file("c")).expect("a log"));
-    let mut c = KillOnDrop(command.spawn().expect("the program starts"));
+    let mut c = KillOnDrop::spawn(&mut command);
     let a = cluster.node("a");
     wait_until("c has joined", || {
         let view = a.view();
@@ -183,7 +184,7 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
     command
         .args(["-c", script, PROGRAM])
         .stderr(File::create(sandbox.log_file("cluster")).expect("a log"));
-    let mut cluster = KillOnDrop(command.spawn().expect("the program starts"));
+    let mut cluster = KillOnDrop::spawn(&mut command);
     wait_until("the cluster serves", || {
         sandbox.log("cluster").contains("serve as one cluster")
     });

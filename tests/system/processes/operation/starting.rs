@@ -11,7 +11,8 @@ use std::time::SystemTime;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use crate::support::sandbox::{Ended, KillOnDrop, PROGRAM, Sandbox, is_running, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{Ended, PROGRAM, Sandbox, is_running, run};
 use crate::support::{cluster::Cluster, wait_for, wait_until};
 
 /// Sets the time of the last build, to make it older or newer than all sources.
@@ -165,7 +166,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
             .args([name, "--connect", "s1,s2,s3"])
             .stdin(Stdio::null())
             .stderr(log.expect("a log"));
-        KillOnDrop(command.spawn().expect("start.sh starts"))
+        KillOnDrop::spawn(&mut command)
     };
     let ask = |line: &str| sandbox.run(&["--remsh", "s1", "--eval", line], "").stdout;
     let mut services = names.map(start);
@@ -174,8 +175,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
 
     starter.make_stale();
     for service in &services {
-        let pid = Pid::from_raw(i32::try_from(service.0.id()).expect("a number"));
-        signal::kill(pid, Signal::SIGTERM).expect("a signal to a child");
+        service.signal(Signal::SIGTERM);
     }
     // Restart each node as soon as it exits, as a service manager does. The last one does not wait
     // long for a peer.
@@ -337,7 +337,7 @@ fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
     install(PROGRAM, &program);
     let mut node = sandbox.command(&program);
     node.args(["s", "--no-shell"]).stderr(Stdio::null());
-    let node = KillOnDrop(node.spawn().expect("the program starts"));
+    let node = KillOnDrop::spawn(&mut node);
     let guardian = || wait_for("a guardian", || guardian_of(node.0.id()));
     let first = guardian();
     // This executable cannot act as a guardian.
@@ -530,7 +530,7 @@ fn options_come_from_the_environment_too() {
         .env("STATEKEEPER_THREADS", "50")
         .stdin(Stdio::null())
         .stderr(fs::File::create(sandbox.log_file("c")).expect("a log"));
-    let mut child = KillOnDrop(command.spawn().expect("the program starts"));
+    let mut child = KillOnDrop::spawn(&mut command);
     let a = cluster.node("a");
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
     assert!(
@@ -541,8 +541,7 @@ fn options_come_from_the_environment_too() {
     let threads = fs::read_dir(format!("/proc/{}/task", child.0.id())).expect("its threads");
     let threads = threads.count();
     assert!(threads > 50, "the first one, and 50: {threads}");
-    let pid = Pid::from_raw(i32::try_from(child.0.id()).expect("a number"));
-    signal::kill(pid, Signal::SIGTERM).expect("a signal to a child");
+    child.signal(Signal::SIGTERM);
     let status = wait_for("c ends", || child.0.try_wait().expect("its status"));
     assert!(status.success(), "{status}");
     wait_until("c has left", || a.view().members == ["a", "b"]);
@@ -557,7 +556,7 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
     command.stderr(fs::File::create(sandbox.log_file("cluster")).expect("a log"));
-    let mut child = KillOnDrop(command.spawn().expect("the program starts"));
+    let mut child = KillOnDrop::spawn(&mut command);
     let mut stdin = child.0.stdin.take().expect("a pipe");
     let mut lines = BufReader::new(child.0.stdout.take().expect("a pipe")).lines();
     let mut ask = |line: &str| {

@@ -7,7 +7,8 @@ use std::process::{self, Command, Stdio};
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox, run};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
@@ -63,7 +64,7 @@ impl NoProc {
             .stdin(input)
             .stdout(Stdio::null())
             .stderr(log);
-        KillOnDrop(command.spawn().expect("the program starts"))
+        KillOnDrop::spawn(&mut command)
     }
 
     /// Retries a command on a node until it succeeds, and returns the answer.

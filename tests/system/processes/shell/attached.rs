@@ -11,7 +11,8 @@ use statekeeper::door::{Answer, Question};
 use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
 
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{Ended, KillOnDrop, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{Ended, Sandbox};
 use crate::support::{reexec, wait_until};
 
 /// Runs one command in a running node.
@@ -201,7 +202,7 @@ fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_eve
         "::program_of_its_own"
     )));
     program.stdin(Stdio::null()).stdout(Stdio::null());
-    let mut program = KillOnDrop(program.spawn().expect("a program"));
+    let mut program = KillOnDrop::spawn(&mut program);
     wait_until("it serves", || {
         eval(sandbox, "own", "view")
             .stdout

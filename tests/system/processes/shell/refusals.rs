@@ -5,7 +5,8 @@ use std::io::Write;
 use std::process::Stdio;
 
 use crate::support::cluster::Cluster;
-use crate::support::sandbox::{KillOnDrop, PROGRAM, Sandbox};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{wait_for, wait_until};
 
 #[test]
@@ -179,7 +180,7 @@ fn a_node_whose_reader_has_gone_leaves() {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::null());
-    let mut child = KillOnDrop(command.spawn().expect("the program starts"));
+    let mut child = KillOnDrop::spawn(&mut command);
     drop(child.0.stdout.take());
     let mut stdin = child.0.stdin.take().expect("a pipe");
     stdin.write_all(b"nodes\n").expect("a command");

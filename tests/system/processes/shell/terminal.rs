@@ -246,7 +246,7 @@ fn a_shell_that_is_attached_to_a_service_works_as_its_own_would_and_detaches() {
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
 
     let mut terminal = Terminal::attach(&cluster.sandbox, "c");
-    terminal.expect("the node goes on");
+    terminal.expect("the node keeps running");
     terminal.prompt(1);
     terminal.line("reward_player scrooge 5");
     terminal.expect("\r\n5\r\n");
