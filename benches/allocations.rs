@@ -20,20 +20,23 @@ mod support;
 #[path = "cluster/system.rs"]
 mod system;
 
-use std::alloc::System;
 use std::process::ExitCode;
 
-use stats_alloc::StatsAlloc;
+mod allocations {
+    use std::alloc::System;
 
-#[global_allocator]
-static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
+    use stats_alloc::StatsAlloc;
+
+    #[global_allocator]
+    static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
+
+    /// The number of allocations so far.
+    pub(crate) fn count() -> String {
+        let stats = ALLOCATOR.stats();
+        (stats.allocations + stats.reallocations).to_string()
+    }
+}
 
 fn main() -> ExitCode {
     support::main(drive::run_role, drive::drive)
-}
-
-/// The number of allocations so far.
-fn allocations() -> String {
-    let stats = ALLOCATOR.stats();
-    (stats.allocations + stats.reallocations).to_string()
 }

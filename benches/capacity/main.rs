@@ -28,6 +28,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, KEYS_PER_NODE, NODES};
+use node::MIB;
 use node::Settings;
 use support::options::Options;
 use support::{Res, verdict};
@@ -36,10 +37,7 @@ use support::{Res, verdict};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const MIB: u64 = 1 << 20;
 const SIZES: [usize; 4] = [100, 10_000, 200_000, 3_000_000];
-/// The alarm that should come before the first refusal.
-const ALARM: &str = "no_failover_room";
 /// The clients of a node have about this many bytes in flight, unless `--clients` is given.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
 /// From this size on, a cluster that reserves should hold half of a node's limit, and be fully replicated after the loss.
@@ -263,8 +261,4 @@ fn print_targets(rows: &[Row]) {
         "survivors that lack room catch up when a node is added",
         |row| (row.repair != Repair::BySurvivors).then_some(row.repair != Repair::Never),
     );
-}
-
-fn mib(bytes: u64) -> f64 {
-    bytes as f64 / MIB as f64
 }

@@ -31,7 +31,10 @@ use crate::support::player::name;
 use crate::support::process::lines;
 use crate::support::timeline::now_us;
 use crate::support::{Res, vitals};
-use crate::{ALARM, mib};
+
+pub(crate) const MIB: u64 = 1 << 20;
+/// The alarm that should come before the first refusal.
+pub(crate) const ALARM: &str = "no_failover_room";
 
 /// A client's backoff before a retry.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -360,4 +363,8 @@ async fn print_vitals(node: Node) {
         );
         eprint!("{line}");
     }
+}
+
+pub(crate) fn mib(bytes: u64) -> f64 {
+    bytes as f64 / MIB as f64
 }

@@ -101,7 +101,7 @@ fn leave_out_erlang(paths: &mut Vec<Path>) {
         return;
     }
     // Erlang's allocations cannot be counted here.
-    let why = if crate::allocations().parse::<u64>().is_ok() {
+    let why = if crate::allocations::count().parse::<u64>().is_ok() {
         "counting"
     } else if Command::new("erl").arg("-version").output().is_err() {
         "no erl here (Debian: erlang-base)"

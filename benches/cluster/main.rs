@@ -48,6 +48,7 @@
 //! `cargo bench --bench cluster [-- --json] [--seconds N] [--repeat N] [--in-flight N,N] [--paths NAME,NAME]
 //! [--allocations] [--plot FILE.svg]`
 
+mod allocations;
 mod drive;
 mod naive;
 mod node;
@@ -66,9 +67,4 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     support::main(drive::run_role, drive::drive)
-}
-
-/// This bench does not count allocations, since counting costs time.
-fn allocations() -> String {
-    "-".to_owned()
 }

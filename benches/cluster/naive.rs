@@ -112,7 +112,7 @@ pub(crate) async fn keepers(port: u16) -> Res<()> {
     println!("up");
     let mut lines = lines();
     while lines.recv().await.is_some() {
-        println!("{}", crate::allocations());
+        println!("{}", crate::allocations::count());
     }
     Ok(())
 }
@@ -149,7 +149,7 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
             continue;
         }
         if line == "allocations" {
-            println!("{}", crate::allocations());
+            println!("{}", crate::allocations::count());
             continue;
         }
         let (_, in_flight, wait) = order(&line)?;

@@ -137,7 +137,7 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
             continue;
         }
         if line == "allocations" {
-            println!("{}", crate::allocations());
+            println!("{}", crate::allocations::count());
             continue;
         }
         let (workload, in_flight, wait) = order(&line)?;
