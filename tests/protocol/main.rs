@@ -9,6 +9,11 @@ mod support {
     pub(crate) mod rng;
 }
 
+/// The models allocate for every state, which is faster with this allocator.
+#[cfg(feature = "cli")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 mod hostile;
 mod model;
 mod sim;
