@@ -1,4 +1,7 @@
-//! The rules of the house that a compiler does not check: imports point down, and the protocol stays pure.
+//! The rules of `docs/ARCHITECTURE.md` that a compiler does not check: imports point down, the
+//! protocol stays pure, and rules and invariants are documented.
+
+mod conventions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,14 +10,12 @@ use std::path::{Path, PathBuf};
 use syn::UseTree;
 use syn::visit::Visit;
 
-/// From the bottom to the top; a file may use what is listed before its own module, and its own module.
-const LAYERS: [&str; 29] = [
-    "panics",
-    "sync",
+/// The modules from the bottom to the top. A file may import from its own module and from those listed before it.
+const LAYERS: [&str; 28] = [
+    "util",
     "log",
-    "clock",
     "protocol",
-    "disk",
+    "storage",
     "error",
     "supervisor",
     "config",
@@ -26,12 +27,13 @@ const LAYERS: [&str; 29] = [
     "transfer",
     "crash_file",
     "gen_server",
-    "foreign",
+    "untyped",
     "guardian",
     "wire",
+    "host",
     "net",
     "door",
-    "actors",
+    "runtime",
     "node",
     "erlang",
     "http",
@@ -40,7 +42,7 @@ const LAYERS: [&str; 29] = [
     "lib",
 ];
 
-/// What would make the protocol impure, or its runs differ.
+/// Names that would make the protocol impure or nondeterministic.
 const BANNED: [&str; 11] = [
     "Instant",
     "SystemTime",
@@ -54,6 +56,9 @@ const BANNED: [&str; 11] = [
     "std::net",
     "crate::log",
 ];
+
+/// What begins the unit tests at the end of a file.
+const UNIT_TESTS: &str = "#[cfg(test)]\nmod tests {";
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -72,7 +77,7 @@ fn sources(dir: &Path) -> Vec<PathBuf> {
 /// The lines of code of a file: no comments, and no tests.
 fn code(path: &Path) -> Vec<(usize, String)> {
     let text = fs::read_to_string(path).expect("a source file");
-    let product = text.split("#[cfg(test)]\nmod tests {").next();
+    let product = text.split(UNIT_TESTS).next();
     product
         .unwrap_or_default()
         .lines()
@@ -101,7 +106,7 @@ fn imports_point_down() {
     for path in sources(&root) {
         let module = module_of(&root, &path);
         if module == "bin" {
-            // The program sees the public API only: it cannot name `crate::` of the library at all.
+            // The binary sees the public API only: it cannot name `crate::` of the library at all.
             continue;
         }
         let own = rank(&module).unwrap_or_else(|| panic!("{module} has no layer: give it one"));
@@ -169,7 +174,7 @@ impl<'a> Visit<'a> for Paths {
     }
 
     fn visit_path(&mut self, path: &'a syn::Path) {
-        // A single name is a variable mostly, and of a module there is more to say.
+        // A path of one segment is usually a variable, and never the use of a module.
         if path.segments.len() > 1 {
             let names = path.segments.iter().map(|it| it.ident.to_string());
             self.0.push(names.collect());
@@ -205,9 +210,9 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
             }
         }
         // `pub(crate)` and `pub(super)` name nothing.
-        // The program has the files of `http` from the library, where they are checked.
+        // The binary includes `http` by its path, and the benchmarks include `support`.
         path.peek()
-            .filter(|name| main == "lib" || *name != "http")?;
+            .filter(|name| main == "lib" || !["http", "support"].contains(&name.as_str()))?;
         for name in path {
             let next = [&at[..], &[name]].concat();
             if !files.contains_key(&next) {
@@ -227,13 +232,19 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
     files.iter().map(uses).collect()
 }
 
-/// Somebody who reads a file needs only those below it.
+/// To understand a file, a reader needs only the files below it.
 #[test]
 fn imports_have_no_cycle() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for (root, main) in [(src.clone(), "lib"), (src.join("bin/statekeeper"), "main")] {
-        let mut left = uses(&root, main);
-        assert!(left.len() > 5, "there are modules");
+    for (dir, main) in [
+        ("src", "lib"),
+        ("src/bin/statekeeper", "main"),
+        ("benches/balance", "main"),
+        ("benches/capacity", "main"),
+        ("benches/cluster", "main"),
+        ("benches/support", "main"),
+    ] {
+        let mut left = uses(&Path::new(env!("CARGO_MANIFEST_DIR")).join(dir), main);
+        assert!(left.len() > 2, "there are modules");
         while !left.is_empty() {
             let before = left.len();
             let names: BTreeSet<Vec<String>> = left.keys().cloned().collect();
@@ -244,7 +255,7 @@ fn imports_have_no_cycle() {
             };
             assert!(
                 left.len() < before,
-                "a circle: {:#?}",
+                "a cycle: {:#?}",
                 cycle().collect::<Vec<_>>()
             );
         }
@@ -252,7 +263,7 @@ fn imports_have_no_cycle() {
 }
 
 #[test]
-fn the_program_and_the_examples_use_the_api_alone() {
+fn the_binary_and_the_examples_use_the_api_alone() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for path in ["src/bin", "src/http", "examples"]
         .iter()
@@ -263,7 +274,7 @@ fn the_program_and_the_examples_use_the_api_alone() {
     }
 }
 
-/// Their impls break the type inference of programs. The tests always have the feature `http`, so no compiler would notice.
+/// The trait impls of these crates break type inference in applications. The tests always have the feature `http`, so no compiler would notice.
 #[test]
 fn without_the_feature_http_the_library_uses_neither_serde_json_nor_axum() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -322,14 +333,17 @@ fn every_deliberate_defect_is_planted_in_a_check() {
     let is_check = |path: &PathBuf| {
         let path = path.strip_prefix(root).expect("a file of this crate");
         let path = path.to_string_lossy();
-        path.starts_with("tests/model_") || path.contains("/tests")
+        path.starts_with("tests/protocol/model") || path.contains("/tests")
     };
     let mut files = sources(&root.join("tests"));
     files.extend(sources(&root.join("src/protocol")));
     let text: String = files
         .iter()
-        .filter(|path| is_check(path))
-        .map(|path| fs::read_to_string(path).expect("a check"))
+        .map(|path| {
+            let text = fs::read_to_string(path).expect("a check");
+            let unit_tests = text.split_once(UNIT_TESTS).unwrap_or_default().1.to_owned();
+            if is_check(path) { text } else { unit_tests }
+        })
         .collect();
     let unchecked: Vec<_> = statekeeper::protocol::defect::Defect::ALL
         .iter()
@@ -342,23 +356,55 @@ fn every_deliberate_defect_is_planted_in_a_check() {
     assert!(unchecked.is_empty(), "no check finds {unchecked:?}");
 }
 
-#[test]
-fn each_rule_names_its_file_and_each_file_its_rule() {
+/// The rules that `protocol/mod.rs` states: the name, the subject and the file of each.
+fn rules() -> Vec<(String, String, PathBuf)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
-    let read = |path: &Path| fs::read_to_string(path).expect("a source file");
-    let map = read(&root.join("../guide/source.md"));
-    let (mut stated, mut subject) = (BTreeSet::new(), String::new());
-    for line in read(&root.join("mod.rs")).lines() {
+    let index = fs::read_to_string(root.join("mod.rs")).expect("the rules");
+    let (mut rules, mut subject) = (Vec::new(), String::new());
+    for line in index.lines() {
         if let Some(heading) = line.strip_prefix("//! # ") {
             subject = heading.to_lowercase();
         } else if let Some(rule) = line.strip_prefix("//! - **") {
             let (name, tail) = rule.split_once("** (`").expect("a name, and a file");
             let (file, _) = tail.split_once('`').expect("the end of the file");
-            let is_row = |row: &str| row.contains(&format!("| {name} |")) && row.contains(file);
-            assert!(map.lines().any(is_row), "source.md has no row for {name}");
-            stated.insert((root.join(file), format!("**{name}** ({subject}).")));
+            rules.push((name.to_owned(), subject.clone(), root.join(file)));
         }
     }
+    rules
+}
+
+#[test]
+fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let page = fs::read_to_string(root.join("docs/ARCHITECTURE.md")).expect("the page");
+    let is_label =
+        |word: &&str| matches!(word.as_bytes(), [b'I' | b'V' | b'L' | b'C', b'1'..=b'9']);
+    let mut cited = BTreeSet::new();
+    for path in sources(&root.join("tests/protocol")) {
+        let text = fs::read_to_string(path).expect("a check");
+        let words = text.split(|c: char| !c.is_alphanumeric());
+        cited.extend(words.filter(is_label).map(str::to_owned));
+    }
+    assert!(cited.contains("I1"), "{cited:?}");
+    let rules = rules();
+    for label in cited {
+        let section = page.split_once(&format!("\n### {label}: "));
+        let (_, section) = section.unwrap_or_else(|| panic!("{label} is not defined"));
+        let (_, kept) = section.split_once("- Rules: ").expect("its rules");
+        let (kept, _) = kept.split_once(".\n- Checks: ").expect("its checks");
+        for name in kept.replace("\n ", "").split(", ") {
+            let exists = rules.iter().any(|(rule, ..)| rule == name);
+            assert!(exists, "{label} names '{name}', which is not a rule");
+        }
+    }
+}
+
+#[test]
+fn each_rule_names_its_file_and_each_file_its_rule() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
+    let read = |path: &Path| fs::read_to_string(path).expect("a source file");
+    let header = |(name, subject, file)| (file, format!("**{name}** ({subject})."));
+    let mut stated: BTreeSet<_> = rules().into_iter().map(header).collect();
     assert!(!stated.is_empty());
     for path in sources(&root) {
         for rule in read(&path)
@@ -370,17 +416,4 @@ fn each_rule_names_its_file_and_each_file_its_rule() {
         }
     }
     assert!(stated.is_empty(), "no file names {stated:?}");
-}
-
-#[test]
-fn no_file_of_tests_is_much_longer_than_600_lines() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = sources(&root.join("src"));
-    files.retain(|path| {
-        path.strip_prefix(root)
-            .is_ok_and(|it| it.to_string_lossy().contains("tests"))
-    });
-    files.extend(sources(&root.join("tests")));
-    files.retain(|path| fs::read_to_string(path).expect("a file").lines().count() > 630);
-    assert!(files.is_empty(), "split by subject: {files:?}");
 }

@@ -1,0 +1,180 @@
+//! The conventions of `docs/CONTRIBUTING.md`: vocabulary, comments, and the place of unit tests.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::{code, sources};
+
+/// Words that must not be in the name of a type or a file, each with the standard term.
+const RETIRED: [(&str, &str); 21] = [
+    ("blank", "tombstone"),
+    ("book", "pending requests"),
+    ("census", "key scan"),
+    ("circle", "deadlock or cycle"),
+    ("condemned", "quarantined"),
+    ("cut", "checkpoint or partition"),
+    ("detour", "relay"),
+    ("dice", "RNG"),
+    ("folder", "store or directory"),
+    ("greeting", "hello"),
+    ("healing", "repair"),
+    ("inquiry", "key recovery"),
+    ("life", "incarnation"),
+    ("note", "manifest"),
+    ("obituary", "death notice"),
+    ("part", "shard"),
+    ("patience", "timeout"),
+    ("rest", "passivation"),
+    ("ring", "dedup window"),
+    ("sure", "durable"),
+    ("wish", "desired view"),
+];
+
+/// The names that several modules may give a type: each state machine has its inputs, effects and
+/// messages, and both types called `Answer` are public.
+const SHARED: [&str; 5] = ["Answer", "Effect", "Error", "Input", "Msg"];
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// All Rust files with their text. The paths are relative to the crate.
+fn all_sources() -> Vec<(PathBuf, String)> {
+    let dirs = ["src", "tests", "benches", "examples"];
+    let paths = dirs.iter().flat_map(|dir| sources(&root().join(dir)));
+    let read = |path: PathBuf| {
+        let text = fs::read_to_string(&path).expect("a source file");
+        (path.strip_prefix(root()).expect("ours").to_owned(), text)
+    };
+    paths.map(read).collect()
+}
+
+/// The types that `src/` defines outside of its tests, each with its files.
+fn types() -> BTreeMap<String, Vec<PathBuf>> {
+    let mut types = BTreeMap::<String, Vec<PathBuf>>::new();
+    let paths = all_sources().into_iter().map(|(path, _)| path);
+    for path in paths.filter(|it| it.starts_with("src") && !it.to_string_lossy().contains("tests"))
+    {
+        for (_, line) in code(&root().join(&path)) {
+            let mut words = line.split(' ').skip_while(|word| word.starts_with("pub"));
+            if let (Some("struct" | "enum" | "trait" | "type"), Some(name)) =
+                (words.next(), words.next())
+            {
+                let name = name
+                    .chars()
+                    .take_while(char::is_ascii_alphanumeric)
+                    .collect();
+                types.entry(name).or_default().push(path.clone());
+            }
+        }
+    }
+    assert!(types.contains_key("Node"), "the types are found");
+    types
+}
+
+#[test]
+fn no_type_or_file_has_a_retired_word_in_its_name() {
+    let files = sources(&root().join("src")).into_iter();
+    let files = files.map(|path| {
+        path.strip_prefix(root())
+            .expect("ours")
+            .display()
+            .to_string()
+    });
+    for name in types().into_keys().chain(files) {
+        let spaced = name
+            .chars()
+            .flat_map(|c| [c.is_uppercase().then_some(' '), Some(c)]);
+        let spaced = spaced.flatten().collect::<String>().to_lowercase();
+        for word in spaced.split([' ', '_', '/', '.']) {
+            let is_it = |retired| word == retired || word.strip_suffix('s') == Some(retired);
+            if let Some((_, term)) = RETIRED.iter().find(|(retired, _)| is_it(*retired)) {
+                panic!("{name}: write '{term}' instead of '{word}'");
+            }
+        }
+    }
+}
+
+#[test]
+fn each_type_has_a_name_of_its_own() {
+    let mut types = types();
+    types.retain(|name, files| files.len() > 1 && !SHARED.contains(&name.as_str()));
+    assert!(types.is_empty(), "rename one of each: {types:#?}");
+}
+
+#[test]
+fn comments_wrap_at_100_columns() {
+    let mut wide = Vec::new();
+    for (path, text) in all_sources() {
+        for (number, line) in (1..).zip(text.lines()) {
+            let Some(comment) = line.trim_start().strip_prefix("//") else {
+                continue;
+            };
+            let is_table = comment.trim_start_matches(['/', '!', ' ']).starts_with('|');
+            if line.chars().count() > 100 && !is_table {
+                wide.push(format!("{}:{number}", path.display()));
+            }
+        }
+    }
+    assert!(wide.is_empty(), "too wide: {wide:#?}");
+}
+
+#[test]
+fn the_files_that_comments_and_docs_name_exist() {
+    let mut texts = all_sources();
+    let files: Vec<PathBuf> = texts.iter().map(|(path, _)| path.clone()).collect();
+    for dir in ["docs", "src/guide"] {
+        for page in fs::read_dir(root().join(dir)).expect("the pages") {
+            let path = page.expect("a page").path();
+            if path.extension().is_some_and(|it| it == "md") {
+                texts.push((path.clone(), fs::read_to_string(path).expect("a page")));
+            }
+        }
+    }
+    let mut missing = Vec::new();
+    for (path, text) in &texts {
+        let is_path = |name: &&str| {
+            name.chars()
+                .all(|c| c.is_ascii_lowercase() || "_/.".contains(c))
+        };
+        let names = text
+            .split('`')
+            .filter(|name| name.ends_with(".rs"))
+            .filter(is_path);
+        let names = names.filter(|name| !files.iter().any(|file| file.ends_with(name)));
+        missing.extend(names.map(|name| format!("{}: {name}", path.display())));
+    }
+    assert!(missing.is_empty(), "no such files: {missing:#?}");
+}
+
+#[test]
+fn unit_tests_end_their_file_or_are_the_tests_module_of_their_folder() {
+    for (path, text) in all_sources()
+        .iter()
+        .filter(|(path, _)| path.starts_with("src"))
+    {
+        let shown = path.display().to_string();
+        assert!(!shown.ends_with("_tests.rs"), "{shown}");
+        assert!(
+            path.ends_with("mod.rs") || !text.contains("mod tests;"),
+            "{shown}"
+        );
+        let is_in_tests = shown.contains("/tests");
+        let product = text.split("mod tests {").next().unwrap_or_default();
+        assert!(is_in_tests || !product.contains("#[test]"), "{shown}");
+    }
+}
+
+#[test]
+fn no_file_of_tests_is_much_longer_than_600_lines() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut files = sources(&root.join("src"));
+    files.retain(|path| {
+        path.strip_prefix(root)
+            .is_ok_and(|it| it.to_string_lossy().contains("tests"))
+    });
+    files.extend(sources(&root.join("tests")));
+    files.retain(|path| fs::read_to_string(path).expect("a file").lines().count() > 630);
+    assert!(files.is_empty(), "split by subject: {files:?}");
+}
