@@ -4,10 +4,12 @@
 //! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The stores
 //! are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
-//! With `--old`, the clusters without disks are of an earlier release. It takes the path that `cargo bench --bench scale --no-run` prints
-//! in a clone of that release. `--old-has-disks` gives that release disks too, so that the result is the difference between the releases.
+//! With `--old`, the clusters without disks are of an earlier release. It takes the path that
+//! `cargo bench --bench scale --no-run` prints in a clone of that release. `--old-has-disks` gives
+//! that release disks too, so that the result is the difference between the releases.
 //!
-//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old PATH [--old-has-disks]] [--control] [--start]`
+//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old
+//! PATH [--old-has-disks]] [--control] [--start]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;

@@ -2,7 +2,8 @@
 //! its calls, and its metrics are scraped twice a second. One node is polled as often for the
 //! vitals of all members, as by an open dashboard. `support/pairs.rs` describes the method.
 //!
-//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control]`
+//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N]
+//! [--control]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;

@@ -28,10 +28,10 @@
 //! # What limits repair
 //!
 //! CPU time: both cores are busy, and clients keep about half of them
-//! (`src/protocol/shard/repair_pacing.rs`). The nodes share the cores, and each gets its share of threads, at
-//! least one. With a thread per core in each node (`--threads 2`), threads of different nodes
-//! preempt each other, and a node's work migrates between cores. The table shows the records that
-//! three nodes moved per second, and the share of the reward rate that remained:
+//! (`src/protocol/shard/repair_pacing.rs`). The nodes share the cores, and each gets its share of
+//! threads, at least one. With a thread per core in each node (`--threads 2`), threads of different
+//! nodes preempt each other, and a node's work migrates between cores. The table shows the records
+//! that three nodes moved per second, and the share of the reward rate that remained:
 //!
 //! | change | threads per node | 10,000 players | 100,000 players | 1,000,000 players |
 //! | --- | --- | --- | --- | --- |

@@ -320,7 +320,8 @@ pub enum CallError {
 pub enum Outcome {
     /// The call has not changed its actor, and never will.
     NotDone,
-    /// The call may have been carried out, or may still be. A retry is safe only [with the same id](crate::Server::with_id).
+    /// The call may have been carried out, or may still be. A retry is safe only [with the same
+    /// id](crate::Server::with_id).
     Unknown,
     /// The call was carried out. Only its answer is missing.
     Done,
@@ -349,7 +350,8 @@ impl CallError {
         }
     }
 
-    /// Whether the same call may succeed later, or on another node: the cause is in the cluster, not in the call or its handler.
+    /// Whether the same call may succeed later, or on another node: the cause is in the cluster,
+    /// not in the call or its handler.
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Crashed(_)

@@ -113,8 +113,8 @@ impl Guardian {
     }
 
     /// Withdraws the last will, and ends the guardian. Waits until the withdrawal is written or the
-    /// guardian is gone, for at most [`ATTEMPT_TIMEOUT`]. After a timeout, the guardian may still send the
-    /// death notice when this process has ended.
+    /// guardian is gone, for at most [`ATTEMPT_TIMEOUT`]. After a timeout, the guardian may still
+    /// send the death notice when this process has ended.
     pub(crate) async fn dismiss(&self) {
         let (reported, done) = oneshot::channel();
         let _ = self.orders.send(GuardianCommand::Dismiss(reported));

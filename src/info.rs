@@ -31,14 +31,17 @@ pub struct ViewInfo {
     pub waiting_for: Vec<NodeName>,
     /// Nodes in `waiting_for` that are running, but with a different cookie than this node.
     pub other_cookie: Vec<NodeName>,
-    /// Possible losses: the epoch, and the nodes that vanished at once. The data that only these nodes had is lost, unless they are
-    /// [missing nodes](Self::missing_nodes), whose disks are waited for.
+    /// Possible losses: the epoch, and the nodes that vanished at once. The data that only these
+    /// nodes had is lost, unless they are [missing nodes](Self::missing_nodes), whose disks are
+    /// waited for.
     pub possible_loss: Vec<(Epoch, Vec<NodeName>)>,
 }
 
 impl ViewInfo {
-    /// The nodes whose disks may have the only copy of some actors, while this node serves the other actors. Calls to those actors fail
-    /// with [`CallError::PossibleLoss`](crate::CallError::PossibleLoss), and lists are incomplete, until the nodes are back.
+    /// The nodes whose disks may have the only copy of some actors, while this node serves the
+    /// other actors. Calls to those actors fail with
+    /// [`CallError::PossibleLoss`](crate::CallError::PossibleLoss), and lists are incomplete, until
+    /// the nodes are back.
     pub fn missing_nodes(&self) -> Vec<NodeName> {
         let is_lost = |name: &&NodeName| self.possible_loss.iter().any(|(_, it)| it.contains(name));
         let all_wait = matches!(self.status, Status::Joining | Status::Refusing);

@@ -54,7 +54,8 @@ pub struct Vitals {
     pub calls: Vec<CallCounts>,
     /// Its alarms.
     pub alarms: Vec<Alarm>,
-    /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the allocator keeps does not count.
+    /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the
+    /// allocator keeps does not count.
     pub memory_used: u64,
     /// Its memory budget. None if the system reports no limit, or if the node runs 0.2.8 or
     /// earlier.
@@ -84,8 +85,9 @@ pub struct Vitals {
     pub moves: u64,
 }
 
-/// The largest state of one actor type on one node. Growth on that node counts at once. Backups, and states that have shrunk, count within
-/// ten minutes, and within seconds if the node has few records.
+/// The largest state of one actor type on one node. Growth on that node counts at once. Backups,
+/// and states that have shrunk, count within ten minutes, and within seconds if the node has few
+/// records.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

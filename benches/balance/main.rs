@@ -12,11 +12,12 @@
 //! start of the last node's process. In the end, the points of all actors must match what was
 //! acknowledged to the clients.
 //!
-//! `cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N] [--threads N] [--shared] [--after S] [--never]
-//! [--pause S] [--away S] [--seconds S] [--hold S]`
+//! `cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N] [--threads
+//! N] [--shared] [--after S] [--never] [--pause S] [--away S] [--seconds S] [--hold S]`
 //!
-//! `--in-flight` and `--threads` are per node. `--after` is `rebalance_after`, and `--never` is `never_rebalance`. `--pause` is the time before
-//! each restart, and `--away` the time for which n0 is away. A watch ends when the goal has held for `--hold`, or is missed after `--seconds`.
+//! `--in-flight` and `--threads` are per node. `--after` is `rebalance_after`, and `--never` is
+//! `never_rebalance`. `--pause` is the time before each restart, and `--away` the time for which n0
+//! is away. A watch ends when the goal has held for `--hold`, or is missed after `--seconds`.
 
 mod node;
 #[allow(dead_code, reason = "the other benches use more of it")]

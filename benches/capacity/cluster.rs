@@ -21,7 +21,8 @@ pub(crate) const KEYS_PER_NODE: usize = 1_000_000_000;
 
 const SAMPLE_EVERY: Duration = Duration::from_millis(3);
 const POLL: Duration = Duration::from_millis(100);
-/// The cluster refuses steadily if it has refused throughout this time, and has grown by a thousandth at most.
+/// The cluster refuses steadily if it has refused throughout this time, and has grown by a
+/// thousandth at most.
 const STEADY: Duration = Duration::from_secs(3);
 /// The timeout for filling, and for reading.
 const PHASE_MAX: Duration = Duration::from_secs(180);
@@ -33,7 +34,8 @@ const REFUSED_SAMPLE: usize = 300;
 /// The peak memory of any node, in bytes.
 #[derive(Default)]
 pub(crate) struct Peak {
-    /// The highest sample of `RssAnon`, which is what the kernel cannot reclaim in a container without swap.
+    /// The highest sample of `RssAnon`, which is what the kernel cannot reclaim in a container
+    /// without swap.
     pub(crate) anonymous: AtomicU64,
     /// `VmHWM`, which misses no peak, but includes the mapped executable.
     pub(crate) resident: AtomicU64,
@@ -128,7 +130,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Creates states through all nodes, until each has tried `per_node` of them or the cluster refuses steadily.
+    /// Creates states through all nodes, until each has tried `per_node` of them or the cluster
+    /// refuses steadily.
     pub(crate) fn fill(&mut self, per_node: usize) -> Res<Filled> {
         let first = |node: usize| node * KEYS_PER_NODE;
         self.fleet

@@ -1,12 +1,14 @@
-//! Whether a full cluster survives the loss of a node. For each size of state, without and with `reserve_for_failover`:
+//! Whether a full cluster survives the loss of a node. For each size of state, without and with
+//! `reserve_for_failover`:
 //!
 //! ```text
 //!   fill three nodes until they refuse ──▶ kill -9 the fullest
 //!     ──▶ read every acknowledged state ──▶ add a node, if copies are missing
 //! ```
 //!
-//! The clients run inside the nodes, so their buffers count against the budget. Nothing enforces the limit from outside: the bench samples
-//! the memory of each process. Payload and memory are given as shares of one node's limit.
+//! The clients run inside the nodes, so their buffers count against the budget. Nothing enforces
+//! the limit from outside: the bench samples the memory of each process. Payload and memory are
+//! given as shares of one node's limit.
 //!
 //! ```text
 //!   cargo bench --bench capacity [-- --sizes BYTES,BYTES] [--reserve false,true] [--limit MIB]
@@ -40,7 +42,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const SIZES: [usize; 4] = [100, 10_000, 200_000, 3_000_000];
 /// The clients of a node have about this many bytes in flight, unless `--clients` is given.
 const IN_FLIGHT_BYTES: usize = 4 << 20;
-/// From this size on, a cluster that reserves should hold half of a node's limit, and be fully replicated after the loss.
+/// From this size on, a cluster that reserves should hold half of a node's limit, and be fully
+/// replicated after the loss.
 const LARGE_BYTES: usize = 10_000;
 /// After how long without progress repair counts as stuck: on the survivors, and with a new node.
 const STALL: Duration = Duration::from_secs(5);

@@ -52,7 +52,8 @@ fn predicted(state: u64, copies: u64, active: u64) -> u64 {
     fixed + copies * (state + COPY_BYTES) + active * (state + ACTIVE_BYTES)
 }
 
-/// Gives each node states for about half of the limit, under a far larger budget. Returns measured / predicted for each node.
+/// Gives each node states for about half of the limit, under a far larger budget. Returns measured
+/// / predicted for each node.
 fn measure(settings: Settings, stays_active: bool) -> Res<Vec<f64>> {
     let state = settings.state_bytes as u64;
     let each = predicted(state, COPIES, stays_active.into()) - predicted(state, 0, 0);

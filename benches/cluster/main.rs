@@ -45,8 +45,8 @@
 //! Two clusters of the same build differ by up to a tenth for their whole lifetime. So a comparison
 //! starts new ones several times, and measures old and new in turn.
 //!
-//! `cargo bench --bench cluster [-- --json] [--seconds N] [--repeat N] [--in-flight N,N] [--paths NAME,NAME]
-//! [--allocations] [--plot FILE.svg]`
+//! `cargo bench --bench cluster [-- --json] [--seconds N] [--repeat N] [--in-flight N,N] [--paths
+//! NAME,NAME] [--allocations] [--plot FILE.svg]`
 
 mod allocations;
 mod drive;

@@ -39,7 +39,8 @@ pub(crate) struct Mode {
 
 /// The nodes, all in one cluster.
 pub(crate) struct Fleet {
-    /// The directory for the files of these nodes, so that they do not find other nodes of this machine.
+    /// The directory for the files of these nodes, so that they do not find other nodes of this
+    /// machine.
     dir: PathBuf,
     pub(crate) nodes: Vec<Running>,
     mode: Mode,

@@ -6,7 +6,8 @@
 //!   allocations                          ->  how many there were so far, or -
 //! ```
 //!
-//! Latencies are in microseconds. UNCOUNTED are the rewards that were answered before or after the measured time.
+//! Latencies are in microseconds. UNCOUNTED are the rewards that were answered before or after the
+//! measured time.
 
 use std::fmt;
 use std::str::FromStr;
@@ -144,8 +145,8 @@ thread_local! {
 struct Measurement {
     phase: AtomicU8,
     go: Notify,
-    /// One histogram for each thread, or for a few threads. A histogram takes 140 KiB: if each client had one, the clients
-    /// would spend the measured time on this memory.
+    /// One histogram for each thread, or for a few threads. A histogram takes 140 KiB: if each
+    /// client had one, the clients would spend the measured time on this memory.
     latencies: Vec<Mutex<Histogram<u64>>>,
 }
 

@@ -1,4 +1,5 @@
-//! The code that the benches share: processes that answer lines, clients in a closed loop, players, plots.
+//! The code that the benches share: processes that answer lines, clients in a closed loop, players,
+//! plots.
 //!
 //! ```text
 //!   the bench ──lines──▶ Process: this executable again, in a role

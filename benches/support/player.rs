@@ -1,4 +1,5 @@
-//! The player of the benches, and the same player as a plain ractor actor, which is the floor of the comparison.
+//! The player of the benches, and the same player as a plain ractor actor, which is the floor of
+//! the comparison.
 
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use ractor_cluster::RactorMessage;

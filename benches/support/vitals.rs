@@ -17,7 +17,8 @@ use super::fleet::Fleet;
 use super::{GUARDIAN, Res};
 
 const POLL: Duration = Duration::from_millis(100);
-/// Vitals are as old as the node's last tick, so a condition counts only after it has held for this long.
+/// Vitals are as old as the node's last tick, so a condition counts only after it has held for this
+/// long.
 const CONFIRMATION: Duration = Duration::from_secs(1);
 
 /// The default configuration, with a guardian.

@@ -1,5 +1,5 @@
-//! A chat of small services: HTTP, rooms, log, database, reporting, analytics. Each runs on a node of its own, or all on one, with the
-//! same code; they find each other through the cluster.
+//! A chat of small services: HTTP, rooms, log, database, reporting, analytics. Each runs on a node
+//! of its own, or all on one, with the same code; they find each other through the cluster.
 //!
 //! ```text
 //! cargo run --example chat    # all in one, at once: http://localhost:8101

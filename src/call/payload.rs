@@ -234,7 +234,8 @@ pub(crate) fn timers() -> Request {
     request_of(Blob::from(&[TIMERS]), false)
 }
 
-/// The request that activates an actor on the target of its move. It asks for the timers, which needs no handler.
+/// The request that activates an actor on the target of its move. It asks for the timers, which
+/// needs no handler.
 pub(crate) fn arrival() -> Request {
     request_of(Blob::from(&ARRIVAL), false)
 }

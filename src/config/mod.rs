@@ -1,4 +1,5 @@
-//! The configuration of a node: its name, the address where it listens, the shared secret, the timings and the limits.
+//! The configuration of a node: its name, the address where it listens, the shared secret, the
+//! timings and the limits.
 
 pub(crate) mod memory;
 

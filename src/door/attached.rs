@@ -49,7 +49,8 @@ impl Attached {
     /// machines need no connection other than the cluster's own.
     ///
     /// # Errors
-    /// [`AttachError::NotRunning`] if no node runs here at all, [`AttachError::Ambiguous`], and [`AttachError::Registry`].
+    /// [`AttachError::NotRunning`] if no node runs here at all, [`AttachError::Ambiguous`], and
+    /// [`AttachError::Registry`].
     pub async fn find(name: &str, data: Option<&Path>) -> Result<Self, AttachError> {
         let not_running = match Self::to(name, data) {
             Err(not_running @ AttachError::NotRunning { .. }) => not_running,
@@ -96,7 +97,8 @@ impl Attached {
         (self, found)
     }
 
-    /// All running nodes of this user on this machine, sorted by name. `data` is the same as for [`to`](Self::to).
+    /// All running nodes of this user on this machine, sorted by name. `data` is the same as for
+    /// [`to`](Self::to).
     ///
     /// # Errors
     /// [`AttachError::Registry`].

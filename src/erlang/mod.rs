@@ -208,7 +208,8 @@ impl Erlang {
         self
     }
 
-    /// Sets the port of epmd on this machine. The default is that of the variable `ERL_EPMD_PORT`, or 4369.
+    /// Sets the port of epmd on this machine. The default is that of the variable `ERL_EPMD_PORT`,
+    /// or 4369.
     pub fn epmd_port(mut self, port: u16) -> Self {
         self.epmd_port = Some(port);
         self

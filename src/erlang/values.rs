@@ -42,7 +42,8 @@ impl Term {
     /// `<<"7">>`, `"7"`, `'7'` and `7` are the same key.
     ///
     /// # Errors
-    /// The term is something else, or is `nil`, `null` or `undefined`: a [bad call](Exception::bad_call).
+    /// The term is something else, or is `nil`, `null` or `undefined`: a [bad
+    /// call](Exception::bad_call).
     pub fn key(&self) -> Result<String, Exception> {
         let letter = |code: &Self| match code {
             Self::Integer(code) => char::from_u32((*code).try_into().ok()?),

@@ -212,7 +212,8 @@ impl<G: GenServer> Context<G> {
         self.version
     }
 
-    /// When the call was made, to the millisecond. A handler that takes its time from here can be [simulated](crate::guide::testing).
+    /// When the call was made, to the millisecond. A handler that takes its time from here can be
+    /// [simulated](crate::guide::testing).
     ///
     /// The time is sent with the call. So a handler that runs again sees the same time: after a
     /// crash or the loss of its node, and in retries through one [handle](crate::Server::with_id).

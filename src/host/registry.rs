@@ -117,7 +117,8 @@ impl Registry {
                 .filter(|value| !value.is_empty())
                 .map(PathBuf::from)
         };
-        // "If an implementation encounters a relative path [...] it should consider the path invalid and ignore it."
+        // "If an implementation encounters a relative path [...] it should consider the path
+        // invalid and ignore it."
         let state_home = || set("XDG_STATE_HOME").filter(|path| path.is_absolute());
         let base = || state_home().or_else(|| Some(set("HOME")?.join(".local/state")));
         let dir = dir.map(Path::to_path_buf).or_else(|| set(ENV));

@@ -46,7 +46,8 @@ fn plain(value: Value, depth: usize) -> Value {
         Value::Nil | Value::Boolean(_) | Value::Integer(_) => value,
         Value::String(ref text) if text.is_str() => value,
         Value::F64(number) if number.is_finite() => value,
-        // An import reads each float as an `f64`. For a few values of `f32`, the shortest digits would then round to the neighbouring one.
+        // An import reads each float as an `f64`. For a few values of `f32`, the shortest digits
+        // would then round to the neighbouring one.
         Value::F32(number) if number.is_finite() => match number.to_string().parse::<f64>() {
             Ok(short) if short as f32 == number => Value::F64(short),
             _ => Value::F64(number.into()),

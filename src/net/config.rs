@@ -19,7 +19,8 @@ pub(crate) struct NetConfig {
     /// The address that this name had before. We take it again if it is free: see
     /// [`Claim::before`](crate::host::registry::Claim::before).
     pub(crate) before: Option<SocketAddr>,
-    /// The ports to leave to other names: see [`Registry::ports_of_others`](crate::host::registry::Registry::ports_of_others).
+    /// The ports to leave to other names: see
+    /// [`Registry::ports_of_others`](crate::host::registry::Registry::ports_of_others).
     pub(crate) avoid: Vec<u16>,
     /// The shared secret.
     pub(crate) cookie: Cookie,

@@ -46,7 +46,8 @@ counters! {
     refused_cookie,
     /// Handshakes refused, by either side: incompatible releases.
     refused_version,
-    /// Handshakes refused, by either side: not the expected name, the node itself, or a name that is in use.
+    /// Handshakes refused, by either side: not the expected name, the node itself, or a name that
+    /// is in use.
     refused_name,
     /// Handshakes refused, by either side: a stale incarnation of the node.
     refused_stale,

@@ -28,8 +28,8 @@ pub(crate) enum NetEvent {
         /// The content of the frame.
         bytes: Arrival,
     },
-    /// A shard that had to hold back an [ack-eliciting](super::framing::frames::AckFlags::asks) frame may now
-    /// send it.
+    /// A shard that had to hold back an [ack-eliciting](super::framing::frames::AckFlags::asks)
+    /// frame may now send it.
     MayAsk {
         /// The shard's lane.
         lane: usize,

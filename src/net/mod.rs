@@ -17,10 +17,10 @@
 //!
 //!   hub: the links by peer name, and the other shared state
 //! ```
-//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the [`link::clock_skew`],
-//! and one for the [stream](self::framing::stream) of ractor_cluster. The thread that sends a frame also
-//! writes it to the socket, and the task that reads a frame also handles it. So a replicated write
-//! wakes each node once.
+//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the
+//! [`link::clock_skew`], and one for the [stream](self::framing::stream) of ractor_cluster. The
+//! thread that sends a frame also writes it to the socket, and the task that reads a frame also
+//! handles it. So a replicated write wakes each node once.
 //!
 //! Requests that are proxied from a shell to a remote node do not travel over a link. They use
 //! [separate connections](self::connect::remote_shell).
@@ -313,7 +313,8 @@ impl Net {
         self.hub.set_stopped();
         clocks.abort();
         listener.abort();
-        // The listener closes when its task has ended. We aborted the task, so its result does not matter.
+        // The listener closes when its task has ended. We aborted the task, so its result does not
+        // matter.
         let _ = listener.await;
 
         let links = self.hub.links();

@@ -159,7 +159,8 @@ impl NodeBuilder {
     /// the machine. Near the budget, writes that create or grow a state fail with
     /// [`CallError::Full`]: see [memory](crate::guide::memory).
     ///
-    /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a container does by default.
+    /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a
+    /// container does by default.
     #[must_use]
     pub fn memory_max(mut self, bytes: u64) -> Self {
         self.platform.budget.bytes = Some(bytes);

@@ -84,7 +84,8 @@ impl Node {
         self.addr
     }
 
-    /// The data directory of this node: see [`Config::data`]. None if it is [solo](NodeBuilder::solo).
+    /// The data directory of this node: see [`Config::data`]. None if it is
+    /// [solo](NodeBuilder::solo).
     pub fn data(&self) -> Option<&Path> {
         self.registry.as_ref().map(Registry::dir)
     }
@@ -95,8 +96,8 @@ impl Node {
         self.view().status.answers() && !self.shared.drains.load(Ordering::Acquire)
     }
 
-    /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user on this
-    /// machine are found by name, others at port 21500 unless another is given.
+    /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user
+    /// on this machine are found by name, others at port 21500 unless another is given.
     ///
     /// # Errors
     /// See [`ConnectError`]. Fails within 5 s if the peer does not answer.
@@ -148,7 +149,8 @@ impl Node {
         self.shared.net().map(Net::counters).unwrap_or_default()
     }
 
-    /// How many bytes of requests, replies and messages wait on this node; see [`Config::waiting_bytes_max`].
+    /// How many bytes of requests, replies and messages wait on this node; see
+    /// [`Config::waiting_bytes_max`].
     pub fn waiting_bytes(&self) -> usize {
         self.shared
             .shards
@@ -322,7 +324,8 @@ impl Node {
     /// scratch. If the nodes have continued anyway, this ends their reports of the loss.
     ///
     /// # Errors
-    /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`] without a majority.
+    /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`]
+    /// without a majority.
     pub async fn accept_loss(&self) -> Result<(), Failure> {
         let (reply_tx, answer) = oneshot::channel();
         self.shared.members.push(ToMembers::AcceptLoss { reply_tx });
@@ -362,8 +365,8 @@ impl Node {
         }
     }
 
-    /// Waits until the node has stopped, and returns the reason: it left, or it failed internally and must be started again.
-    /// The returned future does not keep the node alive.
+    /// Waits until the node has stopped, and returns the reason: it left, or it failed internally
+    /// and must be started again. The returned future does not keep the node alive.
     ///
     /// ```no_run
     /// # async fn run(node: statekeeper::Node) -> Result<(), Box<dyn std::error::Error>> {

@@ -24,9 +24,10 @@ use super::Node;
 /// its keys, a few thousand at a time, and sends the matching ones.
 ///
 /// # Errors
-/// [`CallError::Key`] if a prefix or a name is longer than 255 bytes, or has control characters. All other errors are
-/// [temporary](CallError::is_temporary). While nodes are [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends
-/// with [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
+/// [`CallError::Key`] if a prefix or a name is longer than 255 bytes, or has control characters.
+/// All other errors are [temporary](CallError::is_temporary). While nodes are
+/// [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends with
+/// [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
 #[derive(Clone)]
 pub struct Names {
     shared: Arc<Shared>,

@@ -27,7 +27,8 @@ pub struct Rebalanced {
     pub moved: u64,
 }
 
-/// Why [`Node::rebalance`] has not finished. No state has changed, and the actors that have moved stay where they are.
+/// Why [`Node::rebalance`] has not finished. No state has changed, and the actors that have moved
+/// stay where they are.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RebalanceError {
@@ -54,7 +55,8 @@ impl Drop for RebalanceGuard<'_> {
 }
 
 impl Node {
-    /// Moves actors now, on all members, and waits until none is left to move: see [placement](crate::guide::placement).
+    /// Moves actors now, on all members, and waits until none is left to move: see
+    /// [placement](crate::guide::placement).
     ///
     /// It waits neither for a stable membership nor for sustained traffic, and works even if
     /// automatic [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes at least two

@@ -105,7 +105,8 @@ pub struct Agreement {
     promised: Option<Ballot>,
     accepted: Option<(Ballot, View)>,
     proposal: Option<Proposal>,
-    /// Whether the surviving members may decide, however few they are; see [`Agreement::let_survivors_decide`].
+    /// Whether the surviving members may decide, however few they are; see
+    /// [`Agreement::let_survivors_decide`].
     survivors_decide: bool,
     planted: Planted,
 }
@@ -528,8 +529,8 @@ mod tests {
         }
     }
 
-    /// One [`Agreement`] for each of `names`, of which the first `up` run. Every message arrives, in
-    /// order.
+    /// One [`Agreement`] for each of `names`, of which the first `up` run. Every message arrives,
+    /// in order.
     struct Net {
         nodes: Vec<Agreement>,
         up: usize,

@@ -3,8 +3,8 @@
 //!
 //! Rule: **Rebalancing** (placement).
 //!
-//! - *Locality outranks balance.* An actor that is nearly always called through one node belongs there. Only an actor with mixed
-//!   callers moves to even the load.
+//! - *Locality outranks balance.* An actor that is nearly always called through one node belongs
+//!   there. Only an actor with mixed callers moves to even the load.
 //! - *Only sustained traffic counts.* The callers of an actor must show the same pattern for
 //!   [`SUSTAINED_TICKS`]. A moved actor starts without a history, so it stays at least that long,
 //!   unless an operator asks for a rebalance.
@@ -204,7 +204,8 @@ impl CallHistory {
             && tick.wrapping_sub(self.called_at) <= BUSY_TICKS
     }
 
-    /// Where the actor should live. An operator's request is urgent, and does not wait until the traffic is sustained.
+    /// Where the actor should live. An operator's request is urgent, and does not wait until the
+    /// traffic is sustained.
     pub fn affinity(&self, tick: u32, is_urgent: bool) -> Affinity {
         let is_sustained = self.called_at.wrapping_sub(self.since) >= SUSTAINED_TICKS;
         if !self.has_recent_traffic(tick) || !(is_sustained || is_urgent) {

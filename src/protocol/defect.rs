@@ -30,7 +30,8 @@ defects! {
     /// The home waits for the barrier only before it answers that a key has no owner. If it holds a
     /// record, it grants the key at once.
     KnownRecordsAtOnce,
-    /// Keepers accept writes of earlier epochs, and owners count acknowledgements of earlier epochs.
+    /// Keepers accept writes of earlier epochs, and owners count acknowledgements of earlier
+    /// epochs.
     NoEpochCheckOnPut,
     /// A node accepts a grant of an earlier epoch.
     LateGrant,
@@ -116,7 +117,8 @@ defects! {
     HintUnchecked,
     /// A request goes to the new owner while earlier ones are in flight to the former owner.
     RouteIgnored,
-    /// The requests that were deferred for a move count as older than the passivation, so an old grant is valid again.
+    /// The requests that were deferred for a move count as older than the passivation, so an old
+    /// grant is valid again.
     MoveKeepsClaims,
     /// A move does not wait until the keepers have the state and all replies are sent.
     MoveWithoutDrain,

@@ -106,7 +106,8 @@ impl Lease {
         self.voted = !self.planted.has(Defect::NoWedge);
     }
 
-    /// Whether to pong a ping of the installed epoch. If so, this also records the promise that the pong gives.
+    /// Whether to pong a ping of the installed epoch. If so, this also records the promise that the
+    /// pong gives.
     pub fn ponged(&mut self, now: Millis, from: &NodeId) -> bool {
         match self.peers.get_mut(from) {
             Some(peer) if !self.voted && peer.withheld_until <= now => {
@@ -162,8 +163,8 @@ impl Lease {
         }
     }
 
-    /// Whether this node may vote for a view without `out`. It may vote itself out: having voted, it does not
-    /// count itself.
+    /// Whether this node may vote for a view without `out`. It may vote itself out: having voted,
+    /// it does not count itself.
     pub fn may_evict(&self, now: Millis, out: &[NodeId], known_dead: &[NodeId]) -> bool {
         let short = self.planted.has(Defect::ShortWait);
         let now = now + Millis(if short { self.promise.0 / 2 } else { 0 });

@@ -8,8 +8,9 @@
 //!        ─▶ an operator or an option gives the missing stores up ────▶ ends as a possible loss
 //! ```
 //!
-//! This file has the data. `membership/outages.rs` opens and ends an outage, `engine/proof.rs` decides which keys wait meanwhile, and
-//! `durability/recovery_plan.rs` judges the stores that come back.
+//! This file has the data. `membership/outages.rs` opens and ends an outage, `engine/proof.rs`
+//! decides which keys wait meanwhile, and `durability/recovery_plan.rs` judges the stores that come
+//! back.
 
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +27,8 @@ pub(super) const RANKINGS_MAX: usize = 8;
 /// A possible loss: the epoch in which it was detected, and the members whose data may be missing.
 pub type ReportedLoss = (Epoch, Vec<NodeId>);
 
-/// The members that are missing, and what is needed to find the keys that may have their latest version only there.
+/// The members that are missing, and what is needed to find the keys that may have their latest
+/// version only there.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Outage {
     /// The first view without the missing members.
@@ -64,7 +66,8 @@ pub struct Absent {
     /// The incarnation that has brought the store back. This holds only while it is a member: its
     /// records may have no other copy.
     pub back: Option<NodeId>,
-    /// Whether the store that came back has all copies of the [`Outage::base`]. If not, it cannot stand in for another one.
+    /// Whether the store that came back has all copies of the [`Outage::base`]. If not, it cannot
+    /// stand in for another one.
     pub has_all: bool,
 }
 
@@ -74,7 +77,8 @@ impl Outage {
         self.absent.iter().any(|it| it.incarnation == *id)
     }
 
-    /// The outage without the rankings whose backups cover the missing members. None if no ranking is left, so that no key waits.
+    /// The outage without the rankings whose backups cover the missing members. None if no ranking
+    /// is left, so that no key waits.
     pub fn narrowed(mut self) -> Option<Self> {
         let mut rankings = std::mem::take(&mut self.rankings);
         rankings.retain(|ranking| {

@@ -100,7 +100,8 @@ impl Placement {
         self.has_sites == other.has_sites
     }
 
-    /// Whether some members are closer to each other than others, so that they do not share the keys evenly.
+    /// Whether some members are closer to each other than others, so that they do not share the
+    /// keys evenly.
     pub fn is_uneven(&self) -> bool {
         self.is_uneven
     }
@@ -269,8 +270,8 @@ impl Placement {
         self.first(key.hash(), backups + 1).into_iter()
     }
 
-    /// Whether the member at `position` is one of the [`keepers`](Self::keepers) of the key with this hash. `owner` is the
-    /// position of the key's owner.
+    /// Whether the member at `position` is one of the [`keepers`](Self::keepers) of the key with
+    /// this hash. `owner` is the position of the key's owner.
     pub fn is_keeper(&self, hash: u64, owner: usize, backups: usize, position: usize) -> bool {
         if self.is_uneven {
             let (owner, id) = (&self.active[owner].id, &self.active[position].id);
@@ -302,8 +303,8 @@ fn is_uneven(active: &[RankedMember]) -> bool {
     distances.any(|distance| Some(distance) != first)
 }
 
-/// The score of a member for a key; the greatest has rank 0. The [lowest bits](POSITION) are the position of the member, so
-/// that no two scores are equal and no names need be compared.
+/// The score of a member for a key; the greatest has rank 0. The [lowest bits](POSITION) are the
+/// position of the member, so that no two scores are equal and no names need be compared.
 type Score = u64;
 
 /// The bits of a [`Score`] that hold the position. There are always fewer members than that.
@@ -313,7 +314,8 @@ fn score(seed: u64, hash: u64, position: usize) -> Score {
     mix(seed ^ hash) & !POSITION | position as u64 & POSITION
 }
 
-/// The finaliser of splitmix64 (Steele, Lea and Flood, 2014): every input bit reaches every output bit.
+/// The finaliser of splitmix64 (Steele, Lea and Flood, 2014): every input bit reaches every output
+/// bit.
 pub(super) fn mix(x: u64) -> u64 {
     let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -33,7 +33,8 @@ pub struct View {
     pub later: UnknownFields,
 }
 
-/// A view's record of lost members, and of the stores of its members: see `membership/cold_start.rs`.
+/// A view's record of lost members, and of the stores of its members: see
+/// `membership/cold_start.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
     /// Whether the members serve nothing because they wait for stores.
@@ -42,13 +43,15 @@ pub struct Recovery {
     pub restored: Option<Restored>,
     /// The last epoch in which the cluster continued after a possible loss.
     pub lost_at: Epoch,
-    /// The possible losses that no operator has accepted, oldest first. They count only in a view that [tracks them](View::tracks_losses).
+    /// The possible losses that no operator has accepted, oldest first. They count only in a view
+    /// that [tracks them](View::tracks_losses).
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub losses: Vec<ReportedLoss>,
     /// The outages of those losses whose stores may still return.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub outages: Vec<Outage>,
-    /// The members that were lost since the last complete barrier, if a newcomer was admitted before the next one. Only newcomers read this.
+    /// The members that were lost since the last complete barrier, if a newcomer was admitted
+    /// before the next one. Only newcomers read this.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub vanished: Vec<(NodeId, Option<Site>)>,
     /// Fields that later releases add.
@@ -290,7 +293,8 @@ impl View {
         recovery.outages.sort();
     }
 
-    /// Ends the outage that began in the epoch `since`. Its report stays until an operator accepts the loss.
+    /// Ends the outage that began in the epoch `since`. Its report stays until an operator accepts
+    /// the loss.
     pub fn give_up_outage(&mut self, since: Epoch) {
         if let Some(recovery) = &mut self.recovery {
             recovery.outages.retain(|it| it.since != since);

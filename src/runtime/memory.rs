@@ -18,7 +18,8 @@ use crate::protocol::types::{Key, NodeId};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
-/// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry that a read leaves in its dedup window.
+/// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry
+/// that a read leaves in its dedup window.
 const RESERVE_PER_RECORD: u64 = 80;
 
 /// Extra headroom per record that growing writes must leave free, so that after such reads all
@@ -190,7 +191,8 @@ impl NodeMemory {
             .is_some_and(|it| !it.room.refusing.is_empty())
     }
 
-    /// Whether copies are missing while a member is full. Any write may then need room for a whole copy.
+    /// Whether copies are missing while a member is full. Any write may then need room for a whole
+    /// copy.
     pub(super) fn is_degraded(&self) -> bool {
         self.is_degraded.load(Relaxed)
     }

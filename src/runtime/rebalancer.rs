@@ -173,8 +173,8 @@ impl Rebalancer {
         self.plan.as_ref().map(|_| self.request.is_some())
     }
 
-    /// The member to which an actor of the shard `shard` should move. A load-balancing move consumes
-    /// quota.
+    /// The member to which an actor of the shard `shard` should move. A load-balancing move
+    /// consumes quota.
     pub(super) fn target(
         &mut self,
         shard: u16,

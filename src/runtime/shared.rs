@@ -75,7 +75,8 @@ pub(crate) struct Shared {
     pub(crate) ending: watch::Sender<Option<ShutdownMode>>,
     pub(crate) stats: NodeStats,
     pub(crate) rebalancer: Mutex<Rebalancer>,
-    /// Whether the node has been told to leave. It may still answer: see [`NodeBuilder::drain`](crate::NodeBuilder::drain).
+    /// Whether the node has been told to leave. It may still answer: see
+    /// [`NodeBuilder::drain`](crate::NodeBuilder::drain).
     pub(crate) drains: AtomicBool,
     writer: OnceLock<DiskWriter>,
     net: OnceLock<Net>,

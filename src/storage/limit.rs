@@ -36,8 +36,8 @@ impl Limit {
         }
     }
 
-    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `compacted_bytes` after the last
-    /// compaction.
+    /// Whether to compact a store in `dir`. Its size is `bytes`, and was `compacted_bytes` after
+    /// the last compaction.
     ///
     /// Compaction needs space for a second copy of all records. So when space is short, it starts
     /// once half of the space is used.

@@ -61,7 +61,8 @@ impl RefusedMarker {
         self.is_due.store(true, SeqCst);
     }
 
-    /// Creates the marker on another thread, if a checkpoint is still due by then. This never blocks. None if no thread was started.
+    /// Creates the marker on another thread, if a checkpoint is still due by then. This never
+    /// blocks. None if no thread was started.
     pub(crate) fn mark_stalled(self: &Arc<Self>) -> Option<JoinHandle<()>> {
         if self.has_thread.swap(true, SeqCst) {
             return None;

@@ -40,8 +40,8 @@ pub(crate) fn store_of_old_name(data: &Path, node: &NodeName) -> Option<PathBuf>
     (is_apart && has_records(&other)).then_some(other)
 }
 
-/// The stores that an empty cluster would leave unused: the old ones in the `NAME.disk` at `own`, and each `NAME.disk` beside it that
-/// has records and no running node.
+/// The stores that an empty cluster would leave unused: the old ones in the `NAME.disk` at `own`,
+/// and each `NAME.disk` beside it that has records and no running node.
 pub(crate) fn unused_stores(own: &Path) -> Vec<PathBuf> {
     let mut unused = own.parent().map(disks).unwrap_or_default();
     unused.retain(|disk| disk != own && !is_locked(disk) && has_records(disk));

@@ -12,7 +12,8 @@ use crate::protocol::types::StoreId;
 
 /// Every directory of records in `path`, in the order of their names.
 ///
-/// `path` is a data directory, a `NAME.disk`, or a directory of records. Previous and set-aside stores are included.
+/// `path` is a data directory, a `NAME.disk`, or a directory of records. Previous and set-aside
+/// stores are included.
 ///
 /// # Errors
 /// [`Error::Locked`] if a running node uses one of them, or an I/O error.

@@ -161,8 +161,8 @@ impl Sim {
     /// A handle to an actor, as from [`Node::server`](crate::Node::server). Each try goes through a
     /// node that the seed chooses.
     ///
-    /// Any call can end with an unknown outcome, until the run has [settled](Self::settle). A minute of [`retry_for`](Server::retry_for)
-    /// outlasts the faults.
+    /// Any call can end with an unknown outcome, until the run has [settled](Self::settle). A
+    /// minute of [`retry_for`](Server::retry_for) outlasts the faults.
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
         Server::new(&self.calls, key)
     }

@@ -67,8 +67,8 @@ type Extract = Box<dyn Fn(&Span, &Headers) + Send + Sync>;
 /// tracing_subscriber::fmt().finish().with(statekeeper::CallLayer::new()).init();
 /// ```
 ///
-/// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key`, `name` and `caller`. See
-/// [tracing](crate::guide::tracing).
+/// Add it on all nodes. Each handler then runs in a span `call`, with the fields `server`, `key`,
+/// `name` and `caller`. See [tracing](crate::guide::tracing).
 #[must_use = "a layer does nothing until a subscriber has it"]
 pub struct CallLayer {
     /// [`fields::text`] for the type of the subscriber that has this layer.

@@ -43,7 +43,8 @@ pub enum TransferRequest {
     Export {
         /// Where the last page ended. None for the first page.
         from: Option<ExportCursor>,
-        /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while nodes are missing.
+        /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while
+        /// nodes are missing.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         allows_incomplete: bool,
     },

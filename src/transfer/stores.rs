@@ -5,8 +5,9 @@
 //!                                                             by generation and version
 //!   second pass:  each store ─▶ the entries that have won ─▶ the caller
 //! ```
-//! A removal says that a record has moved to another node, so it cancels entries of its own store only. A deletion is a tombstone, which
-//! wins like any version and is not exported. Memory holds the keys, but no states.
+//! A removal says that a record has moved to another node, so it cancels entries of its own store
+//! only. A deletion is a tombstone, which wins like any version and is not exported. Memory holds
+//! the keys, but no states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -54,10 +55,12 @@ struct ActorCopy {
 }
 
 impl Merge {
-    /// Reads all stores in these paths. Each is a data directory, a `NAME.disk`, or a directory of records.
+    /// Reads all stores in these paths. Each is a data directory, a `NAME.disk`, or a directory of
+    /// records.
     ///
     /// # Errors
-    /// A text for the user: a path has no store, a node runs, a store cannot be read, or the stores are of different clusters.
+    /// A text for the user: a path has no store, a node runs, a store cannot be read, or the stores
+    /// are of different clusters.
     pub fn read(paths: &[PathBuf]) -> Result<Self, String> {
         let mut dirs = BTreeSet::new();
         for path in paths {
@@ -216,7 +219,8 @@ impl Merge {
         })
     }
 
-    /// The members with a disk in the latest view, and those before it whose records were not yet re-replicated.
+    /// The members with a disk in the latest view, and those before it whose records were not yet
+    /// re-replicated.
     fn members(&self) -> impl Iterator<Item = &MemberEntry> {
         self.latest().entries.iter().filter(|it| it.store.is_some())
     }

@@ -40,8 +40,8 @@ impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.0 / 1_000;
         let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-        // We count from the first of March of the year 0, so that a leap day is the last day of its year. The calendar repeats after
-        // 400 years, which have 146,097 days.
+        // We count from the first of March of the year 0, so that a leap day is the last day of its
+        // year. The calendar repeats after 400 years, which have 146,097 days.
         let days = days + 719_468;
         let (eras, of_era) = (days / 146_097, days % 146_097);
         let year = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;

@@ -4,7 +4,8 @@
 //!   shard frame:    version, header, message, message, …    each with a length prefix
 //!   control frame:  version, message
 //! ```
-//! One more control frame has no version. It carries the times of two clocks: see `net/link/clock_skew.rs`.
+//! One more control frame has no version. It carries the times of two clocks: see
+//! `net/link/clock_skew.rs`.
 //!
 //! The decoder returns errors, never panics, and never allocates according to a length that the
 //! sender claims.
@@ -27,7 +28,8 @@
 //!   continue. A request begins with its token, so that its sender can tell which one they mean.
 //! - A new variant inside a message makes the whole message unknown to them, or turns an answer
 //!   into [`Unknown`](crate::protocol::engine::Answer). So answer old requests in the old way.
-//! - A new form of a copy goes through [`FrameWriter::push_copy`], or old nodes would acknowledge it unread.
+//! - A new form of a copy goes through [`FrameWriter::push_copy`], or old nodes would acknowledge
+//!   it unread.
 //!
 //! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
 //! members support it. Announce the support in a new field of `Member` (a feature flag), as
@@ -152,7 +154,8 @@ struct PutOrHold<'a> {
 /// The largest buffer that a [`FrameBuffer`] keeps for the next one.
 const FRAME_ROOM_MAX: usize = 64 * 1024;
 
-/// A frame that is being written. [`finish`](Self::finish) empties it, and keeps its buffer for the next one.
+/// A frame that is being written. [`finish`](Self::finish) empties it, and keeps its buffer for the
+/// next one.
 #[derive(Debug, Default)]
 pub(crate) struct FrameBuffer {
     body: Vec<u8>,
@@ -277,7 +280,8 @@ pub(crate) fn control(msg: &membership::Msg) -> Vec<u8> {
 /// Deserializes a control message.
 pub(crate) fn read_control(bytes: &[u8]) -> Result<membership::Msg, DecodeError> {
     let msg = check_version(bytes)?;
-    // No view is that large. A list of tiny entries would take many times more memory than its encoding.
+    // No view is that large. A list of tiny entries would take many times more memory than its
+    // encoding.
     if msg.len() > CONTROL_BYTES_MAX {
         return Err(malformed(msg, "a message of at most 1 MiB"));
     }

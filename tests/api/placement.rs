@@ -117,7 +117,8 @@ async fn spread(cluster: &Cluster) -> Res<[usize; 3]> {
     Ok(owned)
 }
 
-/// Creates the numbered counters on node 0, and adds to them through all nodes in turn until `is_over`. Returns how often each was called.
+/// Creates the numbered counters on node 0, and adds to them through all nodes in turn until
+/// `is_over`. Returns how often each was called.
 async fn add_evenly(cluster: &Cluster, is_over: &AtomicBool) -> Res<u64> {
     let mut rounds = 0;
     while !is_over.load(Relaxed) {

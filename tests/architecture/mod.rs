@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use syn::UseTree;
 use syn::visit::Visit;
 
-/// The modules from the bottom to the top. A file may import from its own module and from those listed before it.
+/// The modules from the bottom to the top. A file may import from its own module and from those
+/// listed before it.
 const LAYERS: [&str; 28] = [
     "util",
     "log",
@@ -274,7 +275,8 @@ fn the_binary_and_the_examples_use_the_api_alone() {
     }
 }
 
-/// The trait impls of these crates break type inference in applications. The tests always have the feature `http`, so no compiler would notice.
+/// The trait impls of these crates break type inference in applications. The tests always have the
+/// feature `http`, so no compiler would notice.
 #[test]
 fn without_the_feature_http_the_library_uses_neither_serde_json_nor_axum() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -307,7 +309,8 @@ fn the_protocol_is_pure() {
     assert!(wrong.is_empty(), "impure:\n{}", wrong.join("\n"));
 }
 
-/// The application's subscriber may panic. Only the macros of `log/mod.rs` contain that, and `trace.rs` for its spans.
+/// The application's subscriber may panic. Only the macros of `log/mod.rs` contain that, and
+/// `trace.rs` for its spans.
 #[test]
 fn the_library_logs_through_its_own_macros() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

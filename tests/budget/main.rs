@@ -50,7 +50,8 @@ struct Budget {
     many_keeper: f64,
     /// Bytes on loopback with all headers, in both directions, with 1024 requests in flight.
     wire: f64,
-    /// Instructions of the protocol and of the encoding of its messages, at owner and keeper together.
+    /// Instructions of the protocol and of the encoding of its messages, at owner and keeper
+    /// together.
     instructions: f64,
 }
 

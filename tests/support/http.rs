@@ -162,7 +162,8 @@ pub(crate) fn write_token(file: &std::path::Path) {
     draft.persist(file).expect("a file");
 }
 
-/// Writes a certificate for [`SITE`] into `statekeeper.pem`, and its key into `statekeeper.pem.key`.
+/// Writes a certificate for [`SITE`] into `statekeeper.pem`, and its key into
+/// `statekeeper.pem.key`.
 pub(crate) fn make_certificate(sandbox: &Sandbox) {
     let mut openssl = sandbox.command("openssl");
     let line =

@@ -1,5 +1,5 @@
-//! A client of a node's shell in `--concurrent` mode. Requests are pipelined: each has the number of
-//! its input line, and its reply may arrive late, after the caller has moved on.
+//! A client of a node's shell in `--concurrent` mode. Requests are pipelined: each has the number
+//! of its input line, and its reply may arrive late, after the caller has moved on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Write};

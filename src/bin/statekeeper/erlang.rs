@@ -141,7 +141,8 @@ async fn interface(node: Node, function: String, arguments: Vec<Term>) -> Result
     })
 }
 
-/// Answers `{Name, {reward, Amount}}` and `{Name, points}`, as the player of the Erlang original would.
+/// Answers `{Name, {reward, Amount}}` and `{Name, points}`, as the player of the Erlang original
+/// would.
 async fn player(player: Server<Player>, call: Term) -> Result<Term, Exception> {
     match &call {
         Term::Tuple(elements) if elements.len() == 2 && elements[0].is_atom("reward") => {
@@ -155,7 +156,8 @@ async fn player(player: Server<Player>, call: Term) -> Result<Term, Exception> {
     }
 }
 
-/// Rewards a player. The inner error is the reason with which a player in Erlang would have crashed.
+/// Rewards a player. The inner error is the reason with which a player in Erlang would have
+/// crashed.
 async fn reward(player: Server<Player>, amount: &Term) -> Result<Result<Term, Term>, CallError> {
     let out_of_range = || Term::tuple(["error", "out_of_range"].map(Term::atom));
     if amount.is_integer() && !matches!(amount, Term::Integer(_)) {

@@ -185,7 +185,8 @@ async fn attach(name: &str, args: &Args, log: &Log) -> Result<bool> {
     Ok(!ended.failed)
 }
 
-/// Finds a running node, here or elsewhere in the cluster. Waits a moment for it to appear, since it may be restarting.
+/// Finds a running node, here or elsewhere in the cluster. Waits a moment for it to appear, since
+/// it may be restarting.
 async fn find(name: &str, args: &Args) -> Result<Attached> {
     let deadline = Instant::now() + APPEAR_MAX;
     loop {

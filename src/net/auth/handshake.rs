@@ -297,8 +297,8 @@ where
     Err(HandshakeError::Refusing(refusal))
 }
 
-/// Converts an unauthenticated refusal into [`HandshakeError::NotANode`], so that it is never logged as if
-/// it came from a node.
+/// Converts an unauthenticated refusal into [`HandshakeError::NotANode`], so that it is never
+/// logged as if it came from a node.
 fn unproven(ended: HandshakeError) -> HandshakeError {
     match ended {
         HandshakeError::Refused(_) => HandshakeError::NotANode("it refuses without a proof"),
@@ -585,8 +585,8 @@ mod tests {
         );
     }
 
-    /// If we believed such a refusal, a program that has taken a node's port could make us forget or
-    /// ignore that node.
+    /// If we believed such a refusal, a program that has taken a node's port could make us forget
+    /// or ignore that node.
     #[tokio::test]
     async fn a_refusal_without_a_proof_is_not_believed() {
         for (refusal, is_reported) in [
@@ -648,7 +648,8 @@ mod tests {
             })
             .unwrap();
             let signed = cookie.sign("acceptor", &request.hello, &refuses);
-            // An attacker replaces the refusal by an acceptance, and keeps the proof of the refusal.
+            // An attacker replaces the refusal by an acceptance, and keeps the proof of the
+            // refusal.
             let (identity, verdict) = (bob(), YES);
             let mut forged = encode(&ServerHello { identity, verdict }).unwrap();
             forged.extend(&signed[refuses.len()..]);

@@ -37,7 +37,8 @@ impl Unproven {
         Self(Arc::new(Mutex::new(HandshakeList { most, next, tasks })))
     }
 
-    /// Spawns the task of a connection from that address. Returns whether another task was aborted to make room for it.
+    /// Spawns the task of a connection from that address. Returns whether another task was aborted
+    /// to make room for it.
     pub(crate) fn spawn<F>(&self, addr: IpAddr, task: impl FnOnce(HandshakeSlot) -> F) -> bool
     where
         F: Future<Output = ()> + Send + 'static,
@@ -49,7 +50,8 @@ impl Unproven {
         };
         let was_full = crowded_out.inspect(AbortHandle::abort).is_some();
         let list = Arc::clone(&self.0);
-        // We must not hold the lock here: a runtime that shuts down drops the task at once, and dropping its `HandshakeSlot` takes the lock.
+        // We must not hold the lock here: a runtime that shuts down drops the task at once, and
+        // dropping its `HandshakeSlot` takes the lock.
         let task = tokio::spawn(task(HandshakeSlot { number, list }));
         lock(&self.0).attach(number, task.abort_handle());
         was_full

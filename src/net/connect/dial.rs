@@ -297,7 +297,8 @@ pub(crate) async fn agree(
     }
     match pending.open(stream) {
         true => Ok(peer),
-        // A link that the peer initiated has replaced this one. If it does not come up, the dial times out.
+        // A link that the peer initiated has replaced this one. If it does not come up, the dial
+        // times out.
         false => other_link(hub, Some(peer.id.name.as_str()), addr).await,
     }
 }

@@ -118,7 +118,8 @@ impl Outgoing {
         lock(&self.state).groups.may_ask(lane)
     }
 
-    /// Adds a frame. Writes it at once, if the socket has room and the frame need not wait for others.
+    /// Adds a frame. Writes it at once, if the socket has room and the frame need not wait for
+    /// others.
     pub(crate) fn send(
         &self,
         lane: usize,
@@ -213,7 +214,8 @@ impl Outgoing {
         }
     }
 
-    /// Writes the queue as far as the socket has room. The caller has set the turn to [`WriteTurn::Taken`].
+    /// Writes the queue as far as the socket has room. The caller has set the turn to
+    /// [`WriteTurn::Taken`].
     fn write<'a>(&'a self, mut state: MutexGuard<'a, OutgoingState>, mut socket: WriteHalf) {
         for _ in 0..RECORDS_PER_TURN_MAX {
             if socket.is_done() {

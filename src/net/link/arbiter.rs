@@ -142,8 +142,8 @@ impl KnownIncarnations {
 
 #[cfg(test)]
 mod tests {
-    //! Simulates two ends that dial each other at any time, with any interleaving of their connections.
-    //! In the end both always agree on one link, or on none.
+    //! Simulates two ends that dial each other at any time, with any interleaving of their
+    //! connections. In the end both always agree on one link, or on none.
 
     use std::collections::VecDeque;
 
@@ -219,8 +219,8 @@ mod tests {
     struct End {
         entry: Option<Entry>,
         serial: u64,
-        /// By connection: `begun` is the serial at which this end began its attempt, and `reported` is the
-        /// existing link that it reported as the acceptor.
+        /// By connection: `begun` is the serial at which this end began its attempt, and `reported`
+        /// is the existing link that it reported as the acceptor.
         begun: HashMap<u64, u64>,
         reported: HashMap<u64, Option<u64>>,
     }
@@ -335,8 +335,8 @@ mod tests {
             }
         }
 
-        /// Delivers messages until none is in flight. In between, an end may dial, or lose a link that
-        /// the other end still has.
+        /// Delivers messages until none is in flight. In between, an end may dial, or lose a link
+        /// that the other end still has.
         fn run(&mut self, mut dials: usize, mut losses: usize) {
             loop {
                 let mut ready = Vec::new();

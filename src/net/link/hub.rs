@@ -222,8 +222,8 @@ impl Hub {
     /// Checks a peer's identity, and remembers its incarnation.
     ///
     /// # Errors
-    /// [`HandshakeRefusal::NameInUse`] while a node of that name is linked from another address, since that
-    /// node may well be alive. [`HandshakeRefusal::Stale`] if the incarnation is stale.
+    /// [`HandshakeRefusal::NameInUse`] while a node of that name is linked from another address,
+    /// since that node may well be alive. [`HandshakeRefusal::Stale`] if the incarnation is stale.
     pub(crate) fn admit(&self, identity: &NodeIdentity) -> Result<(), HandshakeRefusal> {
         let mut table = self.write();
         let elsewhere = |link: &Arc<Link>| {
@@ -332,8 +332,8 @@ impl Hub {
         lane < self.control_lane()
     }
 
-    /// Sends a frame to a linked peer. Returns false if the frame is not queued. If the queue is full, the link ends, since the
-    /// peer does not read.
+    /// Sends a frame to a linked peer. Returns false if the frame is not queued. If the queue is
+    /// full, the link ends, since the peer does not read.
     pub(crate) fn send(
         &self,
         to: &NodeId,

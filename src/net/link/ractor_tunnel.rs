@@ -101,8 +101,8 @@ static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 impl TunnelClaim {
     fn take() -> Option<Self> {
         if IS_CLAIMED.swap(true, Relaxed) {
-            // No `TunnelClaim` may be created here, not even by `then_some`: dropping it would release
-            // the other node's claim.
+            // No `TunnelClaim` may be created here, not even by `then_some`: dropping it would
+            // release the other node's claim.
             return None;
         }
         Some(Self)
@@ -238,8 +238,8 @@ fn filled<T: Default>(_: New<T>, fill: impl FnOnce(&mut T)) -> T {
 
 #[cfg(test)]
 mod tests {
-    //! Both ends of a link in one process: its ractor actors reach themselves through the tunnel, as if
-    //! they were on another node.
+    //! Both ends of a link in one process: its ractor actors reach themselves through the tunnel,
+    //! as if they were on another node.
 
     use std::time::Duration;
 
@@ -323,8 +323,8 @@ mod tests {
                 None => tokio::task::yield_now().await,
             }
         };
-        // A refusal must not release the claim. Otherwise nodes of other tests get sessions, and their
-        // ractor actors join our group.
+        // A refusal must not release the claim. Otherwise nodes of other tests get sessions, and
+        // their ractor actors join our group.
         for node in ["second", "third"] {
             let other = Tunnel::start().await;
             assert!(other.is_none(), "the {node} node has sessions, too");

@@ -159,8 +159,8 @@ impl LinkReader {
         Ok(())
     }
 
-    /// Delivers frames that arrived together. [`Outgoing`](crate::net::framing::outgoing::Outgoing) must learn of
-    /// all of them before a shard handles the first.
+    /// Delivers frames that arrived together. [`Outgoing`](crate::net::framing::outgoing::Outgoing)
+    /// must learn of all of them before a shard handles the first.
     fn deliver(&self, arrived: ReceivedFrames) {
         if arrived.is_empty() || self.link.stage() != Stage::Up {
             return;
@@ -272,8 +272,8 @@ mod tests {
             }
         }
 
-        /// Waits until that frame is delivered. Returns all frames delivered since the previous call,
-        /// up to this one.
+        /// Waits until that frame is delivered. Returns all frames delivered since the previous
+        /// call, up to this one.
         async fn hear(&self, last: &[u8]) -> Vec<(usize, Vec<u8>)> {
             let mut heard = Vec::new();
             until("it is delivered", || {

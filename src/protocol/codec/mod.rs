@@ -18,9 +18,9 @@
 //! #[serde(default, skip_serializing_if = "codec::is_default")]
 //! zone: Option<String>,
 //! ```
-//! The new field comes last, but before a [`UnknownFields`]. While it is unused, the bytes equal those of
-//! the previous release. Its default must serialize as a zero byte, which holds for numbers,
-//! booleans, options, strings and lists.
+//! The new field comes last, but before a [`UnknownFields`]. While it is unused, the bytes equal
+//! those of the previous release. Its default must serialize as a zero byte, which holds for
+//! numbers, booleans, options, strings and lists.
 //!
 //! A reader borrows from the input, and never allocates for data that the input does not contain.
 

@@ -115,7 +115,8 @@ struct ElementReader<'r, 'de> {
 impl<'de> SeqAccess<'de> for ElementReader<'_, 'de> {
     type Error = Error;
 
-    /// The next value. A field that an earlier release does not write is missing, and takes its default.
+    /// The next value. A field that an earlier release does not write is missing, and takes its
+    /// default.
     #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,

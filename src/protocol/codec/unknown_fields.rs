@@ -59,7 +59,8 @@ impl<'de> Deserialize<'de> for UnknownFields {
     }
 }
 
-/// The most bytes of [`UnknownFields`] fields that a node accepts in a view, and in each of its members.
+/// The most bytes of [`UnknownFields`] fields that a node accepts in a view, and in each of its
+/// members.
 const UNKNOWN_FIELDS_BYTES_MAX: usize = 4_096;
 
 /// Deserializes the unknown fields of a struct that all nodes store, and rejects them above the

@@ -8,8 +8,8 @@
 //! ```
 //! A later incarnation of a node has greater ids, even if its clock was wrong: the field has enough
 //! bits for every incarnation that other nodes accept, up to a century ahead
-//! (`net/auth/incarnation.rs`). If it were truncated, an incarnation could sort before its predecessor.
-//! Actors would then take its requests for old ones, and never execute them.
+//! (`net/auth/incarnation.rs`). If it were truncated, an incarnation could sort before its
+//! predecessor. Actors would then take its requests for old ones, and never execute them.
 
 use std::collections::VecDeque;
 

@@ -82,8 +82,8 @@ pub(crate) fn is_long(reply: usize) -> bool {
     reply > SHORT_REPLY_MAX
 }
 
-/// The replies to the last [`DEDUP_WINDOW_LEN`] requests of each sort (with and without a client id), and
-/// the client ids before them. An empty window is serialized as two bytes.
+/// The replies to the last [`DEDUP_WINDOW_LEN`] requests of each sort (with and without a client
+/// id), and the client ids before them. An empty window is serialized as two bytes.
 ///
 /// The entries are stored in serialized form, since every write serializes them. An entry consists
 /// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
@@ -132,13 +132,14 @@ const FORWARDED: u16 = u16::MAX - 1;
 
 const _: () = assert!(SPAN_MAX < FORWARDED);
 
-/// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a field, so
-/// it needs no length prefix, which would have to be moved into place with each write. Later
-/// releases add their data as fields of the snapshot.
+/// The serialized form of a [`DedupWindow`], not validated yet. It is a tuple and never gains a
+/// field, so it needs no length prefix, which would have to be moved into place with each write.
+/// Later releases add their data as fields of the snapshot.
 #[derive(Deserialize)]
 struct SerializedWindow(Blob, Option<Box<EvictedIds>>);
 
-/// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is truncated.
+/// Skips a serialized [`DedupWindow`] at the front of `bytes`, without copying. None if it is
+/// truncated.
 #[inline]
 pub(super) fn skip(bytes: &mut &[u8]) -> Option<()> {
     codec::take_prefixed(bytes)?;
@@ -286,15 +287,16 @@ impl DedupWindow {
         DedupResult::New
     }
 
-    /// Whether a client's request failed, given that its reply is [evicted](DedupResult::Forgotten). None
-    /// if it is unknown whether the request was executed.
+    /// Whether a client's request failed, given that its reply is
+    /// [evicted](DedupResult::Forgotten). None if it is unknown whether the request was executed.
     pub fn has_failed(&self, ids: Ids) -> Option<bool> {
         self.evicted.as_ref()?.of_clients.has_failed(ids.once?)
     }
 
     /// Whether a request that is not in the window may have been executed.
     fn may_have_forgotten(&self, Ids { id, again, .. }: Ids) -> bool {
-        // A node gives an id to each request that it forwards, unless it has handled the request before.
+        // A node gives an id to each request that it forwards, unless it has handled the request
+        // before.
         let Some(id) = id else { return again };
         let Some(evicted) = &self.evicted else {
             return false;

@@ -12,7 +12,8 @@
 
 use crate::protocol::engine::{CheckpointEnd, CompactionShare};
 
-/// Throttles compaction: how much of its table a shard walks per checkpoint. See [`CompactionShare::steps`].
+/// Throttles compaction: how much of its table a shard walks per checkpoint. See
+/// [`CompactionShare::steps`].
 const STEPS: usize = 128 * 1024;
 
 /// A compaction in progress.

@@ -34,7 +34,8 @@ pub struct DrainPhases {
 /// The next step of a node in a full shutdown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DrainStep {
-    /// The node waits until none of its casts is outstanding, and then calls [`DrainPhases::on_drained`].
+    /// The node waits until none of its casts is outstanding, and then calls
+    /// [`DrainPhases::on_drained`].
     AwaitDrained,
     /// All members are in the last phase, so the node stops.
     Stop,

@@ -4,9 +4,9 @@
 //! Rule: **Full shutdown** (durability).
 //!
 //! If all members handed over, the last ones would need memory for everything. So a node first
-//! announces that it is stopping, and waits for [`TOGETHER_WINDOW`]. If all members have working disks and
-//! announce the same, nobody hands over. They drain their last casts ([`DrainPhases`]), and each writes
-//! its final checkpoint. An operator can request a full shutdown on any member.
+//! announces that it is stopping, and waits for [`TOGETHER_WINDOW`]. If all members have working
+//! disks and announce the same, nobody hands over. They drain their last casts ([`DrainPhases`]),
+//! and each writes its final checkpoint. An operator can request a full shutdown on any member.
 //!
 //! [`Stop`] owns the progress of this node's shutdown. It reads the progress that the members have
 //! reported.

@@ -1,4 +1,5 @@
-//! The inputs and effects between the durability rules ([`Durability`](super::Durability)) and their driver.
+//! The inputs and effects between the durability rules ([`Durability`](super::Durability)) and
+//! their driver.
 
 use super::manifest::{Manifest, StoreSummary};
 use crate::protocol::types::{ActorKind, Epoch, Millis, NodeName};
@@ -71,8 +72,8 @@ pub enum Effect {
     Stalled,
     /// Notify the shards that no disk can bring back a copy from before this epoch.
     Purged(Epoch),
-    /// Whether the replies of the last [`Input::Durable`] are durable. If not, it is unknown whether
-    /// they will be.
+    /// Whether the replies of the last [`Input::Durable`] are durable. If not, it is unknown
+    /// whether they will be.
     Durable(bool),
     /// Have the shards stop firing timers, wait until each has drained its casts, and respond with
     /// [`Input::Drained`].

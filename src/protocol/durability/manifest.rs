@@ -91,11 +91,12 @@ pub struct StoreSummary {
     /// Whether the last checkpoint failed or stalled. Then the node may have been in later views
     /// than the manifest records.
     pub has_refused: bool,
-    /// Whether some entries cannot be read. One of them may have removed a record, so the store could revive a deleted actor.
+    /// Whether some entries cannot be read. One of them may have removed a record, so the store
+    /// could revive a deleted actor.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub is_damaged: bool,
-    /// The least [`Manifest::purged`] of the previous stores, which this one replaces. A damaged one
-    /// counts as 0. None if they have no records.
+    /// The least [`Manifest::purged`] of the previous stores, which this one replaces. A damaged
+    /// one counts as 0. None if they have no records.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub previous: Option<Epoch>,
 }

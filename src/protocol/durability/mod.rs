@@ -11,8 +11,8 @@
 //! When too few copies are left in memory, the members recover from their stores:
 //! `membership/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
-//! [`Durability`] owns the rules, and calls them in order. It is driven by the membership, or by the
-//! driver of a solo node.
+//! [`Durability`] owns the rules, and calls them in order. It is driven by the membership, or by
+//! the driver of a solo node.
 //!
 //! | question | file |
 //! | --- | --- |

@@ -297,7 +297,8 @@ impl<'a> RecoveryPlan<'a> {
         for outage in latest.take(1).flat_map(|manifest| &manifest.outages) {
             let absent = outage.absent.iter();
             let absent = Vec::from_iter(absent.map(|it| self.look_for(it, outage, view.epoch)));
-            // If a store lacks copies, another one may have the only copy of a key. Then the outage lasts until the disks have all copies.
+            // If a store lacks copies, another one may have the only copy of a key. Then the outage
+            // lasts until the disks have all copies.
             let lacks_some = absent.iter().any(|it| !it.has_all);
             let remainder = lacks_some.then(|| Outage {
                 absent,

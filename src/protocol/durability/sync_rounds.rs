@@ -12,8 +12,8 @@
 //! One checkpoint answers all rounds that arrived before it began, so many waiters share one fsync
 //! (group commit). A new view voids all rounds.
 //!
-//! [`SyncRounds`] owns the progress last received from each other member, and the progress last sent to
-//! it.
+//! [`SyncRounds`] owns the progress last received from each other member, and the progress last
+//! sent to it.
 
 use std::collections::BTreeMap;
 

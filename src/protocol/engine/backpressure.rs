@@ -3,8 +3,9 @@
 //!
 //! Rule: **Backpressure** (retries).
 //!
-//! The rule owns no state. [`RequestIntake`] counts a request in [`PendingRequests`], and queues it in the slot of
-//! its key if the actor runs here. It reads the unrouted requests, the moves and the leave state.
+//! The rule owns no state. [`RequestIntake`] counts a request in [`PendingRequests`], and queues it
+//! in the slot of its key if the actor runs here. It reads the unrouted requests, the moves and the
+//! leave state.
 
 use super::effect::Effects;
 use super::leave::LeaveState;
@@ -147,8 +148,8 @@ mod tests {
         assert_eq!(runs(&shard.hear("c@h", forward)), 1);
     }
 
-    /// After a view change, a node retransmits a request that the owner is still handling. The request
-    /// runs once, and the latest attempt gets the answer.
+    /// After a view change, a node retransmits a request that the owner is still handling. The
+    /// request runs once, and the latest attempt gets the answer.
     #[test]
     fn a_forward_that_is_repeated_while_in_hand_is_run_once() {
         let mut shard = Fixture::owner_of_an_unacked_version();

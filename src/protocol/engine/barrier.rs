@@ -175,7 +175,8 @@ mod tests {
         );
         shard.done_by(&["a@h", "c@h"]);
         assert!(shard.engine.is_complete());
-        // A member that has not received this node's `Done` reports that, and gets a retransmission.
+        // A member that has not received this node's `Done` reports that, and gets a
+        // retransmission.
         let effects = shard.hear(
             "a@h",
             Msg::Done {

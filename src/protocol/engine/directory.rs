@@ -327,8 +327,8 @@ mod tests {
         assert_eq!(grants(&shard.done_by(&["c@h"])), 1);
     }
 
-    /// Existing actors keep working. Only the home refuses a new actor, since only the home knows that
-    /// it does not exist.
+    /// Existing actors keep working. Only the home refuses a new actor, since only the home knows
+    /// that it does not exist.
     #[test]
     fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
         let full = |me| {

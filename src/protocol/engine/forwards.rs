@@ -411,7 +411,8 @@ mod tests {
         assert!(matches!(effects[..], [Effect::Refused { .. }]));
     }
 
-    /// Makes the shard forward a request without an id to b. Returns the span of the forwarded request.
+    /// Makes the shard forward a request without an id to b. Returns the span of the forwarded
+    /// request.
     fn forwarded_span(shard: &mut Fixture, token: u64) -> u16 {
         let without = Request {
             id: None,
@@ -517,7 +518,8 @@ mod tests {
         assert_eq!(shard.hear("b@h", answer("again")), []);
     }
 
-    /// The owner usually stays the same in a new view, so this node need not ask a home that has just joined.
+    /// The owner usually stays the same in a new view, so this node need not ask a home that has
+    /// just joined.
     #[test]
     fn what_is_forwarded_goes_there_again_under_a_new_view() {
         let claims = |effects: &[Effect]| {

@@ -41,8 +41,9 @@ pub enum Input {
         key: Key,
         /// The request.
         request: Request,
-        /// The last owner of the key that the driver remembers. We forward the request there without asking the home, in this
-        /// epoch and, if no answer comes, in the next. The hint may be wrong: a node that does not own the key asks the home.
+        /// The last owner of the key that the driver remembers. We forward the request there
+        /// without asking the home, in this epoch and, if no answer comes, in the next. The hint
+        /// may be wrong: a node that does not own the key asks the home.
         hint: Option<NodeId>,
     },
     /// A client of this node asks where an actor is.

@@ -56,7 +56,8 @@ impl Keeper<'_> {
                 format!("at least generation {}, which this node keeps", rec.gen_),
                 out,
             ),
-            // A newer version of the same owner is here already; its acknowledgement covers this one.
+            // A newer version of the same owner is here already; its acknowledgement covers this
+            // one.
             Some(Stored::Rec(rec)) if rec.gen_ == gen_ && rec.ver > ver => false,
             // The usual case: the next version from the known owner.
             Some(Stored::Rec(mut rec))

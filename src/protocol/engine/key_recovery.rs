@@ -23,16 +23,16 @@
 //!   passivates the actor. Other members passivate their actors only after the barrier, which gives
 //!   this home authority anyway. So a report stays true, and it does not matter which of two
 //!   requests it answers.
-//! - *The grant is remembered.* Its record has this epoch as its generation, which no other record of this key can have. So
-//!   from then on the home has authority over this key.
+//! - *The grant is remembered.* Its record has this epoch as its generation, which no other record
+//!   of this key can have. So from then on the home has authority over this key.
 //!
 //! The barrier proceeds concurrently: copies must be in place before the next loss, and surplus
 //! copies must be dropped.
 //!
 //! Rule: **Key recovery** (directory).
 //!
-//! [`KeyRecoveries`] tracks which members have reported, and whose claims wait. It stores the reported
-//! copies through the [`Keeper`].
+//! [`KeyRecoveries`] tracks which members have reported, and whose claims wait. It stores the
+//! reported copies through the [`Keeper`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -247,8 +247,8 @@ mod tests {
     use crate::protocol::types::{ClusterId, Epoch};
     use crate::protocol::view::View;
 
-    /// The shard of a, which has just joined b, c and d, and is the home of the key. The barrier is not
-    /// complete.
+    /// The shard of a, which has just joined b, c and d, and is the home of the key. The barrier is
+    /// not complete.
     fn new_home() -> Fixture {
         let key = ranked(&["a@h", "b@h", "c@h", "d@h"]);
         let alone = View::alone(ClusterId(9), member("a@h"));
@@ -367,8 +367,8 @@ mod tests {
         assert_eq!(report(&mut owner), Report::Owner);
     }
 
-    /// The home of a key, whose record names d as the owner. But d has passivated the actor since. All
-    /// nodes that had its copies were lost before this node knew that the barrier was complete.
+    /// The home of a key, whose record names d as the owner. But d has passivated the actor since.
+    /// All nodes that had its copies were lost before this node knew that the barrier was complete.
     fn home_with_a_record_from_before_the_passivation() -> Fixture {
         let all = ["a@h", "b@h", "c@h", "d@h"];
         let mut shard = Fixture::in_view("c@h", view(1, &["c@h", "d@h"]), ranked(&all));

@@ -3,9 +3,9 @@
 //!
 //! Rule: **Lineage** (placement).
 //!
-//! A home keeps its authority over a key if it has been the home in every view since the last barrier that it completed: no other
-//! node can have granted the key meanwhile. [`Layout`] owns the view, its placement and the placements since that barrier. It touches
-//! nothing else.
+//! A home keeps its authority over a key if it has been the home in every view since the last
+//! barrier that it completed: no other node can have granted the key meanwhile. [`Layout`] owns the
+//! view, its placement and the placements since that barrier. It touches nothing else.
 
 use std::sync::Arc;
 
@@ -63,8 +63,8 @@ impl Layout {
         }
     }
 
-    /// Installs a view of a later epoch, or of another cluster. Returns None, and changes nothing, for any other view, and for a view
-    /// without this node.
+    /// Installs a view of a later epoch, or of another cluster. Returns None, and changes nothing,
+    /// for any other view, and for a view without this node.
     pub(super) fn install(&mut self, view: View, planted: Planted) -> Option<ViewDiff> {
         let is_same_cluster = view.cluster == self.view.cluster;
         if is_same_cluster && view.epoch <= self.view.epoch || !view.contains(&self.me) {
@@ -140,7 +140,8 @@ impl Layout {
         self.placement.is_active(id)
     }
 
-    /// Whether the view has at least two active members, so that there can be a backup. Without backups, one is enough.
+    /// Whether the view has at least two active members, so that there can be a backup. Without
+    /// backups, one is enough.
     pub(super) fn has_enough_members(&self) -> bool {
         self.placement.len() > self.backups.min(1)
     }
@@ -270,7 +271,8 @@ mod tests {
         shard.step(Input::Install(view(5, &["a@h", "b@h", "c@h"])));
         assert_eq!(runs(&shard.ask(1, request(1))), 0);
         assert_eq!(grants(&shard.claimed("c@h")), 0);
-        // The copy of another node arrives before the barrier completes, and the claims then get this state.
+        // The copy of another node arrives before the barrier completes, and the claims then get
+        // this state.
         shard.hear("b@h", shard.hold(3, 7, "7"));
         shard.hear(
             "b@h",
@@ -294,7 +296,8 @@ mod tests {
         let mut shard = Fixture::of("a@h");
         shard.put("c@h", 1, 4, "4");
         shard.step(Input::Install(view(2, &["a@h", "b@h"])));
-        // The owner is gone, but the home stays the same, so it grants the key without waiting for the barrier.
+        // The owner is gone, but the home stays the same, so it grants the key without waiting for
+        // the barrier.
         let effects = shard.claimed("b@h");
         assert!(matches!(
             sent_to("b@h", &effects)[..],

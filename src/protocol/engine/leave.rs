@@ -4,8 +4,8 @@
 //!
 //! Rule: **Quiesce** (views).
 //!
-//! [`LeaveState`] tracks whether this node is quiescing. The rule moves the requests of stopped actors
-//! to the unrouted requests, or ends them in [`PendingRequests`].
+//! [`LeaveState`] tracks whether this node is quiescing. The rule moves the requests of stopped
+//! actors to the unrouted requests, or ends them in [`PendingRequests`].
 
 use super::effect::{Effect, Effects};
 use super::pending::{PendingRequest, PendingRequests};
@@ -147,8 +147,8 @@ mod tests {
         shard.step(Input::Quiesce);
         let forward = shard.forward(5, request(5));
         shard.hear("b@h", forward);
-        // The home does not know yet that this node owns the key, and would answer a claim with a new
-        // grant.
+        // The home does not know yet that this node owns the key, and would answer a claim with a
+        // new grant.
         let effects = shard.step(Input::Linked);
         let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
         assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);

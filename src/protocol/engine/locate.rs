@@ -154,8 +154,8 @@ impl Locator<'_> {
         !self.cx.room.refusing.is_empty() && !self.cx.barrier.is_complete()
     }
 
-    /// The location of `key`: `Some(None)` if there is no such actor, none if this node may not answer. Without a lease, this node
-    /// may no longer be the home or the owner.
+    /// The location of `key`: `Some(None)` if there is no such actor, none if this node may not
+    /// answer. Without a lease, this node may no longer be the home or the owner.
     fn look_up(&self, leased: bool, key: Swept<'_>) -> Option<Option<Located>> {
         let (layout, slot) = (&self.cx.layout, self.slots.get(key));
         if !leased || !layout.serves() {

@@ -29,7 +29,8 @@ pub enum Msg {
         /// Its owner.
         owner: NodeId,
     },
-    /// From the home: the receiver owns the key from now on, starting with this state. This does not acknowledge a copy.
+    /// From the home: the receiver owns the key from now on, starting with this state. This does
+    /// not acknowledge a copy.
     Grant {
         /// The key.
         key: Key,

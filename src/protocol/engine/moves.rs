@@ -18,8 +18,8 @@
 //!   described in `passivation.rs`: when it owes no answer and its keepers have the state, timers
 //!   included. A deferred request has not reached the actor, and is routed like any other waiting
 //!   request.
-//! - *An old grant stays void.* `passivation.rs` assumes that no request waits for a key on the node that
-//!   owns it. Deferred requests do wait there, so they count as having arrived after the
+//! - *An old grant stays void.* `passivation.rs` assumes that no request waits for a key on the
+//!   node that owns it. Deferred requests do wait there, so they count as having arrived after the
 //!   passivation.
 //! - *A reservation is only advice.* It changes which member the home names for an ownerless key,
 //!   as for a claimant that does not host the type. If the reservation is lost, late or wrong, the

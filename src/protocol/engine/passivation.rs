@@ -51,13 +51,13 @@
 //! does not even wait for the keepers: its barrier then waits for the Holds, as it would have
 //! waited for the Puts.
 //!
-//! An actor stays active while a holder that is not its keeper refuses copies. That member may be a keeper of the next owner, which
-//! could then answer no call.
+//! An actor stays active while a holder that is not its keeper refuses copies. That member may be a
+//! keeper of the next owner, which could then answer no call.
 //!
 //! Rule: **Passivation** (passivation).
 //!
-//! [`Passivations`] owns the shard's count of passivations. It turns the slot of an idle actor into a
-//! record, and reads the context, the leave state and the unrouted requests.
+//! [`Passivations`] owns the shard's count of passivations. It turns the slot of an idle actor into
+//! a record, and reads the context, the leave state and the unrouted requests.
 
 use super::context::StepContext;
 use super::effect::{Effect, Effects};

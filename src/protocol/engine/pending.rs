@@ -3,10 +3,10 @@
 //!
 //! Rule: **Pending requests** (owner).
 //!
-//! [`PendingRequests`] owns the counters and their limits, and touches nothing else. No other rule counts:
-//! only this type can create a [`PendingRequest`], a [`HeldReply`] or a [`LocateQuery`] or change its size, and
-//! it consumes the value at the end. These values are not drop guards: that would need a shared
-//! counter, and the models clone and hash a shard.
+//! [`PendingRequests`] owns the counters and their limits, and touches nothing else. No other rule
+//! counts: only this type can create a [`PendingRequest`], a [`HeldReply`] or a [`LocateQuery`] or
+//! change its size, and it consumes the value at the end. These values are not drop guards: that
+//! would need a shared counter, and the models clone and hash a shard.
 //!
 //! ```text
 //!   enter ──▶ PendingRequest ──hold_reply──▶ HeldReply ──send_reply──▶ answered
@@ -314,8 +314,8 @@ impl PendingRequests {
         }
     }
 
-    /// [Quarantines](Request::quarantine) a request. The request carries the names of the dead nodes
-    /// if they fit into the quota.
+    /// [Quarantines](Request::quarantine) a request. The request carries the names of the dead
+    /// nodes if they fit into the quota.
     pub(super) fn quarantine(&mut self, pending: &mut PendingRequest, dead: &[NodeName]) {
         let before = pending.request.weight();
         pending.request.quarantine(dead);

@@ -242,7 +242,8 @@ impl TrialRunner<'_> {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);
             } else {
-                // The actor was just passivated here, and its home does not know yet. The possible poison message is retried later.
+                // The actor was just passivated here, and its home does not know yet. The possible
+                // poison message is retried later.
                 self.probation.waiting.push_back(request);
             }
         }
@@ -393,9 +394,9 @@ mod tests {
 
     const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 
-    /// The shard of e in a view of a, b, c, d and e, which rank in this order. It has forwarded these
-    /// requests to b, with the tokens 1, 2, and so on. The clients' tokens are the numbers of the
-    /// requests.
+    /// The shard of e in a view of a, b, c, d and e, which rank in this order. It has forwarded
+    /// these requests to b, with the tokens 1, 2, and so on. The clients' tokens are the numbers of
+    /// the requests.
     fn with_requests_at_b(numbers: &[u64]) -> Fixture {
         let mut shard = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
         let pending_max = PENDING_MAX.max(numbers.len());

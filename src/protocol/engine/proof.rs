@@ -1,5 +1,6 @@
-//! Decides which keys are served during an [outage](crate::protocol::outage). A key is served only if the members can prove that they
-//! have its latest version, or that it never existed. Any other key is *unavailable*: nobody becomes its owner, so `init` does not run.
+//! Decides which keys are served during an [outage](crate::protocol::outage). A key is served only
+//! if the members can prove that they have its latest version, or that it never existed. Any other
+//! key is *unavailable*: nobody becomes its owner, so `init` does not run.
 //!
 //! A copy alone proves nothing. A passivated actor has records on the first `backups + 1` members.
 //! If another node activates it, the last of these members is not a keeper, and keeps its outdated
@@ -10,12 +11,13 @@
 //!   before a barrier is complete. So the members have the latest version if one witness is left
 //!   for each view since the last complete barrier. If they then have no copy, the key does not
 //!   exist.
-//! - *The owner is left.* An owner has the latest version. When it installs the outage, it gives up each key without a witness, and keeps
-//!   it as a record of the new generation.
-//! - *The record has a generation from the outage.* Only the other two proofs make such a record. So a proof outlasts passivation,
-//!   failover and a cold start.
+//! - *The owner is left.* An owner has the latest version. When it installs the outage, it gives up
+//!   each key without a witness, and keeps it as a record of the new generation.
+//! - *The record has a generation from the outage.* Only the other two proofs make such a record.
+//!   So a proof outlasts passivation, failover and a cold start.
 //!
-//! Invariant: nobody writes an unavailable key. So the returning stores can be merged by generation and version, and no write is lost.
+//! Invariant: nobody writes an unavailable key. So the returning stores can be merged by generation
+//! and version, and no write is lost.
 //!
 //! Rule: **Proof** (durability).
 //!
@@ -64,7 +66,8 @@ impl Proof {
         !self.is_needless() && !self.off_disk.contains(&kind)
     }
 
-    /// Whether a missing member may have a later version of `key`. `gen_` is the generation of the latest copy that the members have.
+    /// Whether a missing member may have a later version of `key`. `gen_` is the generation of the
+    /// latest copy that the members have.
     pub fn is_lacking(&self, key: &Key, gen_: Option<Epoch>) -> bool {
         if !self.concerns(key.kind()) || self.trusts_any_copy && gen_.is_some() {
             return false;

@@ -9,8 +9,8 @@ use super::super::codec::is_default;
 use super::super::dedup::Ids;
 use super::super::types::{Key, NodeId, NodeName, RequestId};
 
-/// The first byte of a quarantined call: see [`Request::quarantine`]. The layer above never starts a
-/// call with this byte.
+/// The first byte of a quarantined call: see [`Request::quarantine`]. The layer above never starts
+/// a call with this byte.
 const QUARANTINED: u8 = u8::MAX;
 
 /// The most bytes of node names in a quarantined call.
@@ -30,7 +30,8 @@ pub struct Request {
     /// Whether the request was sent or handled before. A node that cannot determine whether it was
     /// executed must not execute it.
     pub again: bool,
-    /// How many ids, counting back from `id`, may still be retried: see [`Issuer::span`](super::super::dedup::Issuer::span).
+    /// How many ids, counting back from `id`, may still be retried: see
+    /// [`Issuer::span`](super::super::dedup::Issuer::span).
     pub span: u16,
     /// When the client made the call, in milliseconds since 1970. Each duplicate of the request has
     /// the same time. 0 if unknown.

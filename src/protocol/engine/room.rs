@@ -3,18 +3,23 @@
 //!
 //! Rule: **Full members** (memory).
 //!
-//! - *A keeper refuses what does not fit.* It does not acknowledge the copy, as if the copy were lost. So the barrier stays incomplete, a
-//!   further loss is reported as a possible loss, and no copy is dropped for it. The cluster is *degraded*.
-//! - *A home refuses a new key* if a member that would store it is full, and leaves no record behind.
-//! - *A member that is short of memory activates only the keys whose first host it is.* That member has the record already.
-//! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for a keeper that refuses copies.
+//! - *A keeper refuses what does not fit.* It does not acknowledge the copy, as if the copy were
+//!   lost. So the barrier stays incomplete, a further loss is reported as a possible loss, and no
+//!   copy is dropped for it. The cluster is *degraded*.
+//! - *A home refuses a new key* if a member that would store it is full, and leaves no record
+//!   behind.
+//! - *A member that is short of memory activates only the keys whose first host it is.* That member
+//!   has the record already.
+//! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for
+//!   a keeper that refuses copies.
 //! - *A version that a client has read never vanishes silently.* It needs so many copies that their
 //!   loss, together with the members that are already lost, would be reported as a possible loss.
 //!   The members forget a loss only when a barrier is complete, and the owner does not send `Done`
 //!   before its keepers have the version that was read.
 //! - *All other replies wait for all keepers:* the replies to a write and to its retry, and the
 //!   reply to a read if no member is lost, or if the owner got the key after it had sent `Done`.
-//! - *A full member drops its surplus records before the barrier*, or a new member would not help: see `slots/sweep.rs`.
+//! - *A full member drops its surplus records before the barrier*, or a new member would not help:
+//!   see `slots/sweep.rs`.
 //!
 //! [`Room`] is the driver's latest memory status. [`Lost`] owns the members that were lost since
 //! this node last sent `Done`.

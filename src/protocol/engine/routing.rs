@@ -11,8 +11,8 @@
 //! Rule: **Claim** (directory).
 //!
 //! The state of the rule is the [`Unrouted`] requests. [`Router`] passes them to an actor or to
-//! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls the
-//! directory instead of sending a message.
+//! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls
+//! the directory instead of sending a message.
 
 use super::context::StepContext;
 use super::directory::{ClaimDecision, Directory, owner_for};

@@ -1,5 +1,5 @@
-//! The fixture that the tests of all rules share. Each test stands beside its rule, states it in one sentence, and drives a whole
-//! engine by inputs.
+//! The fixture that the tests of all rules share. Each test stands beside its rule, states it in
+//! one sentence, and drives a whole engine by inputs.
 
 use super::backpressure::KEY_SHARE;
 use super::{BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Ran, Report, Request};
@@ -48,7 +48,8 @@ pub(super) fn hosted_by(hosts: &[&str]) -> View {
     view
 }
 
-/// Finds a key for which these names rank in this order. The order is the same in every view of some of them.
+/// Finds a key for which these names rank in this order. The order is the same in every view of
+/// some of them.
 pub(super) fn ranked(names: &[&str]) -> Key {
     let placement = Placement::of(&view(1, names));
     let wanted: Vec<NodeId> = names.iter().map(|name| id(name)).collect();
@@ -249,7 +250,8 @@ impl Fixture {
             .collect()
     }
 
-    /// The owner of the key. One request has changed the state, and no keeper has acknowledged the new state.
+    /// The owner of the key. One request has changed the state, and no keeper has acknowledged the
+    /// new state.
     pub(super) fn owner_of_an_unacked_version() -> Self {
         let mut shard = Self::of("a@h");
         shard.ask(1, request(1));

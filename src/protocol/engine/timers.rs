@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn a_timer_is_not_blamed_for_a_loss_from_before_it_was_the_first() {
-        // The timer was due at time 5. It has been the actor's first timer since time 21, 19, or 121 by
-        // a clock that is ahead.
+        // The timer was due at time 5. It has been the actor's first timer since time 21, 19, or
+        // 121 by a clock that is ahead.
         for (timed, blamed_losses) in [
             ("\u{2}\u{7}\u{5}\0\0\0\0\0\x15", 0),
             ("\u{2}\u{7}\u{5}\0\0\0\0\0\x13", 1),

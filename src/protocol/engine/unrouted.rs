@@ -58,8 +58,8 @@ impl Unrouted {
         }
     }
 
-    /// Records that this node claims `key` now. Returns the [`passivations`](Self::passivations) for the claim;
-    /// none if no request waits.
+    /// Records that this node claims `key` now. Returns the [`passivations`](Self::passivations)
+    /// for the claim; none if no request waits.
     pub(super) fn record_claim(&mut self, key: &Key, tick: u64) -> Option<u64> {
         let entry = self.by_key.get_mut(key)?;
         entry.claimed_at = tick;

@@ -145,7 +145,8 @@ fn wrong_version(epoch: Epoch, what: &str, key: &Key, gen_: Epoch, ver: u64) -> 
     }
 }
 
-/// Checks that `node` is the home of `key`. `side` is "from" for the sender, and "at" for the receiver.
+/// Checks that `node` is the home of `key`. `side` is "from" for the sender, and "at" for the
+/// receiver.
 fn is_home(
     layout: &Layout,
     what: &str,

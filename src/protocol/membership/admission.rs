@@ -205,8 +205,8 @@ fn refusal(
 
 #[cfg(test)]
 mod tests {
-    //! Tests whom a member admits, and that a newcomer never pauses the cluster, whichever members it
-    //! can reach.
+    //! Tests whom a member admits, and that a newcomer never pauses the cluster, whichever members
+    //! it can reach.
 
     use crate::protocol::membership::tests::*;
 
@@ -317,8 +317,8 @@ mod tests {
         assert_eq!(node.next_joiner(), Some(&peer));
     }
 
-    /// A cluster of two that is replicating to a third node, while a fourth waits in the first node's
-    /// join queue.
+    /// A cluster of two that is replicating to a third node, while a fourth waits in the first
+    /// node's join queue.
     fn with_a_joiner_that_waits() -> Net {
         let mut net = Net::cluster(2);
         net.sims.push(Net::boot(member(2, 1)));
@@ -457,8 +457,8 @@ mod tests {
         net
     }
 
-    /// A cluster of three loses its third node, and lacks the memory to replace its copies. A fourth
-    /// node asks to join.
+    /// A cluster of three loses its third node, and lacks the memory to replace its copies. A
+    /// fourth node asks to join.
     fn degraded(planted: Planted, newcomer_reports_load: bool) -> Net {
         let mut net = without_barriers(3, planted);
         net.sims.push(boot(3, 1, newcomer_reports_load));

@@ -231,8 +231,8 @@ impl Bootstrap<'_> {
         hello.is_some_and(|hello| self.is_answer(id, hello))
     }
 
-    /// Whether the sender has seen this node's invitation, and follows this node or another survivor: all survivors
-    /// decide together.
+    /// Whether the sender has seen this node's invitation, and follows this node or another
+    /// survivor: all survivors decide together.
     fn is_answer(&self, id: &NodeId, hello: &Hello) -> bool {
         let number = self.state.number();
         let seen =
@@ -269,7 +269,8 @@ impl Bootstrap<'_> {
         incarnations.any(|id| !self.facts.dead.contains(id))
     }
 
-    /// The members of the leader's view that are not linked here. The leader may be waiting for them.
+    /// The members of the leader's view that are not linked here. The leader may be waiting for
+    /// them.
     fn unmet_members_of(&self, leader: &NodeId) -> Vec<NodeName> {
         let view = self.hellos.of(leader);
         let view = view.and_then(|hello| hello.view.as_ref());

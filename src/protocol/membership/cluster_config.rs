@@ -1,12 +1,12 @@
 //! Changes the cluster config through a rolling restart: the members are restarted with the new
 //! settings, one after the other.
 //!
-//! The view carries the [`ClusterConfig`] in force, and each member carries the config that it was started
-//! with. When all active members were started with the same new config, the next view adopts it.
-//! That view changes nothing else, and is proposed only when all copies are in place. By then every
-//! member has installed the previous view, and knows how long its promises under the old config
-//! last (see [`Lease::install`](crate::protocol::lease::Lease::install)). A newcomer knows only the
-//! view that admits it, so that view must not change the config.
+//! The view carries the [`ClusterConfig`] in force, and each member carries the config that it was
+//! started with. When all active members were started with the same new config, the next view
+//! adopts it. That view changes nothing else, and is proposed only when all copies are in place. By
+//! then every member has installed the previous view, and knows how long its promises under the old
+//! config last (see [`Lease::install`](crate::protocol::lease::Lease::install)). A newcomer knows
+//! only the view that admits it, so that view must not change the config.
 //!
 //! Rule: **Cluster config** (views).
 //!
@@ -87,8 +87,8 @@ impl EffectiveConfig {
         self.on_possible_loss
     }
 
-    /// Applies the cluster config of the newly installed view. `same_cluster`: whether it belongs to
-    /// the same cluster as the previous view.
+    /// Applies the cluster config of the newly installed view. `same_cluster`: whether it belongs
+    /// to the same cluster as the previous view.
     pub(super) fn install(
         &mut self,
         view: &View,
@@ -150,7 +150,8 @@ mod tests {
     };
 
     impl Net {
-        /// Kills the process at `place`, and restarts it with the given config, and perhaps a defect.
+        /// Kills the process at `place`, and restarts it with the given config, and perhaps a
+        /// defect.
         fn restart_with(
             &mut self,
             place: usize,

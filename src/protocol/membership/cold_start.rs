@@ -20,11 +20,11 @@
 //! have no record of that view if their disks were full.
 //!
 //! A missing store is awaited until an operator forgets its node. If the other stores have all the
-//! data, the wait times out after [`STORE_TIMEOUT`]. This applies to one missing member, or to several
-//! that are known not to be running: two running ones may have continued with a vote that a third
-//! has forgotten. With bootstrap by node count, no majority is needed once that many nodes are
-//! present: the platform has replaced the others, along with their stores. If all members of the
-//! latest view are present, the same timeout applies to the other known nodes. A store that is
+//! data, the wait times out after [`STORE_TIMEOUT`]. This applies to one missing member, or to
+//! several that are known not to be running: two running ones may have continued with a vote that a
+//! third has forgotten. With bootstrap by node count, no majority is needed once that many nodes
+//! are present: the platform has replaced the others, along with their stores. If all members of
+//! the latest view are present, the same timeout applies to the other known nodes. A store that is
 //! needed never times out, unless an operator has set a limit.
 //!
 //! A node that presents the store of a former member replaces that member, whatever its name is
@@ -71,7 +71,8 @@ pub(super) struct ColdStart {
 pub(super) struct RecoveryTimeouts {
     /// The configured override of [`STORE_TIMEOUT`].
     pub(super) store_timeout: Option<Millis>,
-    /// After this time, stores are given up although they are needed. None unless an operator has set it.
+    /// After this time, stores are given up although they are needed. None unless an operator has
+    /// set it.
     pub(super) give_up_after: Option<Millis>,
 }
 

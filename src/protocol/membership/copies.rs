@@ -23,7 +23,8 @@ pub(super) struct CopyTracker {
     holders: Sites,
     /// The members that have vanished since then without handing over.
     vanished: Sites,
-    /// None unless this node has installed every view since that barrier, and these views track losses.
+    /// None unless this node has installed every view since that barrier, and these views track
+    /// losses.
     history: Option<RankingHistory>,
 }
 
@@ -98,7 +99,8 @@ impl CopyTracker {
         });
     }
 
-    /// The epoch of the last complete barrier, and the rankings from then on. None if this node does not know all of them.
+    /// The epoch of the last complete barrier, and the rankings from then on. None if this node
+    /// does not know all of them.
     pub(super) fn rankings(&self) -> Option<(Epoch, &[Ranking])> {
         let history = self.history.as_ref()?;
         Some((history.first, &history.rankings))

@@ -30,7 +30,8 @@ pub(super) struct Needs<'a> {
     pub(super) joiner: Option<&'a Member>,
     /// Whether this node wants to be marked as leaving.
     pub(super) leaves: bool,
-    /// Whether this node has voted. Without a decision it can neither pong nor serve, so it forces one.
+    /// Whether this node has voted. Without a decision it can neither pong nor serve, so it forces
+    /// one.
     pub(super) has_voted: bool,
     /// The [`epoch_after_loss`], if all known nodes follow this node, so that it may continue
     /// without a majority.
@@ -159,7 +160,8 @@ mod tests {
         assert_eq!(net.sims[0].node.view().epoch, epoch);
     }
 
-    /// A lost node restarts and asks to join before the others have evicted its previous incarnation.
+    /// A lost node restarts and asks to join before the others have evicted its previous
+    /// incarnation.
     #[test]
     fn nobody_is_admitted_with_a_view_that_may_bring_a_loss_to_accept() {
         let mut node = five_that_refuse().sims[0].node.clone();

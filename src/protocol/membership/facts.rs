@@ -77,8 +77,8 @@ impl Facts {
         (step > self.heartbeats(2)).then_some(step)
     }
 
-    /// Makes this node a member of `view`. `same_cluster`: whether `view` belongs to the same cluster
-    /// as the installed one.
+    /// Makes this node a member of `view`. `same_cluster`: whether `view` belongs to the same
+    /// cluster as the installed one.
     pub(super) fn install(&mut self, view: View, same_cluster: bool) {
         self.config
             .install(&view, same_cluster, self.me.cluster_config, self.planted);

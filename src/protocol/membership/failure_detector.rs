@@ -3,8 +3,8 @@
 //!
 //! Rule: **Failure detection** (views).
 //!
-//! [`FailureDetector`] owns the liveness state of every other member. It reads the facts, reconnects to
-//! members, and closes silent links.
+//! [`FailureDetector`] owns the liveness state of every other member. It reads the facts,
+//! reconnects to members, and closes silent links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -299,7 +299,8 @@ mod tests {
         for sick in 0..5 {
             let mut net = Net::cluster(5);
             let others: Vec<usize> = (0..5).filter(|p| *p != sick).collect();
-            // The faulty node is partitioned from two of the other four, so a majority still hears it.
+            // The faulty node is partitioned from two of the other four, so a majority still hears
+            // it.
             net.isolate(&[sick], &others[2..]);
             let ms = net.until(6_000, "the sick one goes", |net| net.serving(&others));
             assert!(ms < 4_500, "{ms}");
@@ -329,8 +330,8 @@ mod tests {
         net.until(1_000, "a pair", |net| net.serving(&[1, 2]));
         net.connect(3, 1, 2);
         net.until(1_000, "three", |net| net.serving(&[1, 2, 3]));
-        // The process of 2 ends. Node 3, the last to join, gets a refused connection at once, while 1
-        // only loses its link.
+        // The process of 2 ends. Node 3, the last to join, gets a refused connection at once, while
+        // 1 only loses its link.
         net.power_off(2);
         net.unlink(1, 2, false);
         net.unlink(3, 2, true);

@@ -35,8 +35,8 @@
 //!
 //! Rule: **Two clusters** (bootstrap).
 //!
-//! [`Clusters`] lists what the rule reads. [`ForeignPeers`] owns the set of foreign peers, and updates
-//! the contacts from the hellos of all other peers.
+//! [`Clusters`] lists what the rule reads. [`ForeignPeers`] owns the set of foreign peers, and
+//! updates the contacts from the hellos of all other peers.
 
 use std::collections::BTreeSet;
 
@@ -497,8 +497,8 @@ mod tests {
         net.until(20_000, "one cluster", |net| net.serving(&[0, 1, 2, 3, 4]));
     }
 
-    /// Nodes a and b were one cluster, c and d another. Node a bootstraps a cluster for all four, but
-    /// admits only b before it crashes.
+    /// Nodes a and b were one cluster, c and d another. Node a bootstraps a cluster for all four,
+    /// but admits only b before it crashes.
     #[test]
     fn nodes_of_two_lost_clusters_stay_together_if_the_bootstrap_leader_dies_early() {
         let mut net = Net::new(4);
@@ -519,8 +519,8 @@ mod tests {
         net.until(20_000, "one cluster", |net| net.serving(&[0, 1, 2, 3]));
     }
 
-    /// Starts nodes with `list` and without their membership records, as in replaced containers. Each
-    /// listens for members first.
+    /// Starts nodes with `list` and without their membership records, as in replaced containers.
+    /// Each listens for members first.
     fn replace(net: &mut Net, places: &[usize], list: &[usize]) {
         for place in places {
             net.sims[*place].memory = MembershipRecord::default();
@@ -575,8 +575,8 @@ mod tests {
         }
     }
 
-    /// Nodes of the two clusters meet, and are restarted one by one while others pause. Returns whether
-    /// the clusters stay separate.
+    /// Nodes of the two clusters meet, and are restarted one by one while others pause. Returns
+    /// whether the clusters stay separate.
     fn stay_two(seed: u64, planted: Planted) -> bool {
         let mut net = two_clusters(planted);
         net.rng = seed;

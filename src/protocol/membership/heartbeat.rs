@@ -100,8 +100,8 @@ impl Pinger<'_> {
         }
     }
 
-    /// Pings all members as soon as the list of unheard members changes. The others need to know of a broken link at once,
-    /// not with the next heartbeat.
+    /// Pings all members as soon as the list of unheard members changes. The others need to know of
+    /// a broken link at once, not with the next heartbeat.
     pub(super) fn report_unheard(&mut self, out: &mut Vec<Effect>) {
         if self.health.unheard(self.facts) != self.heartbeat.unheard {
             self.ping_all(out);

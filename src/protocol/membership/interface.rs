@@ -19,7 +19,8 @@ pub enum Input {
     LinkDown {
         /// The peer.
         peer: NodeId,
-        /// Whether a new connection to the same address was refused at once, which means that the process is gone.
+        /// Whether a new connection to the same address was refused at once, which means that the
+        /// process is gone.
         refused: bool,
     },
     /// A message from a linked peer.
@@ -55,8 +56,8 @@ pub enum Input {
         /// Identifies the command in its answer.
         token: u64,
     },
-    /// The data plane has sent its *done* of `epoch` (`complete` is false), or has received the *done* of every member
-    /// (true).
+    /// The data plane has sent its *done* of `epoch` (`complete` is false), or has received the
+    /// *done* of every member (true).
     Synced {
         /// The epoch.
         epoch: Epoch,
@@ -89,7 +90,8 @@ pub enum Input {
     /// A shard of this node wants a view after this epoch, with the same members: see
     /// `engine/slots/tombstones.rs`.
     Renew(Epoch),
-    /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an operator has listed.
+    /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an
+    /// operator has listed.
     Answered {
         /// The name under which it was listed or is known.
         called: NodeName,
@@ -158,7 +160,8 @@ pub enum Effect {
     Left,
     /// This node has bootstrapped an empty cluster.
     Bootstrapped {
-        /// The latest known epoch of an earlier cluster, if there was one. None of its members is left.
+        /// The latest known epoch of an earlier cluster, if there was one. None of its members is
+        /// left.
         former: Option<Epoch>,
     },
     /// A message was dropped, since no correct node sends it: its sender is broken or malicious.
@@ -266,8 +269,8 @@ pub struct MembershipRecord {
     pub known: Vec<Member>,
 }
 
-/// Another node on this machine, known from the file with its [`MembershipRecord`]. Its process holds a lock
-/// on that file while it runs.
+/// Another node on this machine, known from the file with its [`MembershipRecord`]. Its process
+/// holds a lock on that file while it runs.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Neighbour {
     /// Its last incarnation, and the address at which that listens or listened.

@@ -3,7 +3,8 @@
 //!
 //! Rule: **Leave** (views).
 //!
-//! [`PendingLeave`] owns the operator's command. It reads the facts and the [`LeaveConditions`]; the machine stops the node.
+//! [`PendingLeave`] owns the operator's command. It reads the facts and the [`LeaveConditions`];
+//! the machine stops the node.
 
 use super::facts::Facts;
 use super::interface::{Effect, Failure, answer, send};
@@ -61,7 +62,8 @@ impl PendingLeave {
             return true;
         }
         if view.members.len() == 1 {
-            // The last member hands its data over to a node that has just asked to be admitted, if there is one.
+            // The last member hands its data over to a node that has just asked to be admitted, if
+            // there is one.
             return !conditions.has_joiner && !self.expects_successor(facts, conditions);
         }
         // Everything is handed over. After the farewell the others know that this node is dead, and

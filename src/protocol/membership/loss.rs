@@ -416,7 +416,8 @@ mod tests {
         assert_eq!(net.losses, []);
     }
 
-    /// Two nodes that stop without handing over may have been the owner and the keeper of one actor.
+    /// Two nodes that stop without handing over may have been the owner and the keeper of one
+    /// actor.
     #[test]
     fn a_second_farewell_without_a_hand_over_is_a_possible_loss() {
         for (gone, is_reported) in [(&[3][..], false), (&[3, 4][..], true)] {

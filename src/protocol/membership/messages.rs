@@ -12,7 +12,8 @@ use crate::protocol::view::View;
 /// A membership message from one node to another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Msg {
-    /// A heartbeat: the sender's epoch, its clock (echoed by the pong), and the members it cannot hear.
+    /// A heartbeat: the sender's epoch, its clock (echoed by the pong), and the members it cannot
+    /// hear.
     Ping {
         /// The sender's installed epoch.
         epoch: Epoch,

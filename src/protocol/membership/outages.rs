@@ -6,7 +6,8 @@
 //! Invariant: the keys of an outage stay unavailable until their stores are back, or until an
 //! operator or a configured timeout gives them up.
 //!
-//! - *The proposer opens the outage* in the view that evicts the members, so no request runs in between.
+//! - *The proposer opens the outage* in the view that evicts the members, so no request runs in
+//!   between.
 //! - *No tombstone is dropped during an outage*: see `durability/gc.rs`. So the missing stores
 //!   revive no deleted actor when they return.
 //! - *A store returns through a waiting view.* All members read their stores, and merge them as in
@@ -95,7 +96,8 @@ impl Outages {
             .answer(|_| true, &Err(Failure::Overtaken), out);
     }
 
-    /// The next view, if a loss or an outage changes. `is_durable`: whether all copies of the installed view are on the disks.
+    /// The next view, if a loss or an outage changes. `is_durable`: whether all copies of the
+    /// installed view are on the disks.
     pub(super) fn next_view(
         &self,
         facts: &Facts,
@@ -156,8 +158,8 @@ impl LossCommand {
 }
 
 /// The outage that begins with the view `next`. The `rankings` are those since the barrier of
-/// `base`, and `manifest` is the proposer's manifest. None if the proposer cannot determine which keys
-/// are affected.
+/// `base`, and `manifest` is the proposer's manifest. None if the proposer cannot determine which
+/// keys are affected.
 pub(super) fn open<'a>(
     next: &View,
     (base, rankings): (Epoch, &[Ranking]),
@@ -251,7 +253,8 @@ mod tests {
     }
 
     impl Cluster {
-        /// The first `n` of five nodes in one cluster, with all copies on the disks. `set_up` prepares each node.
+        /// The first `n` of five nodes in one cluster, with all copies on the disks. `set_up`
+        /// prepares each node.
         fn of(n: usize, set_up: impl Fn(Members) -> Members) -> Self {
             let mut cluster = Self {
                 net: Net::new(5),
@@ -409,8 +412,8 @@ mod tests {
         });
     }
 
-    /// c was lost just before d and e. The barrier in between was complete, but its copies may not be
-    /// on any disk.
+    /// c was lost just before d and e. The barrier in between was complete, but its copies may not
+    /// be on any disk.
     #[test]
     fn no_outage_opens_while_an_earlier_member_may_have_the_only_durable_copy() {
         let all = Cluster::planted(5, Planted::NONE).view().clone();
@@ -491,7 +494,8 @@ mod tests {
         cluster.until("all serve", |it| it.is_whole(&[0, 1, 2, D, E]));
     }
 
-    /// Some keys may be only in the store of d. If the outage ended at once, d could crash again without an alarm.
+    /// Some keys may be only in the store of d. If the outage ended at once, d could crash again
+    /// without an alarm.
     #[test]
     fn stores_that_lack_copies_end_the_outage_only_when_the_disks_have_all_copies() {
         let mut cluster = Cluster::in_outage_after_a_join(D);

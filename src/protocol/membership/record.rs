@@ -87,8 +87,8 @@ mod tests {
             net.restart(gone, 2);
             net.sims[gone].node = net.sims[gone].node.clone().with_memory(&memory);
         }
-        // The third node is unreachable for a while. The other two must not bootstrap a cluster without
-        // it.
+        // The third node is unreachable for a while. The other two must not bootstrap a cluster
+        // without it.
         net.isolate(&[2], &[0, 1]);
         net.run(5_000);
         assert_eq!(

@@ -9,8 +9,8 @@
 //!   rival last seen ─▶ + retry ─┘               propose           try again
 //! ```
 //!
-//! [`ProposerTurn`] owns these times. It reads the facts and the agreement, draws the jitter from the RNG,
-//! and returns a [`Move`].
+//! [`ProposerTurn`] owns these times. It reads the facts and the agreement, draws the jitter from
+//! the RNG, and returns a [`Move`].
 
 use super::desired_view::DesiredView;
 use super::facts::Facts;
@@ -102,8 +102,8 @@ mod tests {
 
     use crate::protocol::membership::tests::*;
 
-    /// At first a member reports only that it does not hear the dead one. For a moment the others may
-    /// want to evict either of the two.
+    /// At first a member reports only that it does not hear the dead one. For a moment the others
+    /// may want to evict either of the two.
     #[test]
     fn a_death_that_is_witnessed_while_something_else_is_proposed_is_acted_on_at_once() {
         let mut net = Net::cluster(3);

@@ -20,15 +20,15 @@ pub(super) const VIEW_MAX: usize = 1024;
 pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
 
 /// The greatest incarnation that is accepted. Request ids have enough bits for it
-/// (`dedup/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so headroom
-/// must remain above it.
+/// (`dedup/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so
+/// headroom must remain above it.
 pub(super) const ACCEPTED_INCARNATION_MAX: u64 = INCARNATION_MAX / 2;
 
 /// Views from this epoch on are refused: no correct cluster reaches it.
 pub(super) const EPOCH_MAX: u64 = 1 << 48;
 
-/// Checks that a view is well-formed and within the limits. Its members are sorted, one per name, only members are leaving, and
-/// no lease outlasts the promises.
+/// Checks that a view is well-formed and within the limits. Its members are sorted, one per name,
+/// only members are leaving, and no lease outlasts the promises.
 pub(super) fn check_view(view: &View) -> Result<(), String> {
     let (count, epoch, config) = (view.members.len(), view.epoch, view.cluster_config);
     let wrong = |what: String| Err(format!("a view of epoch {epoch} {what}"));

@@ -8,9 +8,9 @@
 //! any other, so that no late duplicate of a failed request is executed.
 //!
 //! A request that changed nothing, and whose client gave no id, makes no version. Only the running
-//! actor remembers it, and hands it over in its [`FinalSnapshot`]. The keepers do not need it: if the
-//! owner is lost, the requesting node retransmits the request, and ignores the answer to the first
-//! attempt. For the same reason, a long reply to such a request is not remembered at all.
+//! actor remembers it, and hands it over in its [`FinalSnapshot`]. The keepers do not need it: if
+//! the owner is lost, the requesting node retransmits the request, and ignores the answer to the
+//! first attempt. For the same reason, a long reply to such a request is not remembered at all.
 //!
 //! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
 //! call it only if they need it.

@@ -129,7 +129,8 @@ impl Unbacked {
         }
     }
 
-    /// Ends the wait if the version is backed up, or if this node no longer owns the actor. Returns whether the wait is over.
+    /// Ends the wait if the version is backed up, or if this node no longer owns the actor. Returns
+    /// whether the wait is over.
     fn try_to_end(
         &mut self,
         key: &Key,

@@ -16,8 +16,8 @@ pub struct Cast {
 /// When a shard needs its next input.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deadline {
-    /// The shard needs [`Input::Repair`](super::Input::Repair) as soon as no other input is pending: a
-    /// new view needs more copies, and the peers have room.
+    /// The shard needs [`Input::Repair`](super::Input::Repair) as soon as no other input is
+    /// pending: a new view needs more copies, and the peers have room.
     Now,
     /// The shard needs nothing before the next [`Input::Tick`](super::Input::Tick).
     Tick,

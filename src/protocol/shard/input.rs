@@ -106,7 +106,8 @@ pub enum Input {
         gen_: Epoch,
         snapshot: Option<FinalSnapshot>,
     },
-    /// An actor should move to the member `to`. The shard defers its requests, and the next `Passivate` that succeeds completes the move.
+    /// An actor should move to the member `to`. The shard defers its requests, and the next
+    /// `Passivate` that succeeds completes the move.
     Move { key: Key, gen_: Epoch, to: NodeId },
 
     /// The memory limits that follow from the members' latest reports.

@@ -226,7 +226,8 @@ impl Outbox {
         self.bases = Bases::default();
     }
 
-    /// Whether there is something to send now. With `may_ask`, this includes messages that the peer must acknowledge.
+    /// Whether there is something to send now. With `may_ask`, this includes messages that the peer
+    /// must acknowledge.
     pub(super) fn is_ready(&self, may_ask: bool) -> bool {
         !self.acks_owed.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
     }
@@ -241,7 +242,8 @@ impl Outbox {
         !self.requests.is_empty() || !self.puts.is_empty() || !self.repairs.is_empty()
     }
 
-    /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there is nothing to send.
+    /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there
+    /// is nothing to send.
     pub(super) fn fill(
         &mut self,
         peer: &NodeId,

@@ -37,8 +37,8 @@ pub(super) struct RepairBudget {
 
 impl RepairBudget {
     /// The budget of a frame that has `awaited` messages, of `bytes` bytes, that clients wait for.
-    /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame. `is_urgent`:
-    /// a leaving node waits for the copies.
+    /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame.
+    /// `is_urgent`: a leaving node waits for the copies.
     pub(super) fn beside(awaited: usize, bytes: usize, is_asked: bool, is_urgent: bool) -> Self {
         let times = if is_urgent { LEAVE_FACTOR } else { 1 };
         let count = if is_asked || awaited > 0 {

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::super::defect::{Defect, Planted};
 
-/// The longest name or address of a node, in bytes, that is accepted from a peer. Real ones are shorter.
+/// The longest name or address of a node, in bytes, that is accepted from a peer. Real ones are
+/// shorter.
 pub(super) const TEXT_BYTES_MAX: usize = 512;
 
 /// The name of a node, `NAME@HOST`. It stays the same across restarts.

@@ -196,8 +196,8 @@ struct WriterThread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
-    /// The manifest of an [`WriterCommand::Clear`] that has not succeeded yet, and whether to set the
-    /// records aside.
+    /// The manifest of an [`WriterCommand::Clear`] that has not succeeded yet, and whether to set
+    /// the records aside.
     to_clear: Option<(Box<Manifest>, bool)>,
     /// Batches that could not be written yet. They must stay in order, or old versions would
     /// overwrite newer ones.

@@ -43,8 +43,8 @@ pub(crate) struct ClusterState {
     pub(crate) info: ViewInfo,
 }
 
-/// The lines for the changes between two moments, in this order: members that left, members that joined, possible losses, and
-/// whether this node answers.
+/// The lines for the changes between two moments, in this order: members that left, members that
+/// joined, possible losses, and whether this node answers.
 pub(crate) fn lines(
     before: &ClusterState,
     now: &ClusterState,

@@ -20,8 +20,8 @@ impl<T> BatchBuffer<T> {
         }
     }
 
-    /// Adds an item; the sender must [`claim`](Self::claim) the buffer afterwards. Returns false if the buffer is closed, and
-    /// drops the item.
+    /// Adds an item; the sender must [`claim`](Self::claim) the buffer afterwards. Returns false if
+    /// the buffer is closed, and drops the item.
     pub(crate) fn put(&self, item: T) -> bool {
         let mut items = lock(&self.items);
         let Some(items) = &mut *items else {

@@ -105,8 +105,8 @@ impl IdleWheel {
         self.watch(key, self.now.saturating_sub(WheelTime::from(waited)));
     }
 
-    /// Advances the clock, and returns at most [`DUE_MAX`] due keys. The caller passes each one on to
-    /// [`watch`](Self::watch), [`retry`](Self::retry) or [`passivated`](Self::passivated).
+    /// Advances the clock, and returns at most [`DUE_MAX`] due keys. The caller passes each one on
+    /// to [`watch`](Self::watch), [`retry`](Self::retry) or [`passivated`](Self::passivated).
     pub(crate) fn turn(&mut self, now: Instant) -> Vec<Key> {
         let turns = now.duration_since(self.start).as_nanos() / self.step.as_nanos();
         self.now = WheelTime::try_from(turns).unwrap_or(WheelTime::MAX);
@@ -129,8 +129,8 @@ impl IdleWheel {
         due
     }
 
-    /// Returns at most `count` keys, and at most [`DUE_MAX`], before they are due: the ones that would be due first. The caller
-    /// passes them on like the keys of [`turn`](Self::turn).
+    /// Returns at most `count` keys, and at most [`DUE_MAX`], before they are due: the ones that
+    /// would be due first. The caller passes them on like the keys of [`turn`](Self::turn).
     pub(crate) fn first(&mut self, count: usize) -> Vec<Key> {
         let (count, mut keys) = (count.min(DUE_MAX), Vec::new());
         for bucket in &mut self.buckets {

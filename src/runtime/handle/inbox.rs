@@ -60,8 +60,8 @@ impl<T> Inbox<T> {
         self.wake();
     }
 
-    /// Adds an item without waking anybody: [`wake`](Self::wake) or [`claim`](Self::claim) must follow. Returns false if the
-    /// inbox is [closed](Self::close), and drops the item.
+    /// Adds an item without waking anybody: [`wake`](Self::wake) or [`claim`](Self::claim) must
+    /// follow. Returns false if the inbox is [closed](Self::close), and drops the item.
     pub(crate) fn put(&self, item: T) -> bool {
         self.items.put(item)
     }

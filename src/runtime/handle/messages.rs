@@ -123,7 +123,8 @@ pub(crate) enum ToShard {
         key: Key,
         reply_tx: oneshot::Sender<bool>,
     },
-    /// See [`Input::DropSurplus`](crate::protocol::shard::Input::DropSurplus). The shard answers when it has taken the step.
+    /// See [`Input::DropSurplus`](crate::protocol::shard::Input::DropSurplus). The shard answers
+    /// when it has taken the step.
     DropSurplus(oneshot::Sender<()>),
     /// This incarnation of the node has ended. The shard resets all its state, and continues as the
     /// new incarnation.

@@ -122,7 +122,8 @@ pub(crate) struct ShardHandle {
     /// The shard's record counts, as of the last tick.
     pub(crate) holdings: Mutex<Holdings>,
     pub(super) actors: Mutex<ActorCounts>,
-    /// The memory of its slots and of its active actors, as of the last round. These counts must not lag behind the resident size.
+    /// The memory of its slots and of its active actors, as of the last round. These counts must
+    /// not lag behind the resident size.
     pub(super) stored_bytes: AtomicUsize,
     pub(super) active_bytes: AtomicUsize,
     /// The runtime on which suspended handlers resume.

@@ -23,7 +23,8 @@ pub(super) struct WriteAdmission<'a> {
 }
 
 impl WriteAdmission<'_> {
-    /// Takes the credit for what a handled request would add to the backup. `done` is none if the request has failed.
+    /// Takes the credit for what a handled request would add to the backup. `done` is none if the
+    /// request has failed.
     #[inline]
     pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
         let (change, timers, reply) = match done {

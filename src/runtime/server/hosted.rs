@@ -15,7 +15,8 @@ use crate::runtime::handle::ShardHandle;
 use crate::runtime::handle::activation::Instance;
 use crate::runtime::handle::residents::Resident;
 
-/// The minimum memory of an active actor and of its ractor actor, as `benches/memory.rs` measures them.
+/// The minimum memory of an active actor and of its ractor actor, as `benches/memory.rs` measures
+/// them.
 const SHARED_BYTES: usize = 700;
 const RACTOR_BYTES: usize = 10 * 1024;
 

@@ -9,8 +9,8 @@ use crate::runtime::handle::inbox::Inbox;
 use crate::runtime::handle::messages::{ToMembers, ToShard};
 use crate::runtime::shared::CONTROL_LANE;
 
-/// Routes network events to inboxes. It does not hold [`Shared`](crate::runtime::shared::Shared), which
-/// holds the network, which holds this router. That reference cycle would leak all three.
+/// Routes network events to inboxes. It does not hold [`Shared`](crate::runtime::shared::Shared),
+/// which holds the network, which holds this router. That reference cycle would leak all three.
 pub(crate) struct NetEventRouter {
     pub(crate) runners: Vec<Arc<Runner>>,
     pub(crate) members: Arc<Inbox<ToMembers>>,
@@ -55,8 +55,8 @@ impl NetEventRouter {
         }
     }
 
-    /// Puts an item into a shard's inbox without waking the shard. The [`NetEvent::Due`] that follows
-    /// wakes it.
+    /// Puts an item into a shard's inbox without waking the shard. The [`NetEvent::Due`] that
+    /// follows wakes it.
     fn put(&self, lane: usize, item: ToShard) {
         if let Some(runner) = self.runners.get(lane) {
             runner.shard().inbox.put(item);

@@ -388,8 +388,8 @@ mod tests {
         }
     }
 
-    /// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor is
-    /// active there.
+    /// Asks the shard to kill an actor, without waking the shard. The answer is whether the actor
+    /// is active there.
     fn kill(shard: &ShardHandle) -> oneshot::Receiver<bool> {
         let (reply_tx, answer) = oneshot::channel();
         let key = key("fake");
@@ -444,8 +444,8 @@ mod tests {
         }
     }
 
-    /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the actor's
-    /// key.
+    /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the
+    /// actor's key.
     async fn server_of(shard: &Arc<ShardHandle>) -> Key {
         let mut view = View::alone(ClusterId(1), member("a@h"));
         view.epoch = view.epoch.next();
@@ -466,7 +466,8 @@ mod tests {
         key
     }
 
-    /// An outcome arrives after its activation has ended. The call then goes to the next activation.
+    /// An outcome arrives after its activation has ended. The call then goes to the next
+    /// activation.
     #[tokio::test]
     async fn the_outcome_of_an_ended_activation_is_discarded() {
         let (runner, _actor) = start().await;

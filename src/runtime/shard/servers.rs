@@ -118,7 +118,8 @@ impl Servers {
         let server = self.get(key, gen_);
         let server = server.expect("a shard gives calls only to its active actors");
         server.instance().set_lacks_copy(lacks_copy);
-        // An actor that has moved here counts as busy at once, or its former owner would send more actors.
+        // An actor that has moved here counts as busy at once, or its former owner would send more
+        // actors.
         if call::is_arrival(&request) {
             let mut traffic = lock(&server.instance().traffic);
             traffic.history.arrive();

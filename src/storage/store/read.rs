@@ -237,7 +237,8 @@ fn one(
     Ok((len, read))
 }
 
-/// Reads up to `len` bytes of a file from `start` on, and says whether a block among them is unreadable.
+/// Reads up to `len` bytes of a file from `start` on, and says whether a block among them is
+/// unreadable.
 fn load(path: &Path, start: usize, len: usize) -> io::Result<(Vec<u8>, bool)> {
     let (start, mut bytes) = (start as u64, Vec::new());
     let remaining = fs::metadata(path).map_or(0, |it| it.len().saturating_sub(start));

@@ -138,7 +138,8 @@ impl Store {
         Ok((file, files))
     }
 
-    /// Moves the files to the next directory with that prefix, and returns it. Files without any record are deleted instead.
+    /// Moves the files to the next directory with that prefix, and returns it. Files without any
+    /// record are deleted instead.
     fn retire(&mut self, prefix: &str) -> Result<Option<PathBuf>, Error> {
         let store_dir = self.store_dir.dir();
         self.may_have_previous = true;

@@ -1,7 +1,7 @@
 //! The fault injection schedule: decides when a fault happens, and which.
 //!
-//! Faults at random times would mostly hit idle nodes. So the simulator offers each [`FaultPoint`] at
-//! which a fault matters, and the seed decides how many of them are used. Faults come in short
+//! Faults at random times would mostly hit idle nodes. So the simulator offers each [`FaultPoint`]
+//! at which a fault matters, and the seed decides how many of them are used. Faults come in short
 //! bursts with pauses between them, so that an application that retries makes progress.
 
 use std::sync::Arc;

@@ -199,7 +199,8 @@ proptest! {
             bytes.truncate(4_096);
         }
         if let Ok((.., messages)) = read_frame(&bytes) {
-            // Every message takes at least one byte, and the frame contains the data that the message carries.
+            // Every message takes at least one byte, and the frame contains the data that the
+            // message carries.
             let mut carried = 0;
             for read in messages.flatten() {
                 carried += 1;

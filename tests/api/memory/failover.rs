@@ -4,7 +4,8 @@ use statekeeper::Status;
 
 use super::*;
 
-/// Fills three nodes, kills one of them, and adds the node `added`. The cluster knows four names, and the last one is absent at first.
+/// Fills three nodes, kills one of them, and adds the node `added`. The cluster knows four names,
+/// and the last one is absent at first.
 async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
     let cluster = Cluster::start(4, builder).await?;
     cluster.node(3).leave().await?;

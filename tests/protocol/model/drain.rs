@@ -1,9 +1,9 @@
 //! The drain of a full shutdown, model-checked: no node stops while a cast is outstanding that
 //! belongs to a chain of at most [`CHAIN_MAX`] casts.
 //!
-//! The [`DrainPhases`] are the shipped code. The chain begins with a timer, which may fire on any node
-//! that has not muted its timers yet. That is later than any call of a client. Each handler runs on
-//! any node, and pings are delayed arbitrarily.
+//! The [`DrainPhases`] are the shipped code. The chain begins with a timer, which may fire on any
+//! node that has not muted its timers yet. That is later than any call of a client. Each handler
+//! runs on any node, and pings are delayed arbitrarily.
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::durability::{CHAIN_MAX, DrainPhases, DrainStep};

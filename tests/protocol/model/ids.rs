@@ -3,10 +3,11 @@
 //! duplicated or reordered. Requests with a client id are applied once within the retention time of
 //! ids: see [`clients`].
 //!
-//! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any later time,
-//! repeatedly, or never. The actor can crash, and then restarts from its backup. Only backed-up
-//! requests are answered. If the actor keeps fewer replies than there are requests in flight, it
-//! may refuse a request only if it has executed that one or a later one of the same node.
+//! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any
+//! later time, repeatedly, or never. The actor can crash, and then restarts from its backup. Only
+//! backed-up requests are answered. If the actor keeps fewer replies than there are requests in
+//! flight, it may refuse a request only if it has executed that one or a later one of the same
+//! node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

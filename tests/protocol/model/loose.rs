@@ -1,7 +1,8 @@
 //! Loose messages: a model splits the frames of a shard, and delivers each message as a frame of
 //! its own.
 //!
-//! Such a frame has no number, so nobody acknowledges it. Its receiver answers a copy with a `PutAck` or a `HoldAck` instead.
+//! Such a frame has no number, so nobody acknowledges it. Its receiver answers a copy with a
+//! `PutAck` or a `HoldAck` instead.
 
 use std::convert::Infallible;
 

@@ -1,4 +1,5 @@
-//! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of states.
+//! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of
+//! states.
 
 mod data;
 mod drain;

@@ -177,7 +177,8 @@ impl Run {
         Ok(())
     }
 
-    /// Lets that time pass without new calls, or less if the condition holds. Returns whether it does.
+    /// Lets that time pass without new calls, or less if the condition holds. Returns whether it
+    /// does.
     pub fn idle(&mut self, time: u64, until: impl Fn(&Cluster) -> bool) -> Result<bool, String> {
         let end = self.cluster.now + time;
         while self.cluster.now < end && !until(&self.cluster) {

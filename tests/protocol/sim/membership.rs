@@ -159,7 +159,8 @@ impl Cluster {
                 self.log(|| format!("{id} bootstraps {line} after {former:?}"));
                 self.count("clusters bootstrapped");
                 if let Some(before) = self.checker.line.replace(line) {
-                    // No store of the former cluster is left, so the new one has no open loss to report.
+                    // No store of the former cluster is left, so the new one has no open loss to
+                    // report.
                     let on_disk = &mut self.checker.on_disk;
                     (on_disk.reported_at, on_disk.accepted_at) = (Some(self.now), Some(self.now));
                     // A node that the others voted out has no data that they lacked.

@@ -19,8 +19,8 @@
 //!   adversary, and [`operators`] the humans.
 //! - [`invariants`] has what must hold, always or in quiescent periods ([`quiescence`]). [`trace`]
 //!   reports what happened.
-//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and [`disk_clients`] has
-//!   their clients.
+//! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and
+//!   [`disk_clients`] has their clients.
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no room for
 //!   the copies of a lost one.
 

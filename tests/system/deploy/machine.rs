@@ -125,7 +125,8 @@ impl Machines {
         lock(&self.machines).keys().cloned().collect()
     }
 
-    /// A command beside the first process of a machine, as `docker exec` runs it. None if there is no such machine.
+    /// A command beside the first process of a machine, as `docker exec` runs it. None if there is
+    /// no such machine.
     pub(super) fn beside(&self, name: &str, command: &[impl AsRef<OsStr>]) -> Option<Command> {
         let first = lock(&self.machines).get(name)?.first.to_string();
         let mut enter = Command::new("nsenter");

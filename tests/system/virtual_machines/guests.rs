@@ -23,7 +23,8 @@ pub(super) const DURABLE: &str = "c";
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/virtual_machines");
 
-/// This variable names the directory into which a kernel's package was unpacked. Without it, the kernel must be installed.
+/// This variable names the directory into which a kernel's package was unpacked. Without it, the
+/// kernel must be installed.
 const KERNEL_ROOT: &str = "STATEKEEPER_TEST_KERNEL";
 
 /// The programs that the host needs, and their Debian packages.
@@ -145,7 +146,8 @@ impl Kernel {
     }
 }
 
-/// Starts an Ethernet hub, which passes each frame on to the other guests. It ends when the socket is dropped.
+/// Starts an Ethernet hub, which passes each frame on to the other guests. It ends when the socket
+/// is dropped.
 fn hub(sandbox: &Sandbox) -> Arc<UnixDatagram> {
     let socket = Arc::new(UnixDatagram::bind(sandbox.path("hub.net")).expect("a socket"));
     let timeout = Some(Duration::from_secs(1));

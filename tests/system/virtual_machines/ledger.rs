@@ -1,7 +1,8 @@
 //! Records the replies that the clients got, and checks an export against them.
 //!
-//! Reward number `n` of a player has the amount 4ⁿ. So each digit of the points, in base 4, says how often one reward has counted. A
-//! player has one request at a time, which is retried with its id until it is answered. It gets no reward after its deletion.
+//! Reward number `n` of a player has the amount 4ⁿ. So each digit of the points, in base 4, says
+//! how often one reward has counted. A player has one request at a time, which is retried with its
+//! id until it is answered. It gets no reward after its deletion.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -122,7 +123,8 @@ impl Ledger {
         self.retries.push(request);
     }
 
-    /// Checks an export. After a power loss of all nodes, the ordinary answers since `unsynced` may be missing.
+    /// Checks an export. After a power loss of all nodes, the ordinary answers since `unsynced` may
+    /// be missing.
     pub(super) fn check(&mut self, mut export: Export, unsynced: Option<Instant>) -> Verdict {
         let mut verdict = Verdict::default();
         for (at, player) in self.players.iter_mut().enumerate() {

@@ -4,11 +4,12 @@
 //!   clients ──► qemu: Linux, a node, ext4 on a virtio drive ──► hub ──► the other two guests
 //!      └──────► Ledger: what must be there, and what may
 //! ```
-//! A killed guest loses its page cache, and the next boot replays the journal of ext4. Its drive also loses unflushed writes to blocks
-//! that were never written before (see `image.sh`). Other unflushed writes survive in the host's page cache, and no sector is torn.
+//! A killed guest loses its page cache, and the next boot replays the journal of ext4. Its drive
+//! also loses unflushed writes to blocks that were never written before (see `image.sh`). Other
+//! unflushed writes survive in the host's page cache, and no sector is torn.
 //!
-//! The test runs only at `TEST_DEPTH=nightly`. It asserts no time, since emulation is slow: an ordinary answer must survive if the
-//! disks had passed it by their own counters.
+//! The test runs only at `TEST_DEPTH=nightly`. It asserts no time, since emulation is slow: an
+//! ordinary answer must survive if the disks had passed it by their own counters.
 
 mod guests;
 mod ledger;
@@ -36,7 +37,8 @@ const ORDINARY: [&str; 2] = ["a", "b"];
 /// The clients get so many answers before each step of a round.
 const ANSWERS: usize = 100;
 
-/// A client pauses so long between two requests. The test shares the node's shell with it, and the lock of a shell is not fair.
+/// A client pauses so long between two requests. The test shares the node's shell with it, and the
+/// lock of a shell is not fair.
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[test]
@@ -156,7 +158,8 @@ impl Run {
                 Outcome::Total(_) => Some(acknowledged()),
                 Outcome::Refused(_) | Outcome::Unknown(_) => None,
                 Outcome::Wrong(_) if answer == "deleted" => Some(acknowledged()),
-                // An earlier try has deleted the player, or a power loss has taken its only rewards.
+                // An earlier try has deleted the player, or a power loss has taken its only
+                // rewards.
                 Outcome::Wrong(_) if answer.contains("there is no player") => Some(Fate::Open),
                 Outcome::Wrong(_) => panic!("'{}' was answered with: {answer}", request.line),
             }
@@ -167,7 +170,8 @@ impl Run {
         }
     }
 
-    /// Waits for further answers. Each has a timeout of its own, since a busy host slows the guests down very much.
+    /// Waits for further answers. Each has a timeout of its own, since a busy host slows the guests
+    /// down very much.
     #[track_caller]
     fn work(&self) {
         let answers = || {
@@ -201,7 +205,8 @@ impl Run {
         moments.min().flatten()
     }
 
-    /// Checks all players, and that no node has ever reported a possible loss. Returns when the lost ordinary answers were given.
+    /// Checks all players, and that no node has ever reported a possible loss. Returns when the
+    /// lost ordinary answers were given.
     #[track_caller]
     fn check(&self, unsynced: Option<Instant>) -> Vec<Instant> {
         let export = wait_for("a node exports", || self.export());

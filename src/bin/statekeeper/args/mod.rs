@@ -68,7 +68,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", value_parser = |text: &str| number::<u8>(text, 2..=9))]
     pub(crate) cluster: Option<u8>,
 
-    /// Where to listen, an IP address and a port [default: 127.0.0.1 and the first free port of 21500 to 21999]
+    /// Where to listen, an IP address and a port [default: 127.0.0.1 and the first free port of
+    /// 21500 to 21999]
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -293,9 +294,9 @@ pub(crate) struct Args {
           value_parser = |text: &str| number::<usize>(text, 1..=1024))]
     pub(crate) threads: Option<usize>,
 
-    /// The memory budget of this node, such as 512MiB or 2G, at least 64 MiB. Near it, players are passivated, and then writes that create
-    /// or grow a state are refused. With --cluster it is the budget of each node [default: the limit of its container, or else the
-    /// machine's memory]
+    /// The memory budget of this node, such as 512MiB or 2G, at least 64 MiB. Near it, players are
+    /// passivated, and then writes that create or grow a state are refused. With --cluster it is
+    /// the budget of each node [default: the limit of its container, or else the machine's memory]
     #[arg(long, value_name = "SIZE", env = "STATEKEEPER_MEMORY_MAX", hide_env_values = true,
           value_parser = |text: &str| bytes::<u64>(text, 64))]
     pub(crate) memory_max: Option<u64>,

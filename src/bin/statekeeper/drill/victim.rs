@@ -160,8 +160,8 @@ pub(crate) fn record_start(args: &Args) {
     });
 }
 
-/// Handles what follows [`COMMAND_PREFIX`] in a line. Without an epoch, reports how this node is restarted.
-/// With an epoch, kills the process if that epoch is current.
+/// Handles what follows [`COMMAND_PREFIX`] in a line. Without an epoch, reports how this node is
+/// restarted. With an epoch, kills the process if that epoch is current.
 pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
     if epoch.is_empty() {
         let words = [usage::program()]

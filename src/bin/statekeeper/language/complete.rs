@@ -25,7 +25,8 @@ pub(crate) fn candidates(line: &str) -> Candidates {
     match before.as_slice() {
         [] => {
             let own = verbs();
-            // Offers Erlang's forms (`interface:` and `net_kernel:`) only if no command of our own fits.
+            // Offers Erlang's forms (`interface:` and `net_kernel:`) only if no command of our own
+            // fits.
             let fits = own.iter().any(|verb| verb.starts_with(&line[start..]));
             Candidates::Words(if fits { own } else { erlang() })
         }

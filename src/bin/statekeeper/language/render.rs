@@ -316,7 +316,8 @@ fn list(nodes: &[NodeName]) -> String {
         .join(",")
 }
 
-/// Escapes characters that would end the line, control the terminal, change the direction of the text, or make a name look like another.
+/// Escapes characters that would end the line, control the terminal, change the direction of the
+/// text, or make a name look like another.
 pub(crate) fn one_line(text: &str) -> String {
     if !text.chars().any(is_escaped) {
         return text.to_owned();

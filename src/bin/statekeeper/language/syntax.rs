@@ -14,8 +14,9 @@ use crate::language::pasted::{
 pub(crate) struct Word {
     /// The word's value, without quotes.
     pub(crate) text: String,
-    /// The word as it was typed, for an argument that must arrive unchanged. It differs from `text` only in Erlang's syntax,
-    /// where `"5"` is a string and `5` a number. In the shell's own syntax, quotes only hold a word together.
+    /// The word as it was typed, for an argument that must arrive unchanged. It differs from `text`
+    /// only in Erlang's syntax, where `"5"` is a string and `5` a number. In the shell's own
+    /// syntax, quotes only hold a word together.
     pub(crate) typed: String,
     /// Whether it was typed without quotes, in the shell's own syntax.
     pub(crate) bare: bool,
@@ -24,7 +25,8 @@ pub(crate) struct Word {
 }
 
 impl Word {
-    /// Whether Erlang's quotes, commas or full stops got into the shell's own syntax, where they would belong to a name.
+    /// Whether Erlang's quotes, commas or full stops got into the shell's own syntax, where they
+    /// would belong to a name.
     pub(crate) fn is_half_erlang(&self) -> bool {
         self.bare && looks_erlang(&self.text)
     }
@@ -50,8 +52,8 @@ pub(crate) fn words(line: &str) -> Result<Vec<Word>, String> {
     }
 }
 
-/// The line without the prompt that was copied with it: `(app_node1@host)6> `, or `6> ` of a node without a name, or `app_node1> ` as
-/// in some texts.
+/// The line without the prompt that was copied with it: `(app_node1@host)6> `, or `6> ` of a node
+/// without a name, or `app_node1> ` as in some texts.
 fn without_prompt(line: &str) -> &str {
     let end = match line
         .strip_prefix('(')

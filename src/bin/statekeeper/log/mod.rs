@@ -33,8 +33,9 @@ pub(crate) struct Log {
 
 impl Log {
     /// Starts the log. An explicit `level` overrides RUST_LOG, and a non-empty RUST_LOG overrides
-    /// the default of warnings and errors. If the node is not a child of `--cluster` (`is_standalone`)
-    /// and has no interactive shell, the default also logs the nodes that join and leave.
+    /// the default of warnings and errors. If the node is not a child of `--cluster`
+    /// (`is_standalone`) and has no interactive shell, the default also logs the nodes that join
+    /// and leave.
     pub(crate) fn start(
         level: Option<Level>,
         format: LogFormat,
@@ -139,8 +140,8 @@ impl Log {
 
 /// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
 /// that closes. `crashes` is false if a shell shows crashes to its user anyway: the log then only
-/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave. A log that
-/// shows an alarm being raised also shows it being cleared.
+/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave. A
+/// log that shows an alarm being raised also shows it being cleared.
 fn filter(level: Level, crashes: bool, cluster_events: bool) -> EnvFilter {
     EnvFilter::new(match level {
         Level::Off | Level::Error => level.as_str().to_owned(),

@@ -81,10 +81,12 @@ impl Editor {
         );
         let history = std::env::home_dir().map(|home| home.join(".statekeeper_history"));
         if let Some(history) = &history {
-            // At the very first start there is no history. If the file cannot be read, only the old lines are missing.
+            // At the very first start there is no history. If the file cannot be read, only the old
+            // lines are missing.
             let _ = lines.load_history(history);
         }
-        // If the terminal has no such printer, the log appears in the middle of the line that is being edited.
+        // If the terminal has no such printer, the log appears in the middle of the line that is
+        // being edited.
         if std::io::IsTerminal::is_terminal(&std::io::stderr())
             && let Ok(printer) = lines.create_external_printer()
         {

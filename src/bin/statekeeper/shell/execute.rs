@@ -42,7 +42,8 @@ pub(crate) async fn answer(node: Node, question: Question) -> Answer {
                     members.iter().map(NodeName::to_string).collect()
                 }
                 Candidates::Players => {
-                    // Without a list there are no completions. The command itself will show the error.
+                    // Without a list there are no completions. The command itself will show the
+                    // error.
                     let players = players::local_players(&node).await.unwrap_or_default();
                     players.iter().map(|player| quoted(&player.key)).collect()
                 }

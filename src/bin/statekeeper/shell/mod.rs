@@ -165,7 +165,8 @@ pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
     answer.is_err() || written.is_err_and(|error| is_failure(&error))
 }
 
-/// Prints lines, and flushes them. An error mostly means that the reader is gone, which ends the shell.
+/// Prints lines, and flushes them. An error mostly means that the reader is gone, which ends the
+/// shell.
 pub(crate) fn print(lines: &[String]) -> io::Result<()> {
     let mut out = io::stdout().lock();
     for line in lines {
@@ -357,7 +358,8 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
     // The node may belong to another application, whose parser does not skip a byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = target.ask(Question::Run { line, person }).await;
-    // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to know the option.
+    // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to
+    // know the option.
     let is_import = matches!(command, Ok(Some(Command::Import { .. })));
     let is_for_shell = |error: &String| {
         error == FOR_THE_SHELL || is_import && error.contains("usage: import FILE [--replace]")

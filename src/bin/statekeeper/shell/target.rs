@@ -37,8 +37,8 @@ impl ShellTarget {
         }
     }
 
-    /// Waits until the node of this process has stopped, which an attached shell can cause. For another node this never
-    /// completes, since that node may come back.
+    /// Waits until the node of this process has stopped, which an attached shell can cause. For
+    /// another node this never completes, since that node may come back.
     pub(crate) async fn stopped(&self) {
         match self {
             Self::Local(node) => drop(node.departed().await),

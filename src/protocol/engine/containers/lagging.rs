@@ -23,7 +23,8 @@ struct TickList {
     /// The tick at which its keys were put.
     tick: u64,
     names: Vec<Key>,
-    /// How many of its keys have lagged since then. Keys that are no longer owned stay in this count.
+    /// How many of its keys have lagged since then. Keys that are no longer owned stay in this
+    /// count.
     open: usize,
 }
 

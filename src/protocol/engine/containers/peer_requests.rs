@@ -1,4 +1,5 @@
-//! A hash set of the requests that peers have forwarded. Equal sets have equal hashes, however they were filled.
+//! A hash set of the requests that peers have forwarded. Equal sets have equal hashes, however they
+//! were filled.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};

@@ -193,8 +193,8 @@ impl<V: Tagged> SlotTable<V> {
         Some(entry.content.1)
     }
 
-    /// The number of buckets. A slot stays in its bucket while [`rehashes`](Self::rehashes) does not
-    /// change.
+    /// The number of buckets. A slot stays in its bucket while [`rehashes`](Self::rehashes) does
+    /// not change.
     pub(crate) fn buckets(&self) -> usize {
         self.entries.num_buckets()
     }

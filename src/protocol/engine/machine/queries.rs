@@ -26,8 +26,8 @@ impl Engine {
         self.cx.barrier.is_done_sent()
     }
 
-    /// Whether [`Input::Repair`](super::super::Input::Repair) has work to do: keys to sweep after an
-    /// install, or copies to send for the first time.
+    /// Whether [`Input::Repair`](super::super::Input::Repair) has work to do: keys to sweep after
+    /// an install, or copies to send for the first time.
     pub fn is_repairing(&self) -> bool {
         self.slots.is_repairing()
     }
@@ -42,7 +42,8 @@ impl Engine {
         self.probation.is_in_progress(&self.forwards, self.cx.tick)
     }
 
-    /// Whether the only requests left are those of peers that this node has not started. A leaving node never starts them.
+    /// Whether the only requests left are those of peers that this node has not started. A leaving
+    /// node never starts them.
     pub fn is_quiet(&self) -> bool {
         leave::is_quiet(&self.pending_requests, &self.unrouted)
     }

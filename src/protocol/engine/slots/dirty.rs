@@ -13,8 +13,8 @@
 //! than the table. A slot that is dropped while dirty leaves its final version behind, since the
 //! disk must keep the record for a while: see `durability/gc.rs`.
 //!
-//! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots that it
-//! has written.
+//! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots
+//! that it has written.
 
 use std::collections::{BTreeSet, VecDeque};
 

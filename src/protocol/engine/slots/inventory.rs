@@ -1,8 +1,8 @@
 //! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
 //! lagging keys, the timers, and the dirty records.
 //!
-//! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`], and each of
-//! these methods updates the derived data. So no rule has to count.
+//! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
+//! and each of these methods updates the derived data. So no rule has to count.
 
 use std::ops::Deref;
 
@@ -191,8 +191,8 @@ impl Inventory {
         self.table.into_slots()
     }
 
-    /// Applies `reconcile` to the slot in this bucket, once after each install. Returns None if that
-    /// was already done.
+    /// Applies `reconcile` to the slot in this bucket, once after each install. Returns None if
+    /// that was already done.
     pub(super) fn reconcile_once<T>(
         &mut self,
         bucket: usize,
@@ -452,7 +452,8 @@ mod tests {
             let effects = shard.step(Input::Tick);
             again.push(shard.copies_to("b@h", &effects).len());
         }
-        // The shard retransmits the state two ticks after the second write, and again two ticks later.
+        // The shard retransmits the state two ticks after the second write, and again two ticks
+        // later.
         assert_eq!(again, [0, 1, 0, 1]);
     }
 

@@ -240,7 +240,8 @@ impl Slots {
         }
     }
 
-    /// Whether `key` is unavailable: see `proof.rs`. Only the home with authority asks, since it has the latest copy of all members.
+    /// Whether `key` is unavailable: see `proof.rs`. Only the home with authority asks, since it
+    /// has the latest copy of all members.
     pub(super) fn is_unavailable(&self, cx: &StepContext, key: &Key) -> bool {
         let gen_ = || self.inventory.table().get(key).map(|slot| slot.version().0);
         !cx.proof.is_needless() && cx.proof.is_lacking(key, gen_())
@@ -440,8 +441,8 @@ impl Slots {
         self.repairer(cx).send_next(out);
     }
 
-    /// Makes [`repair_next`](Self::repair_next) retransmit all unacknowledged copies: a peer has reconnected, and
-    /// copies may have been lost with its previous connection.
+    /// Makes [`repair_next`](Self::repair_next) retransmit all unacknowledged copies: a peer has
+    /// reconnected, and copies may have been lost with its previous connection.
     pub(super) fn reopen_copies(&mut self) {
         self.repair.reopen(&mut self.inventory);
     }

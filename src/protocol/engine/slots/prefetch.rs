@@ -70,7 +70,8 @@ fn first_lines<'a>(
             .filter_map(|bucket| table.content_at(*bucket)),
     );
     for (name, slot) in &slots {
-        // Reads the variant without a branch, which the processor would mispredict half of the time.
+        // Reads the variant without a branch, which the processor would mispredict half of the
+        // time.
         black_box((name.kind(), discriminant(slot)));
     }
     slots

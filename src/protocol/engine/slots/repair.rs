@@ -91,8 +91,8 @@ impl Repair {
         *self = Self::default();
     }
 
-    /// Clears the state that no later step depends on, for the model checker. `under_replicated` is the
-    /// only key, if it lacks copies.
+    /// Clears the state that no later step depends on, for the model checker. `under_replicated` is
+    /// the only key, if it lacks copies.
     pub(super) fn forget_history(&mut self, under_replicated: Option<&Key>) {
         let sent = under_replicated.filter(|_| self.open.is_empty());
         (self.sent, self.debt) = (sent.into_iter().cloned().collect(), 0);
@@ -393,8 +393,8 @@ mod tests {
         assert!(shard.engine.done_sent());
     }
 
-    /// Gives the shard an input and lets it repair, without the audit that visits all slots. Returns
-    /// the keys whose copies it sends.
+    /// Gives the shard an input and lets it repair, without the audit that visits all slots.
+    /// Returns the keys whose copies it sends.
     fn copied(shard: &mut Fixture, input: Input) -> Vec<Key> {
         let mut out = Vec::new();
         shard.engine.handle(true, input, &mut out);

@@ -1,4 +1,5 @@
-//! Keeps the record that a former owner drops after a passivation, until the disks of its new holders have it.
+//! Keeps the record that a former owner drops after a passivation, until the disks of its new
+//! holders have it.
 //!
 //! The last of the first `backups + 1` members was not a keeper, so its disk gets the record only
 //! with its next checkpoint. If all these members vanish before that, and that store returns alone,

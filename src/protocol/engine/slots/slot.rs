@@ -15,7 +15,8 @@ use crate::protocol::engine::pending::{HeldReply, PendingRequest};
 use crate::protocol::snapshot::is_tombstone;
 use crate::protocol::types::{Epoch, Key, NodeId};
 
-/// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of that rank.
+/// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of
+/// that rank.
 pub(crate) type Acks = u16;
 
 /// The number of the install for which a slot was last reconciled. The numbers wrap around.
@@ -25,8 +26,8 @@ pub(crate) type InstallStamp = u16;
 /// acknowledged. Usually there is one keeper.
 type Keepers = SmallVec<[(NodeId, Option<u64>); 1]>;
 
-/// A key that this node owns. The fields that a request needs come first, up to the first item of `waiting`, so that a
-/// request touches few cache lines.
+/// A key that this node owns. The fields that a request needs come first, up to the first item of
+/// `waiting`, so that a request touches few cache lines.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[repr(C)]
 pub(crate) struct Own {
@@ -44,7 +45,8 @@ pub(crate) struct Own {
     pub(super) stamp: InstallStamp,
     /// Whether this version is not on disk yet: see `dirty.rs`.
     pub(super) is_dirty: bool,
-    /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission control reads this.
+    /// Whether a keeper that has acknowledged nothing may have no record at all. Only admission
+    /// control reads this.
     pub(crate) may_lack_copies: bool,
     pub(crate) keepers: Keepers,
     pub(crate) data: Blob,
@@ -76,9 +78,11 @@ pub(crate) struct Rec {
     pub(crate) data: RecordState,
     /// All records of one owner share this id, since there are millions of records.
     pub(crate) owner: Option<Arc<NodeId>>,
-    /// Whether the owner has confirmed by a Put that it owns the key. A grant alone does not confirm that.
+    /// Whether the owner has confirmed by a Put that it owns the key. A grant alone does not
+    /// confirm that.
     pub(crate) confirmed: bool,
-    /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if all copies are in place.
+    /// While copies are missing: the nodes that have acknowledged the Hold of this record. None if
+    /// all copies are in place.
     pub(crate) acks: Option<Acks>,
     pub(super) stamp: InstallStamp,
     /// Whether this version is not on disk yet: see `dirty.rs`.
@@ -92,8 +96,8 @@ pub(crate) enum Slot {
 }
 
 impl Own {
-    /// A key whose actor has just been started. `under_replicated`: whether this epoch's barrier waits for
-    /// the key.
+    /// A key whose actor has just been started. `under_replicated`: whether this epoch's barrier
+    /// waits for the key.
     pub(crate) fn new(
         gen_: Epoch,
         ver: u64,
@@ -144,8 +148,9 @@ impl Own {
         self.acked() != Some(self.ver)
     }
 
-    /// Whether this epoch's barrier need not wait for this key: the keepers have every version that can have been answered before
-    /// this epoch. Without keepers there is nothing to wait for, and this node answers nobody.
+    /// Whether this epoch's barrier need not wait for this key: the keepers have every version that
+    /// can have been answered before this epoch. Without keepers there is nothing to wait for, and
+    /// this node answers nobody.
     pub(super) fn is_synced(&self) -> bool {
         self.acked().is_some_and(|ver| ver >= self.sync_ver)
     }
@@ -218,7 +223,8 @@ impl Slot {
         !self.data().is_empty() && is_tombstone(self.data())
     }
 
-    /// Whether a member that is missing in an outage may have a later version than this slot of `key`.
+    /// Whether a member that is missing in an outage may have a later version than this slot of
+    /// `key`.
     pub(crate) fn lacks_proof(&self, cx: &StepContext, key: &Key) -> bool {
         cx.proof.is_lacking(key, Some(self.version().0))
     }
@@ -294,7 +300,8 @@ mod tests {
 
     #[test]
     fn an_entry_of_the_table_takes_a_block_of_96_bytes() {
-        // mimalloc has blocks of 80, 96 and 112 bytes, and adds 7 for the alignment where a size is no power of two.
+        // mimalloc has blocks of 80, 96 and 112 bytes, and adds 7 for the alignment where a size is
+        // no power of two.
         assert_eq!(size_of::<KeyedSlot<Slot>>(), 88);
     }
 

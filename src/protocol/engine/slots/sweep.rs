@@ -187,14 +187,16 @@ impl Sweeper<'_> {
         *self.sweep = Sweep {
             next: (!table.is_empty()).then_some(0),
             rehashes: table.rehashes(),
-            // The stamps wrap around after the last one, so its sweep must replace the stamps of all slots.
+            // The stamps wrap around after the last one, so its sweep must replace the stamps of
+            // all slots.
             growth: growth.filter(|_| self.inventory.stamp() != InstallStamp::MAX),
             at_once: self.sweep.at_once,
             surplus: VecDeque::new(),
             acknowledged: Vec::new(),
         };
         if !self.cx.layout.is_active(self.cx.layout.me()) {
-            // Other nodes may own our keys by now, so we give up all of them at once. No client waits for this node.
+            // Other nodes may own our keys by now, so we give up all of them at once. No client
+            // waits for this node.
             self.finish(give_up, out);
         }
         // Clients wait for some of the lagging keys. For the others, the Puts of the old view are
@@ -356,7 +358,8 @@ mod tests {
     #[test]
     fn a_key_that_is_touched_is_looked_at_first() {
         let mut shard = keeper_of(20);
-        // We need a key that has another home. If this node was the home before, it would grant the key.
+        // We need a key that has another home. If this node was the home before, it would grant the
+        // key.
         let placement = Placement::of(shard.engine.view());
         let is_elsewhere = |key: &Key| placement.home(key) == Some(&id("a@h"));
         let keys = shard.engine.slots().unswept().iter().map(|(key, _)| key);

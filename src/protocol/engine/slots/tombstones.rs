@@ -25,8 +25,8 @@
 //!
 //! Rule: **Tombstones** (passivation).
 //!
-//! [`Tombstones`] tracks which tombstones were here at the last two installs. It reads the context, and
-//! removes tombstones from the inventory.
+//! [`Tombstones`] tracks which tombstones were here at the last two installs. It reads the context,
+//! and removes tombstones from the inventory.
 
 use std::collections::BTreeMap;
 
@@ -297,7 +297,8 @@ mod tests {
         shard.ask(1, request(1));
         let other = shard.key.clone();
         shard.key = ranked(&["a@h", "b@h", "c@h"]);
-        // A request that has no answer when the next view is installed counts as old in the view after that.
+        // A request that has no answer when the next view is installed counts as old in the view
+        // after that.
         assert!(is_clean(&install_next(&mut shard)));
         shard.done_by(&["a@h", "c@h"]);
         let owner = id("c@h");

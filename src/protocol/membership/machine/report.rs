@@ -68,7 +68,9 @@ impl Members {
         }
     }
 
-    /// Whether this node needs [`Input::Neighbours`](crate::protocol::membership::Input::Neighbours): it looks for a cluster, or has no lease in its own.
+    /// Whether this node needs
+    /// [`Input::Neighbours`](crate::protocol::membership::Input::Neighbours): it looks for a
+    /// cluster, or has no lease in its own.
     pub fn looks_around(&self) -> bool {
         self.facts.role != Role::Member
             || self.serving.until() <= self.facts.now && self.facts.view.members.len() > 1

@@ -61,7 +61,8 @@ impl Members {
                 view.set_vanished(Vec::new());
             }
             if let Some(joiner) = joiner.filter(|it| view.contains(&it.id)) {
-                // The view that evicts a member may admit its next incarnation, and its barrier may lack memory, too.
+                // The view that evicts a member may admit its next incarnation, and its barrier may
+                // lack memory, too.
                 if view.shares_load() && !facts.planted.has(Defect::NewcomerUnwarned) {
                     view.set_vanished(self.losses.vanished_in(facts, health, &view));
                 }

@@ -138,7 +138,8 @@ impl Driver {
         }
     }
 
-    /// Handles the items in the inbox, and those that arrive meanwhile. Returns false if there may be more to do.
+    /// Handles the items in the inbox, and those that arrive meanwhile. Returns false if there may
+    /// be more to do.
     pub(super) fn rounds(&mut self) -> bool {
         (0..ROUNDS_MAX).any(|_| !self.round()) && !self.has_background_work()
     }
@@ -156,7 +157,8 @@ impl Driver {
         }
     }
 
-    /// Handles the items in the inbox, and sends the resulting answers and frames. Returns false if the inbox was empty.
+    /// Handles the items in the inbox, and sends the resulting answers and frames. Returns false if
+    /// the inbox was empty.
     pub(super) fn round(&mut self) -> bool {
         let mut items = take(&mut self.round.items);
         let any = self.handle.inbox.take(&mut items);

@@ -44,7 +44,8 @@ impl Driver {
         }
     }
 
-    /// Ends a round: completes the moves whose actors are idle, and frees memory if the active actors take too much.
+    /// Ends a round: completes the moves whose actors are idle, and frees memory if the active
+    /// actors take too much.
     #[inline]
     pub(super) fn settle_actors(&mut self) {
         if !self.mover.draining.is_empty() {
@@ -145,7 +146,8 @@ impl Driver {
         }
     }
 
-    /// Ends an actor that cannot be passivated. This node keeps its serialized state, and starts it again for the next request.
+    /// Ends an actor that cannot be passivated. This node keeps its serialized state, and starts it
+    /// again for the next request.
     fn unload(&mut self, key: &Key, gen_: Epoch) {
         if let Some(server) = self.servers.get(key, gen_) {
             self.take_final_snapshot(&*server);

@@ -1,4 +1,5 @@
-//! The data protocol under every order of messages, crashes, evictions, joins and leaves: see [`model`].
+//! The data protocol under every order of messages, crashes, evictions, joins and leaves: see
+//! [`model`].
 //!
 //! Each configuration asserts its number of states, so that neither the model nor a check can
 //! shrink unnoticed. A change of the protocol updates the number in the same commit.
@@ -7,9 +8,11 @@
 //! 6 GB of memory: `TEST_DEPTH=nightly cargo test --release --test rules model:: -- --nocapture
 //! --test-threads 1`. A release build has no planted defects.
 //!
-//! An identity's number is its rank for the one key: 0 is the home. A joiner is a new or a restarted process.
+//! An identity's number is its rank for the one key: 0 is the home. A joiner is a new or a
+//! restarted process.
 //!
-//! This file has the search and the configurations that several subjects share. The tests are in `model/data/`.
+//! This file has the search and the configurations that several subjects share. The tests are in
+//! `model/data/`.
 
 #[cfg(debug_assertions)]
 mod defects;

@@ -1,4 +1,5 @@
-//! Requests under one loss: retries, several versions at once, frames, direct calls, reads, frontends and hints.
+//! Requests under one loss: retries, several versions at once, frames, direct calls, reads,
+//! frontends and hints.
 
 use super::*;
 

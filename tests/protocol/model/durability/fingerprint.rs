@@ -1,10 +1,10 @@
 //! State fingerprints, for deduplicating equivalent worlds. Epochs and incarnations are reduced to
 //! their order, and counters to their differences.
 //!
-//! `Durability` has counters that only grow, and its fields are private. So the fingerprint covers what
-//! `Durability` exposes: its next manifest, its pings, and its next checkpoint. If two worlds differ
-//! only in something else, the search follows just the first. It may then miss a scenario, but each
-//! one that it finds is real in the shipped code.
+//! `Durability` has counters that only grow, and its fields are private. So the fingerprint covers
+//! what `Durability` exposes: its next manifest, its pings, and its next checkpoint. If two worlds
+//! differ only in something else, the search follows just the first. It may then miss a scenario,
+//! but each one that it finds is real in the shipped code.
 
 use std::rc::Rc;
 

@@ -70,7 +70,8 @@ struct Config {
     has_others: bool,
     /// After a timeout, the nodes may continue without one member if they have enough stores.
     has_timeout: bool,
-    /// A later jump of the epoch goes further than an earlier one, as it does when the clock decides.
+    /// A later jump of the epoch goes further than an earlier one, as it does when the clock
+    /// decides.
     has_clock: bool,
     /// The nodes refuse to continue after a possible loss.
     refuses: bool,

@@ -17,7 +17,8 @@ pub(super) enum Violation {
     LeftOut,
     /// A node has deleted a previous store before the disks had all copies.
     DeletedEarly,
-    /// A newcomer reports that the cluster has started from old copies, although no store was harmed.
+    /// A newcomer reports that the cluster has started from old copies, although no store was
+    /// harmed.
     FalseAlarm,
     /// The next change would get a version that is not above those that clients have seen.
     VersionRepeats,

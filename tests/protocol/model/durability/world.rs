@@ -66,7 +66,8 @@ pub(super) enum Fault {
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     pub(super) disk: Disk,
-    /// None if the node does not run. Such a node starts within the step in which it joins or restores.
+    /// None if the node does not run. Such a node starts within the step in which it joins or
+    /// restores.
     pub(super) process: Option<Process>,
     /// The last view of a running node that does not know of its eviction.
     pub(super) stale_view: Option<Rc<View>>,
@@ -278,7 +279,8 @@ impl World {
         }
     }
 
-    /// A newcomer waits until a member knows that the disks have all copies, or that they never will.
+    /// A newcomer waits until a member knows that the disks have all copies, or that they never
+    /// will.
     fn admits(&self, cluster: &Cluster) -> bool {
         let knows = |place| self.process(place).have_all(&cluster.view).is_some();
         let is_settled = cluster.is_synced || cluster.living.count_ones() == 1;

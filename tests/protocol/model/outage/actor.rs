@@ -1,4 +1,5 @@
-//! The copies of one actor in the memories and the stores, and what clients may see of it. The shipped [`Proof`] decides when it waits.
+//! The copies of one actor in the memories and the stores, and what clients may see of it. The
+//! shipped [`Proof`] decides when it waits.
 
 use std::fmt;
 
@@ -26,12 +27,14 @@ pub(super) enum Violation {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Stop(NodeSet),
-    /// The members install a view that does not wait. `is_clean`: whether all of them were purged in the view before.
+    /// The members install a view that does not wait. `is_clean`: whether all of them were purged
+    /// in the view before.
     Install {
         is_clean: bool,
     },
     Barrier,
-    /// The store takes what the memory has. If it `removes`, it also drops what the memory has dropped.
+    /// The store takes what the memory has. If it `removes`, it also drops what the memory has
+    /// dropped.
     Write {
         place: NodeIndex,
         removes: bool,
@@ -51,7 +54,8 @@ pub(super) enum Event {
     GiveUp,
 }
 
-/// What happens to one actor alone. A call names the owner, which activates the actor unless it is active.
+/// What happens to one actor alone. A call names the owner, which activates the actor unless it is
+/// active.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Call {
     Change(NodeIndex),
@@ -100,7 +104,8 @@ pub(super) struct Actor {
     memories: [Option<Record>; NODES],
     stores: [Option<Record>; NODES],
     previous: [Option<Record>; NODES],
-    /// What a former owner has dropped after a passivation, until its store removes that: see `engine/slots/retained.rs`.
+    /// What a former owner has dropped after a passivation, until its store removes that: see
+    /// `engine/slots/retained.rs`.
     retained: [Option<Record>; NODES],
     owner: Option<NodeIndex>,
     tombstone: Tombstone,
@@ -253,7 +258,8 @@ impl Actor {
         xxhash_rust::xxh3::xxh3_128(&bytes)
     }
 
-    /// The copy of the owner, or else the latest of all members. The home finds that before it answers.
+    /// The copy of the owner, or else the latest of all members. The home finds that before it
+    /// answers.
     fn latest(&self) -> Option<Record> {
         match self.owner {
             Some(owner) => self.memories[owner],
@@ -265,7 +271,8 @@ impl Actor {
         !at.proof.is_needless() && at.proof.is_lacking(at.key, self.latest().map(|it| it.gen_))
     }
 
-    /// Moves the latest copy to the first two members. The store of an owner beside them removes it later.
+    /// Moves the latest copy to the first two members. The store of an owner beside them removes it
+    /// later.
     fn passivated(mut self, at: &Setting<'_>) -> Self {
         let record = self.latest().map(|it| Record {
             ver: it.ver + 1,
@@ -303,7 +310,8 @@ impl Actor {
         };
     }
 
-    /// Puts the copies in place, and drops those of other members. A member among the first two that is no keeper keeps what it has.
+    /// Puts the copies in place, and drops those of other members. A member among the first two
+    /// that is no keeper keeps what it has.
     fn barrier(&mut self, at: &Setting<'_>) {
         let latest = self.latest().filter(|_| self.tombstone != Tombstone::Due);
         let before = std::mem::take(&mut self.memories);
@@ -328,7 +336,8 @@ impl Setting<'_> {
     }
 }
 
-/// Shows the change that each node has in its memory, its store and its previous stores. A tombstone is an x.
+/// Shows the change that each node has in its memory, its store and its previous stores. A
+/// tombstone is an x.
 impl fmt::Display for Actor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, name) in NAMES.chars().enumerate() {

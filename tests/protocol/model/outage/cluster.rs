@@ -37,7 +37,8 @@ pub(super) struct Cluster {
     /// All its members run. None after a power loss.
     pub(super) view: Option<View>,
     pub(super) is_synced: bool,
-    /// The last view with a complete barrier, and the rankings since. None from a merge to the next barrier.
+    /// The last view with a complete barrier, and the rankings since. None from a merge to the next
+    /// barrier.
     history: Option<(Epoch, Vec<Ranking>)>,
     /// The members that have vanished since that barrier.
     vanished: Vec<NodeId>,
@@ -121,7 +122,8 @@ impl Cluster {
         steps
     }
 
-    /// The cluster after that step, and what the step does to the actors. None if the rules refuse it.
+    /// The cluster after that step, and what the step does to the actors. None if the rules refuse
+    /// it.
     pub(super) fn after(&self, config: &Config, step: Step) -> Option<(Self, Vec<Event>)> {
         let (mut next, mut all) = (self.clone(), Vec::new());
         let events = &mut all;
@@ -310,8 +312,8 @@ impl Cluster {
         (next.recovery != view.recovery).then_some(next)
     }
 
-    /// Decides as `Restore::next_view` does. The members continue without one store if the [`RecoveryPlan`]
-    /// has enough. None if they wait.
+    /// Decides as `Restore::next_view` does. The members continue without one store if the
+    /// [`RecoveryPlan`] has enough. None if they wait.
     fn merge(
         &mut self,
         config: &Config,

@@ -1,10 +1,12 @@
-//! Outages, model-checked: when more members are missing than the backups cover, a key is either served with its latest version or waits.
+//! Outages, model-checked: when more members are missing than the backups cover, a key is either
+//! served with its latest version or waits.
 //!
-//! There are up to seven nodes with disks, and one backup. The search follows one actor for each place that the failing nodes can have in
-//! the ranking of a key. It checks these promises:
+//! There are up to seven nodes with disks, and one backup. The search follows one actor for each
+//! place that the failing nodes can have in the ranking of a key. It checks these promises:
 //!
-//! - No client reads a state that is older than an acknowledged one, `init` does not run for an actor that has a state, and no deleted
-//!   actor comes back. The only exception is an actor that waited when an operator accepted the loss.
+//! - No client reads a state that is older than an acknowledged one, `init` does not run for an
+//!   actor that has a state, and no deleted actor comes back. The only exception is an actor that
+//!   waited when an operator accepted the loss.
 //! - An actor whose owner or whose witnesses are left does not wait.
 //! - When all stores come back, every key is served again and the alarm ends, without an operator.
 //!
@@ -15,14 +17,16 @@
 //! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
 //! | `Durability` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
-//! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs` run the shipped membership and engine.
+//! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs`
+//! run the shipped membership and engine.
 //!
 //! Each change is durable when it is acknowledged, so the last second loses nothing. The copies
 //! that a barrier or a passivation makes reach the stores after an arbitrary delay. All members
 //! write their stores in the same step.
 //!
-//! The model has no second backup, no sites, no leaves, and no full, damaged or lost stores. No barrier is complete on some members
-//! only. An operator's `forget` and the option that gives stores up do to the keys what `Accept` does, so they have no steps.
+//! The model has no second backup, no sites, no leaves, and no full, damaged or lost stores. No
+//! barrier is complete on some members only. An operator's `forget` and the option that gives
+//! stores up do to the keys what `Accept` does, so they have no steps.
 
 mod actor;
 mod cluster;
@@ -89,7 +93,8 @@ const NEWCOMER: Config = Config {
     ..TWO_OF_FIVE
 };
 
-/// The seventh node has joined, and the barrier is not complete. The view before has more missing members than backups, too.
+/// The seventh node has joined, and the barrier is not complete. The view before has more missing
+/// members than backups, too.
 const THREE_OF_SEVEN: Config = Config {
     initial_members: "abcdef",
     newcomers: "g",
@@ -100,7 +105,8 @@ const THREE_OF_SEVEN: Config = Config {
     ..TWO_OF_FIVE
 };
 
-/// The newcomer and d crash before the stores have the copies of their view. Then the newcomer comes back.
+/// The newcomer and d crash before the stores have the copies of their view. Then the newcomer
+/// comes back.
 const NEWCOMER_IS_BACK: &[Step] = &[
     Step::Join(4),
     Step::Write,

@@ -245,7 +245,8 @@ impl Moment {
     }
 }
 
-/// The actor has never existed, or is passivated. Or else any node has activated it after that, and has changed or deleted it.
+/// The actor has never existed, or is passivated. Or else any node has activated it after that, and
+/// has changed or deleted it.
 fn first_actors(config: &Config, at: &Setting<'_>) -> Vec<Actor> {
     let mut new = Actor::new(at);
     new.calls = 2;

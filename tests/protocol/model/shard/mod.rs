@@ -7,10 +7,11 @@
 //! ```
 //!
 //! The shards run as in production: the model splits no frame, and clears none of their state. So
-//! it can afford only one key and one new view. `model/data/mod.rs` has more views, and messages that
-//! are lost, duplicated or reordered.
+//! it can afford only one key and one new view. `model/data/mod.rs` has more views, and messages
+//! that are lost, duplicated or reordered.
 //!
-//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first ones.
+//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first
+//! ones.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 

@@ -74,7 +74,8 @@ impl OnDisk {
         self.deletions.entry(key).or_default().insert(op, until);
     }
 
-    /// A node dies, or its disk is too slow for its last checkpoint: a disk may lack the changes until then.
+    /// A node dies, or its disk is too slow for its last checkpoint: a disk may lack the changes
+    /// until then.
     pub fn may_miss_changes(&mut self, until: u64) {
         self.missed_until = self.missed_until.max(until);
     }

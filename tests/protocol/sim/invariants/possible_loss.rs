@@ -42,7 +42,8 @@ pub struct PossibleLoss {
     /// By node: the members that it knows to have held all copies. These are the members at its
     /// last barrier, or those that admitted it.
     whole: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// The nodes that have joined before a barrier, and seen none since. They do not know whether the copies are on different machines.
+    /// The nodes that have joined before a barrier, and seen none since. They do not know whether
+    /// the copies are on different machines.
     newcomers: BTreeSet<NodeId>,
     /// The machine of each member that ever ran.
     machines: BTreeMap<NodeId, u64>,

@@ -150,7 +150,8 @@ impl Outages {
         Ok(())
     }
 
-    /// A report outlasts a join and a cold start, and ends on all members when an operator accepts the loss at one.
+    /// A report outlasts a join and a cold start, and ends on all members when an operator accepts
+    /// the loss at one.
     fn accept_late(&mut self) -> Result<(), String> {
         let reported = |cluster: &Cluster| {
             let reports = cluster

@@ -12,7 +12,8 @@ use crate::sim::cluster::Cluster;
 use crate::sim::disk_clients::Run;
 use crate::sim::network::{Conditions, Place};
 
-/// Both nodes are paused in the middle of a checkpoint, for longer than a disk may take. They must still write their last changes.
+/// Both nodes are paused in the middle of a checkpoint, for longer than a disk may take. They must
+/// still write their last changes.
 #[test]
 fn two_paused_nodes_lose_nothing() -> Result<(), String> {
     let mut run = five_nodes()?;

@@ -11,7 +11,8 @@ use crate::support::{wait_for, wait_until};
 
 const PORT: u16 = 21_500;
 
-/// Nodes of these short names, each on a new host: the address of a sandbox that lives as long as the test.
+/// Nodes of these short names, each on a new host: the address of a sandbox that lives as long as
+/// the test.
 fn on_new_hosts(hosts: &mut Vec<Sandbox>, nodes: &[(&str, &Path)]) -> Vec<Spec> {
     let mut specs = Vec::new();
     for (name, data) in nodes {

@@ -74,7 +74,8 @@ fn all_report(stage: &Stage) -> bool {
 fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
     let stage = five(|spec| spec);
     stage.without_client(|| {
-        // These players are active all over the cluster, and the disks of d and e lack their last rewards.
+        // These players are active all over the cluster, and the disks of d and e lack their last
+        // rewards.
         let active = players("active", 100);
         for (player, node) in active.iter().zip(FIVE.iter().cycle()) {
             assert_eq!(reward(&stage, node, player, 7), Some(7));

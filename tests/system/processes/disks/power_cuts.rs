@@ -83,14 +83,16 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     stage.break_disk("d", "slow");
     stage.start(&["d"]);
     stage.cluster.wait_serving();
-    // The old disks get the time to remove what has moved. The ledger asks only for what they had before.
+    // The old disks get the time to remove what has moved. The ledger asks only for what they had
+    // before.
     stage.work();
     stage.work();
     assert!(counter(&stage.cluster.node("d"), "players") > Some(0));
     stage.lose_power_now();
     stage.fix_disk("d");
 
-    // On a slow machine the disk of d may have been given up. Then d is the one node that may be missing.
+    // On a slow machine the disk of d may have been given up. Then d is the one node that may be
+    // missing.
     if ABC
         .iter()
         .any(|name| stage.log(name).contains("has accepted no writes for"))

@@ -170,7 +170,8 @@ impl Stage {
         self.allow_loss();
     }
 
-    /// Kills nodes at the same moment, so that none sees the end of another. The ledger allows no loss for that.
+    /// Kills nodes at the same moment, so that none sees the end of another. The ledger allows no
+    /// loss for that.
     pub(super) fn kill(&self, names: &[&str]) {
         names.iter().for_each(|name| self.cluster.stop(name));
         for name in names {
@@ -183,7 +184,8 @@ impl Stage {
         lock(&self.ledger).record_power_loss(self.on_disk.get());
     }
 
-    /// Sends SIGTERM to these nodes at the same moment, and returns whether all have ended with success.
+    /// Sends SIGTERM to these nodes at the same moment, and returns whether all have ended with
+    /// success.
     pub(super) fn terminate(&self, names: &[&str]) -> bool {
         let nodes: Vec<Arc<Node>> = names.iter().map(|name| self.cluster.take(name)).collect();
         nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
@@ -326,7 +328,8 @@ impl Stage {
         }
     }
 
-    /// Checks an export of that node against the ledger, and once more when the client has changed some players.
+    /// Checks an export of that node against the ledger, and once more when the client has changed
+    /// some players.
     #[track_caller]
     pub(super) fn check(&self, name: &str) {
         for more in [0, 10] {

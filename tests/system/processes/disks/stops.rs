@@ -61,7 +61,8 @@ fn stop_together(stop: impl Fn(&Stage)) {
         assert!(log.contains("has stopped together with the others"));
         let (_, read) = line.split_once("has read ").expect("a number of actors");
         let read: Option<usize> = read.split(' ').next().and_then(|it| it.parse().ok());
-        // A node has two thirds, and would have all after a handover. The import has gone through a, which may have more.
+        // A node has two thirds, and would have all after a handover. The import has gone through
+        // a, which may have more.
         assert!(
             name == "a" || read.is_some_and(|read| read < all * 9 / 10),
             "{all} players: {line}"

@@ -1,4 +1,5 @@
-//! An export that is truncated, or that was made while nodes were missing, never passes for a complete one.
+//! An export that is truncated, or that was made while nodes were missing, never passes for a
+//! complete one.
 
 use std::fs;
 

@@ -2,7 +2,8 @@
 //! Existing actors are left alone, so the import is idempotent, and an interrupted one can simply
 //! be repeated.
 //!
-//! A regular file is checked for completeness before anything is imported. A pipe can only be checked at its end.
+//! A regular file is checked for completeness before anything is imported. A pipe can only be
+//! checked at its end.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek};
@@ -199,7 +200,8 @@ impl LineReader {
         })
     }
 
-    /// Reads a regular file to its end, rewinds it, and returns why it is incomplete. None for a pipe.
+    /// Reads a regular file to its end, rewinds it, and returns why it is incomplete. None for a
+    /// pipe.
     fn gap_ahead(&mut self) -> io::Result<Option<String>> {
         if !self.file.get_ref().metadata()?.is_file() {
             return Ok(None);

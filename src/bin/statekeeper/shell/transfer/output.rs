@@ -1,4 +1,5 @@
-//! Writes the lines of an export with their marks. It holds one actor back, since only the last line gets the end mark.
+//! Writes the lines of an export with their marks. It holds one actor back, since only the last
+//! line gets the end mark.
 
 use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};

@@ -39,8 +39,8 @@ use crate::util::sync::{Mutex, lock};
 /// Each test runs twice: with one ractor actor per actor (false), and with a shared one (true).
 const SHARING_MODES: [bool; 2] = [false, true];
 
-/// Replies with the sum of all numbers so far. The number 0 makes the handler panic, unless `is_fixed` is set. A negative
-/// number makes it wait for a permit first.
+/// Replies with the sum of all numbers so far. The number 0 makes the handler panic, unless
+/// `is_fixed` is set. A negative number makes it wait for a permit first.
 struct Sums {
     permits: Arc<Semaphore>,
     is_fixed: Arc<AtomicBool>,

@@ -439,8 +439,8 @@ impl Cfg {
         if !is_read && self.lacks_memory() && !is_kept(w, n, op) {
             w.flags |= flags::UNKEPT;
         }
-        // Linearizability of increments that return the state: an answer has its own operation and all that
-        // were acknowledged before it was sent, and any two answers are ordered.
+        // Linearizability of increments that return the state: an answer has its own operation and
+        // all that were acknowledged before it was sent, and any two answers are ordered.
         let itself = if is_read { 0 } else { bit(op) };
         let chain = iter(w.acked).all(|p| {
             let seen = w.seen[usize::from(p)];

@@ -1,7 +1,8 @@
 //! The state space: the configurations, states and actions of a cluster of real shards.
 //!
 //! Each of these reductions omits only behaviour that another path of the model also has:
-//! - the last missing `Done` is the one that matters, so one action delivers all of them ([`Action::Complete`]);
+//! - the last missing `Done` is the one that matters, so one action delivers all of them
+//!   ([`Action::Complete`]);
 //! - without passivation, a `HoldAck` arrives at once: its delay could only delay the receiver's
 //!   own `Done`, which may be late anyway;
 //! - in large configurations, a report arrives at once: it stays true until the next view, or until
@@ -55,7 +56,8 @@ pub struct Cfg {
     pub passivations: u8,
     /// How often an owner begins a move. Completing a move uses up one of the `passivations`.
     pub moves: u8,
-    /// The members that refuse copies, that are short of memory, and that are full. At first all nodes know that.
+    /// The members that refuse copies, that are short of memory, and that are full. At first all
+    /// nodes know that.
     pub refusing: Set,
     pub short: Set,
     pub full: Set,

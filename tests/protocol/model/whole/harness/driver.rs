@@ -326,8 +326,8 @@ impl World {
             shard,
             Leased::of(members.view(), members.leased_until() > self.now),
         );
-        // The age of a hint would distinguish otherwise equal states. `model/shard/mod.rs` checks the
-        // hints that a shard learns.
+        // The age of a hint would distinguish otherwise equal states. `model/shard/mod.rs` checks
+        // the hints that a shard learns.
         shard.set_hint(&key(), None);
         let (me, view) = (members.me().id.clone(), shard.engine().view());
         let (line, epoch) = (view.cluster, view.epoch);

@@ -15,7 +15,8 @@
 //! every position and order of a bounded number of deviations from it (Emmi, Qadeer and Rakamaric,
 //! "Delay-bounded scheduling", 2011): a connection that stalls for a tick, a crash between any two
 //! deliveries, a partition, a command, a request. `model/data/mod.rs`, `views.rs` and
-//! `model/lease/mod.rs` explore the interleavings of each state machine alone, without such a bound.
+//! `model/lease/mod.rs` explore the interleavings of each state machine alone, without such a
+//! bound.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
