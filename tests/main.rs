@@ -2,21 +2,16 @@
 //! they run in parallel.
 //!
 //! ```text
-//!   cargo test --test all                     all of them
-//!   cargo test --test all processes::         those of one module
+//!   cargo test --test all                      all of them
+//!   cargo test --test all system::processes::  those of one module
 //! ```
 //! The unit tests of single rules are beside those rules, in `src`. There are three other test
 //! executables: `rules` has the tests that must be deterministic, `budget` has a counting
 //! allocator, and `interleavings` has loom's locks.
 
 mod api;
+mod architecture;
 mod endpoints;
 mod examples;
 mod support;
 mod system;
-
-// The library, as applications use it.
-
-// The binary.
-
-mod architecture;

@@ -37,7 +37,7 @@
 macro_rules! pages {
     ($($page:ident,)*) => {
         pages! {
-            @ ["[security]: crate::security\n", $("[", stringify!($page), "]: crate::guide::", stringify!($page), "\n",)*]
+            @ ["[security]: crate::security\n[source]: crate::guide::source\n", $("[", stringify!($page), "]: crate::guide::", stringify!($page), "\n",)*]
             $($page)*
         }
     };
@@ -83,8 +83,11 @@ pages! {
     how_it_works,
     speed,
     checks,
-    source,
 }
+
+#[doc = include_str!("../../docs/ARCHITECTURE.md")]
+#[doc = include_str!("../../docs/CONTRIBUTING.md")]
+pub mod source {}
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,7 @@
 //! isolates it from other tests and from the user's nodes.
 //!
 //! ```text
-//!   Cluster ──► Node ──► a process: lines in, lines out, the log to a file
+//!   Cluster ──► Node ──► a process, and a client of its shell; the log goes to a file
 //!      ▲          └────► Sandbox: HOME, runtime directory, a loopback address of its own
 //!   Load: one client per node, and a ledger of what each was answered
 //! ```

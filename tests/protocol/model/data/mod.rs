@@ -1,5 +1,5 @@
 //! The data protocol under every order of messages, crashes, evictions, joins and leaves: see
-//! [`model`].
+//! [`harness`].
 //!
 //! Each configuration asserts its number of states, so that neither the model nor a check can
 //! shrink unnoticed. A change of the protocol updates the number in the same commit.

@@ -7,8 +7,8 @@
 //! | shipped | abstract |
 //! | --- | --- |
 //! | `Durability` on each node, with its checkpoints, sync rounds, GC and durable replies | the memory, the store and the writer: `node.rs` |
-//! | `Note`, `Cut::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
-//! | `RecoveryPlan`, with the view that it restores | `Losses::judge`, `Members::admit` and `Restore::next_view`, reimplemented in `views.rs` |
+//! | `Manifest`, `Checkpoint::written` | the agreement, the barrier, admission and tombstones: one step each in `views.rs` |
+//! | `RecoveryPlan`, with the view that it restores | `Losses::judge`, `Members::admit` and `ColdStart::next_view`, reimplemented in `views.rs` |
 //! | `View`, and the jumps of `Epoch` | pings, which arrive at once |
 //!
 //! A checkpoint is atomic. An operator forgets only nodes whose machines or stores are gone, and

@@ -118,7 +118,7 @@ impl World {
         Some(())
     }
 
-    /// Decides as `Restore::next_view` does. Also returns whether the nodes continue without a
+    /// Decides as `ColdStart::next_view` does. Also returns whether the nodes continue without a
     /// store after their one-minute timeout, or an operator allows an outdated store. Then the
     /// promise for all stores does not hold.
     fn plan_recovery(

@@ -312,7 +312,7 @@ impl Cluster {
         (next.recovery != view.recovery).then_some(next)
     }
 
-    /// Decides as `Restore::next_view` does. The members continue without one store if the
+    /// Decides as `ColdStart::next_view` does. The members continue without one store if the
     /// [`RecoveryPlan`] has enough. None if they wait.
     fn merge(
         &mut self,

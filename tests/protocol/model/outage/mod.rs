@@ -13,11 +13,11 @@
 //! | shipped | abstract |
 //! | --- | --- |
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
-//! | `Outage`, `View` | `Copies`, `Losses::judge`, `outages/mod.rs` and `Restore::next_view`, reimplemented in `cluster.rs` |
+//! | `Outage`, `View` | `CopyTracker`, `Losses::judge`, `membership/outages.rs` and `ColdStart::next_view`, reimplemented in `cluster.rs` |
 //! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
 //! | `Durability` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
-//! The tests in `src/protocol/members/outages/tests.rs` and `src/protocol/engine/proof/tests.rs`
+//! The tests in `src/protocol/membership/outages.rs` and `src/protocol/engine/proof.rs`
 //! run the shipped membership and engine.
 //!
 //! Each change is durable when it is acknowledged, so the last second loses nothing. The copies

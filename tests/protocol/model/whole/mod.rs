@@ -1,4 +1,4 @@
-//! Model-checks whole nodes under bounded deviations from a default schedule: see [`whole`].
+//! Model-checks whole nodes under bounded deviations from a default schedule: see [`harness`].
 
 mod harness;
 

@@ -1,7 +1,7 @@
-//! Durability: what has reached the disks of its owner and its keepers is never rolled back. So a
-//! state does not get older, a deleted actor does not return, and no version is used twice. An
-//! acknowledged change is rolled back only when the nodes recover from disks that missed it. A call
-//! whose key was unavailable is not executed.
+//! D1 of `docs/ARCHITECTURE.md`: what has reached the disks of its owner and its keepers is never
+//! rolled back. So a state does not get older, a deleted actor does not return, and no version is
+//! used twice. An acknowledged change is rolled back only when the nodes recover from disks that
+//! missed it. A call whose key was unavailable is not executed.
 //!
 //! If a store was harmed, or an operator has acted, the disks may lose data. Then every member
 //! reports the loss until an operator accepts it. A node may report it a moment after another one

@@ -16,7 +16,7 @@ mod faults;
 mod hosts;
 mod options;
 mod outages;
-mod power_cuts;
+mod power_losses;
 mod random;
 mod restores;
 mod stops;

@@ -3,13 +3,13 @@
 //!
 //! ```text
 //!   view service ──Install──▶ ┌───────────┐ ──next_frame──▶ net: a set of messages, each
-//!   clients ─────────Call───▶ │ Shard × 5 │ ◀──take_in───── delivered never, late, often,
+//!   clients ─────────Call───▶ │ Shard × 5 │ ◀─receive_frame delivered never, late, often,
 //!   actor ◀───────Run, Ran──▶ └───────────┘                 in any order
 //! ```
 //!
 //! [`net`] holds the basic types, [`world`] the state, [`choices`] the transitions, [`machine`] the
-//! driver, [`loose`] and [`frames`] the transport of messages and copies, and [`checks`] the
-//! invariants. [`tidy`] drops state that no longer has any effect.
+//! driver, [`loose`](crate::model::loose) and [`frames`] the transport of messages and copies, and
+//! [`checks`] the invariants. [`tidy`] drops state that no longer has any effect.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
