@@ -1,6 +1,7 @@
 #!/bin/sh
-# Builds the node program, unless it is built already, and becomes it. A service that finds a program, even a stale one, does not
-# wait for a build: if all services compiled at once, nobody could reach their players.
+# Builds the binary, unless it is built already, and execs it. A service that finds a binary, even a
+# stale one, does not wait for a build: if all services compiled at once, nobody could reach their
+# players.
 set -eu
 
 usage() {
@@ -20,10 +21,10 @@ fail() {
     exit 1
 }
 
-# Whether nobody waits at a keyboard or a pipe for what this starts. The program has the same rules: `is_unattended` in
-# src/bin/statekeeper/shell/mod.rs.
+# Whether the node will run unattended, with no user at a terminal or a pipe. The binary has the
+# same rules: `is_unattended` in src/bin/statekeeper/shell/mod.rs.
 is_service() {
-    # These start no node, and a script may call them for the build alone.
+    # These commands start no node, and a script may run them only to trigger the build.
     case $1 in help | replay) return 1 ;; esac
     for word; do
         case $word in --help | -h | --version | -V) return 1 ;; esac
@@ -38,14 +39,15 @@ is_service() {
     if [ -t 0 ]; then
         is_in_background
     else
-        [ -c /dev/stdin ] # a character device that is no terminal: /dev/null
+        [ -c /dev/stdin ] # a character device that is not a terminal: /dev/null
     fi
 }
 
 # Whether the terminal belongs to another job, as after `./start.sh a &`.
 is_in_background() {
     if { read -r stat <"/proc/$$/stat"; } 2>/dev/null; then
-        # After the name, which may hold anything: state, parent, group, session, terminal, and the terminal's group.
+        # The fields after the process name, which may contain anything: state, parent, process
+        # group, session, terminal, and the terminal's foreground process group.
         set -- ${stat##*) }
         set -- "$3" "$6"
     else
@@ -54,14 +56,15 @@ is_in_background() {
     [ $# -eq 2 ] && [ "$2" -gt 0 ] && [ "$1" != "$2" ]
 }
 
-# Whether a source is newer than the last build. Cargo would find out as well, but slower.
+# Whether a source file is newer than the last build. Cargo would detect that too, but more slowly.
 is_stale() {
     [ ! -e "$stamp" ] ||
         [ -n "$(find "$home/src" "$home/Cargo.toml" "$home/Cargo.lock" -newer "$stamp")" ]
 }
 
-# Replaces the program, and nothing else. Cargo puts the new one in place when all of it is built, under the old one's name but as a
-# file of its own. So a build that fails leaves the old program, and nodes that run go on with it.
+# Replaces the binary, and nothing else. Cargo installs the new binary only when it is complete,
+# under the old name but as a new file. So a failed build leaves the old binary in place, and
+# running nodes keep using it.
 build() {
     PATH=$PATH:${CARGO_HOME:-${HOME:-}/.cargo}/bin # where rustup puts it, before a new login
     command -v cargo >/dev/null || fail "cargo is missing: install Rust (rustup does it), then try again"
@@ -69,7 +72,7 @@ build() {
     mask=$(umask)
     umask 022 # the services may run as another user
     mkdir -p "$release"
-    # Dated before the build: what is edited meanwhile is built next time.
+    # Take the timestamp before the build, so that a file edited meanwhile is built next time.
     : >"$stamp.$$"
     trap 'rm -f "$stamp.$$"' EXIT
     trap 'exit 1' HUP INT TERM
@@ -79,7 +82,7 @@ build() {
     umask "$mask"
 }
 
-# The command that builds what this call would start, for any shell and directory.
+# Prints the command that builds this invocation's binary. It works in any shell and directory.
 build_command() {
     if [ -n "${CARGO_TARGET_DIR:-}" ]; then
         printf 'CARGO_TARGET_DIR=%s ' "$(quoted "$(folder "$target")")"
@@ -87,7 +90,7 @@ build_command() {
     printf '%s --build' "$(quoted "$home/start.sh")"
 }
 
-# The full path of a folder, without links.
+# Prints the absolute path of a directory, with symbolic links resolved.
 folder() {
     CDPATH='' cd -- "$1" && pwd -P
 }
@@ -108,7 +111,7 @@ fi
 { true 3<&0; } 2>/dev/null || exec </dev/null
 
 if [ -t 0 ] && is_in_background; then
-    trap '' TTOU # `stty tostop` must not stop who writes to the terminal: this script, and the node
+    trap '' TTOU # with `stty tostop`, terminal output must not stop this script or the node
 fi
 
 own=$0
@@ -132,7 +135,7 @@ if [ ! -x "$program" ]; then
     [ "$1" != status ] || fail "no node runs here: the program is not built yet"
     build
 elif [ "$1" = status ] || [ "$1" = completions ]; then
-    : # Whoever asks for these cannot wait for a build.
+    : # The callers of these commands cannot wait for a build.
 elif is_stale; then
     if is_service "$@"; then
         echo "start.sh: the program is stale, its sources are newer; this service starts it all the same. To build the new one: $(build_command)" >&2
@@ -141,7 +144,7 @@ elif is_stale; then
     fi
 fi
 
-# The texts of the program show what can be typed.
+# The binary uses this name in help and advice, so that the commands it shows can be typed.
 export STATEKEEPER_PROGRAM="$0"
 
 exec "$program" "$@"

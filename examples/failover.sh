@@ -1,13 +1,14 @@
 #!/bin/sh
-# Kills the node of a player, asks another node for the player, and prints what happens. The README shows such a run.
-# Usage: failover.sh [PROGRAM]; an installed program is 'statekeeper'
+# Demonstrates a failover: kills the owner of a player, calls the player through another node, and
+# prints what happens. The README shows such a run.
+# Usage: failover.sh [PROGRAM]; an installed binary is 'statekeeper'
 set -eu
 program=${1:-$(dirname "$0")/../start.sh}
 dir=$(mktemp -d)
 pids=
 trap 'kill $pids 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 nodes="app_node1,app_node2,app_node3"
-"$program" --version >/dev/null # builds what is new: services do not
+"$program" --version >/dev/null # rebuilds a stale binary, which a service does not
 
 for node in app_node1 app_node2 app_node3; do
     "$program" "$node" --data "$dir" --connect "$nodes" --no-shell 2>"$dir/$node.log" &

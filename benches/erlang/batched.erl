@@ -1,6 +1,7 @@
-%% A gen_server per player; what changes goes through one process per peer, which has one batch in flight: updates
-%% collect while it flies. The keepers of all players are one map on the other node. The answer comes straight from the
-%% process that has the acknowledgement.
+%% One gen_server per player, with batched replication. Changes go through one replicator process
+%% per peer, which has one batch in flight and collects further updates meanwhile. The keepers of
+%% all players are one map on the other node. The replicator replies to the callers itself when it
+%% has the acknowledgement.
 -module(batched).
 -behaviour(gen_server).
 -export([start/2, points/1, keep/0]).
@@ -30,7 +31,7 @@ handle_call(points, _From, {Name, _, Keeper, Points} = State) ->
 
 handle_cast(_, State) -> {noreply, State}.
 
-%% Nothing is in flight: the first update flies alone, with whatever else is there.
+%% No batch is in flight: sends the first update at once, with any others that are already queued.
 collect(Keeper) ->
     receive {put, _, _, _} = Put -> fly(Keeper, more([Put])) end.
 

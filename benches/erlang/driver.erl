@@ -1,8 +1,9 @@
-%% Drives rewards in closed loop, on the lines of its standard input:
+%% A closed-loop load generator for rewards, controlled by lines on its standard input:
 %%   measure PATH IN_FLIGHT MILLISECONDS  ->  sample COUNT UNCOUNTED ELAPSED_US P50 P99 P999
 %%   check                                ->  right, or wrong REASON
-%% Latencies are in microseconds. UNCOUNTED are the rewards that were answered before or after the measured time.
-%% The players are those of the module that it is started with (plain or batched), their keepers on another node.
+%% Latencies are in microseconds. UNCOUNTED is the number of rewards that were answered before or
+%% after the measured interval. An argument names the module that implements the players (plain or
+%% batched). Their keepers are on another node.
 -module(driver).
 -export([owner/1, keeper/1]).
 
@@ -16,7 +17,7 @@
 -define(COUNTING, 1).
 -define(OVER, 2).
 
-%% The node of the keepers: it does what it is asked, until its input ends.
+%% The node of the keepers: serves remote requests until its standard input ends.
 keeper(_) ->
     io:format("up~n"),
     drain(),
@@ -56,7 +57,7 @@ loop(Module, Players, Given) ->
             loop(Module, Players, Given)
     end.
 
-%% The measured time starts when all clients are there, and have asked for a while.
+%% The measured interval starts after all clients have been spawned, and have warmed up.
 measure(Players, Given, InFlight, Ms) ->
     Latencies = counters:new(?UNCOUNTED, [write_concurrency]),
     Phase = atomics:new(1, []),
@@ -108,7 +109,7 @@ quantile([N | Rest], Wanted, Seen, At) ->
         false -> quantile(Rest, Wanted, Seen + N, At + 1)
     end.
 
-%% Every player, and its keeper, has what it was given.
+%% Checks that every player and its keeper have exactly the points that the player was given.
 check(Module, Players, Given) ->
     Wrong = [I || I <- lists:seq(1, ?PLAYERS),
                   Points <- [counters:get(Given, I)],

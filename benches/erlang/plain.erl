@@ -1,5 +1,5 @@
-%% A gen_server per player, and one per keeper on another node: each reward is one gen_server:call to the keeper's
-%% pid before it is answered.
+%% One gen_server per player, and one per keeper on another node. Each reward makes one
+%% gen_server:call to the keeper's pid before it is answered.
 -module(plain).
 -behaviour(gen_server).
 -export([start/2, points/1, new_keepers/1]).

@@ -1,4 +1,4 @@
-# Several nodes behind one name. In this folder:
+# Several nodes behind one service name. In this directory:
 #
 #   (umask 077; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
 #   docker compose up --wait
@@ -6,51 +6,62 @@
 #
 # Other services of this file reach the nodes at http://game:21580, with the token.
 #
-# 'docker compose down' and 'up' lose nothing: the players are in the volume, which only 'down --volumes' deletes. So for a new release,
-# 'up --detach --build' is enough, if the cluster may be away for a moment. If it must answer all the time, add two new containers first:
+# 'docker compose down' and 'up' lose nothing: the players are in the volume, which only
+# 'down --volumes' deletes. So for a new release, 'up --detach --build' is enough, if a short
+# downtime is acceptable. For a rolling upgrade without downtime, add two new containers first:
 #
 #   docker compose build
 #   docker compose up --detach --no-recreate --scale game=5
 #
-# Then 'docker stop' and 'docker rm' the three old ones, one after the other, and type the last line again with game=3. Before each stop:
+# Then 'docker stop' and 'docker rm' the three old ones, one at a time, and run the last line again
+# with game=3. Before each stop:
 #
 #   docker exec NEW_CONTAINER statekeeper --remsh app --eval wait_safe
 #
-# Swarm replaces one after the other by itself. It needs three changes:
+# Swarm does rolling updates by itself. It needs three changes:
 #
-# - 'game' is one address for all nodes there, so connect to app@tasks.game.
-# - Secrets cannot come from the environment: make them with 'docker secret create', and write {external: true} in the last two lines.
-# - Delete 'healthcheck', so that the image asks /healthz. Swarm lists only healthy containers under tasks.game, and ends the others.
+# - There, 'game' is one virtual address for all nodes, so connect to app@tasks.game.
+# - Secrets cannot come from the environment: create them with 'docker secret create', and write
+#   {external: true} in the last two lines.
+# - Delete 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
+#   under tasks.game, and kills the others.
 #
-# Each machine of a swarm has a volume of its own. So after a stop of all, each machine needs as many replicas as it had before.
+# Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
+# many replicas as it had before.
 
 services:
   game:
     image: statekeeper
     build: {context: ../.., dockerfile: examples/deploy/Containerfile}
-    # Each container is a new node with a new name. So no list can name them, and the cluster begins when all 3 are there. With a smaller
-    # number, two clusters could begin. When you stay with more or fewer containers, change it.
+    # Each container is a new node with a new name. So no list can name them, and the cluster
+    # bootstraps when all 3 are there. With a smaller number, two clusters could form (split brain).
+    # Change the number when you scale up or down for good.
     command: ["app", "--connect", "app@game", "--begin-with", "3", "--cookie-file", "/run/secrets/cookie"]
     environment:
-      # Plain HTTP: whoever can listen on the network of these containers sees the token. So publish no port of theirs, but that of a proxy
-      # that speaks TLS. Between the machines of a swarm, use an encrypted network.
+      # Plain HTTP: anyone who can eavesdrop on the network of these containers sees the token. So
+      # publish none of their ports, only that of a proxy that terminates TLS. Between the machines
+      # of a swarm, use an encrypted network.
       STATEKEEPER_HTTP: "0.0.0.0:21580"
       STATEKEEPER_HTTP_PROXY: "true"
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
     secrets:
       - {source: cookie, uid: "65532", mode: 0o400}
       - {source: token, uid: "65532", mode: 0o400}
-    # The replicas share the volume. Each takes a folder in it that no running one has, so a new container goes on where an old one ended.
+    # The replicas share the volume. Each takes a store in it that no running replica uses, so a new
+    # container continues with the data of an old one.
     volumes: ["data:/var/lib/statekeeper"]
-    # A node drains for 3 s. Then it hands everything over, or writes it to its folder if all stop together. That takes 9 s at most.
+    # A node drains for 3 s. Then it hands everything over, or writes it to its store in a full
+    # shutdown. That takes 9 s at most.
     stop_grace_period: 15s
-    # Compose ends no container for its health. It only lets 'up --wait' and 'depends_on' wait for it, so healthy is a node that serves.
+    # Compose does not kill unhealthy containers. Only 'up --wait' and 'depends_on' use the health
+    # check, so it tests whether the node serves.
     healthcheck:
       test: ["CMD", "wget", "-q", "-Y", "off", "-O", "-", "http://127.0.0.1:21580/readyz"]
     restart: unless-stopped
     deploy:
       replicas: 3
-      # Swarm does not ask whether all copies are in place. The delay gives them time: raise it if 'wait_safe' takes longer.
+      # Swarm does not wait until all copies are in place. The delay leaves time for that repair:
+      # raise it if 'wait_safe' takes longer.
       update_config: {parallelism: 1, order: start-first, delay: 30s}
 
 volumes:

@@ -3,12 +3,13 @@
 #   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
 #   kubectl create secret generic app-token --from-literal=token=$(openssl rand -hex 16)
 #
-# Clients get app-token, never the cookie, and ask http://game-http:21580.
+# Clients get app-token, never the cookie, and connect to http://game-http:21580.
 #
-# To stop the whole cluster, scale it to 0, and later back to the same number: the players are in the volumes. For the same reason the
-# pods have no preStop hook with 'leave', which empties a volume.
+# For a full shutdown, scale to 0, and later back to the same number: the players are in the
+# volumes. For the same reason the pods have no preStop hook with 'leave', which empties a volume.
 #
-# To stay with fewer pods, remove one at a time. The others expect it back until they forget it. From five to four:
+# To scale down for good, remove one pod at a time. The others expect it back until you run
+# 'forget'. From five to four:
 #
 #   kubectl scale statefulset app --replicas 4
 #   kubectl wait --for=delete pod/app-4
@@ -25,7 +26,7 @@ spec:
   selector: {app: game}
   ports: [{name: nodes, port: 21500}]
 ---
-# For clients and for an Ingress. Unlike 'game', it leads only to pods that are ready.
+# For clients and for an Ingress. Unlike 'game', it routes only to pods that are ready.
 apiVersion: v1
 kind: Service
 metadata: {name: game-http}
@@ -57,35 +58,39 @@ spec:
           labelSelector: {matchLabels: {app: game}}
       containers:
         - name: node
-          image: statekeeper # as your registry calls it
-          # The first three pods are enough for the list, also with more replicas.
+          image: statekeeper # the name in your registry
+          # The first three pods are enough as seed nodes, even with more replicas.
           args: ["app@$(POD).game", "--connect", "app@app-0.game,app@app-1.game,app@app-2.game", "--cookie-file", "/etc/statekeeper/cookie"]
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            # Kubernetes 1.35 and later tell the zone. Before that it is empty, which counts as unset.
+            # Kubernetes 1.35 and later provide the zone. Before that it is empty, which counts as
+            # unset.
             - {name: STATEKEEPER_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
-            # A folder in the volume, since the volume itself belongs to root.
+            # A directory in the volume, since the volume itself belongs to root.
             - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
-            # Plain HTTP: whoever can listen on the network of the pods sees the token. Let TLS end at an Ingress, and encrypt that network
-            # if you do not trust it. Or set STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give both probes 'scheme: HTTPS'.
+            # Plain HTTP: anyone who can eavesdrop on the pod network sees the token. Terminate TLS
+            # at an Ingress, and encrypt that network if you do not trust it. Or set
+            # STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give both probes 'scheme: HTTPS'.
             - {name: STATEKEEPER_HTTP, value: "0.0.0.0:21580"}
             - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
             - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/token}
           ports: [{name: http, containerPort: 21580}]
-          # A pod has started when all copies are in place, and on disk. So a rolling update waits for that before it stops the next pod,
-          # and stands still while a disk takes nothing. The command gives up after a minute; a node that waits must not be ended for that.
-          # The other probes begin after this one, so they cannot end a node that still reads its folder.
+          # A pod has started when all copies are in place, and on disk. So a rolling update waits
+          # for that before it stops the next pod, and stalls while a disk accepts no writes. The
+          # command times out after a minute; a waiting node must not be killed for that. The other
+          # probes begin after this one, so they cannot kill a node that still reads its store.
           startupProbe:
             exec: {command: [statekeeper, --remsh, app, --eval, wait_safe]}
             periodSeconds: 2
             timeoutSeconds: 70
             failureThreshold: 1000000
-          # Ready is a node that serves, and has not been told to stop.
+          # A node is ready if it serves, and is not shutting down.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 7
-          # Alive is a node that answers at all, also one that waits for others: to end that could lose the last copy of something.
+          # A node is alive if it responds at all, even while it waits for others: killing such a
+          # node could lose the last copy of an actor.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 7
@@ -97,7 +102,8 @@ spec:
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
-  # What each node holds. Give eight times the size of its players and backups: old versions stay until the node rewrites its files.
+  # The store of each node. Request eight times the size of its players and backups: old versions
+  # stay until the next compaction.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}

@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Sessions for a web server in Python, with its standard library alone. As a program: client.py URL... plays with one."""
+"""A session client for a web server in Python, using only the standard library.
+
+As a script, `client.py URL...` runs a short demo.
+"""
 
 import http.client
 import json
@@ -13,7 +16,7 @@ import uuid
 
 
 class Sessions:
-    """The store behind these addresses. Any of its nodes gives the same answers."""
+    """The session store at these URLs. All of its nodes give the same answers."""
 
     def __init__(self, urls, token, patience=10):
         self.urls, self.token, self.patience = list(urls), token, patience
@@ -22,12 +25,12 @@ class Sessions:
         self._ask("POST", self._path(name), {"Set": {"data": data, "ttl_ms": int(ttl_seconds * 1000)}})
 
     def get(self, name):
-        """The data, or None. The session does not live longer for that."""
+        """Returns the data, or None. Does not extend the session's time to live."""
         state = self._ask("GET", self._path(name))
         return state and state["data"]
 
     def touch(self, name):
-        """The data, or None. The time to live begins anew."""
+        """Returns the data, or None. Restarts the session's time to live."""
         return self._ask("POST", self._path(name), "Touch").get("Ok")
 
     def expire(self, name):
@@ -47,7 +50,7 @@ class Sessions:
         return "/servers/session/" + urllib.parse.quote(name, safe="")
 
     def _ask(self, method, path, call=None):
-        """Asks one node after the other. All tries have the same key, so the request counts once."""
+        """Tries the nodes in turn. Retries share an idempotency key, so the request runs once."""
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json", "Idempotency-Key": str(uuid.uuid4())}
         body = None if call is None else json.dumps(call).encode()
         deadline = time.monotonic() + self.patience

@@ -1,5 +1,5 @@
-# Makes a folder the root of a machine of its own, and becomes its first process.
-# machine.sh FOLDER NAME PROGRAM LOGS COMMAND...
+# Makes a directory the root of a simulated machine, and execs the machine's first process.
+# machine.sh DIRECTORY NAME PROGRAM LOGS COMMAND...
 set -e
 folder=$1 name=$2 program=$3 logs=$4
 shift 4
@@ -16,14 +16,14 @@ for link in bin sbin lib lib64; do ln -sfn "usr/$link" "$link"; done
 mount --rbind /dev dev
 mount --bind "$logs" var/log
 mount -t tmpfs tmp tmp
-# A volume that several machines share: the file has its folder, and its place in the machine.
+# A volume that several machines share. The file names its directory, then its mount point.
 if [ -f volume ]; then
     { read -r volume && read -r place; } <volume
     mkdir -p "./$place"
     mount --bind "$volume" "./$place"
 fi
 mount -t proc proc proc
-# Settings of the kernel belong to all machines.
+# Kernel settings are shared by all machines, so they are read-only here.
 mount --bind proc/sys proc/sys
 mount -o remount,bind,ro proc/sys
 hostname "$name"

@@ -1,4 +1,4 @@
-# Becomes systemd, as the first process of a machine. Its processes are in a group of their own, which has that name.
+# Execs systemd as the first process of a machine, in a cgroup of its own that the argument names.
 set -e
 groups=/sys/fs/cgroup
 mount -t tmpfs -o mode=755 run /run

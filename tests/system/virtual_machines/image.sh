@@ -14,8 +14,9 @@ done
 find "$modules" \( -name 'virtio*.ko*' -o -name '*failover.ko*' \) -exec cp {} "$drivers" \;
 (cd root && find . | busybox cpio -o -H newc -R 0:0) >initramfs
 
-# qemu keeps the mapping of a new qcow2 cluster in its own memory until the guest flushes the drive. A cluster is as large as a block
-# here. So a kill loses the first write to a block unless it was flushed, as a drive's volatile cache would.
+# qemu keeps the mapping of a new qcow2 cluster in its own memory until the guest flushes the drive.
+# A cluster is as large as a block here. So a kill loses the first write to a block unless it was
+# flushed, as a drive's volatile cache would.
 for name in "$@"; do
     mke2fs -q -t ext4 -b 4096 -E lazy_itable_init=0,lazy_journal_init=0 "$name.raw" 512M
     qemu-img convert -f raw -O qcow2 -o cluster_size=4096 "$name.raw" "$name.qcow2"

@@ -1,5 +1,6 @@
 #!/bin/busybox sh
-# The first process of a guest. It gets the arguments of the binary from the kernel's command line. The guest ends with its node.
+# The first process of a guest. It gets the arguments of the binary from the kernel's command line.
+# The guest ends when its node exits.
 set -eu
 export PATH=/bin HOME=/home NO_COLOR=1
 /bin/busybox --install -s /bin
