@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! proposer        Prepare{b, out}      Accept{b, view}        decided
-//!     │  ─────────────▶  │  ─────────────▶  │  ─────────────▶  (ViewIs, see members)
+//!     │  ─────────────▶  │  ─────────────▶  │  ─────────────▶  (ViewIs, by gossip)
 //! acceptors       Promise{b, accepted}   Accepted{b}
 //! ```
 //!

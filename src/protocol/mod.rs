@@ -1,277 +1,295 @@
-//! The protocol, pure and deterministic: inputs in, effects out. It has no clock, no randomness and
-//! no I/O.
+//! The protocol: pure, deterministic state machines that take inputs and return effects (sans-IO).
+//! It has no clock, no randomness and no I/O.
 //!
 //! A node drives two types. [`membership::Members`], one per node, agrees on views and holds the
-//! lease. [`shard::Shard`], [`SHARDS`] per node, has the servers and records of one part of the key
-//! space. The same two types are model-checked, simulated and run.
+//! lease. [`shard::Shard`], [`SHARDS`] per node, holds the actors and records of one shard of the
+//! key space. The same two types are model-checked, simulated and shipped.
 //!
-//! Messages may get lost, arrive twice and overtake each other; only their sender is proven. (A
-//! connection keeps messages in order, and loses them only when it ends. No rule relies on that.)
+//! Messages may be lost, duplicated and reordered; only their sender is authenticated. (A
+//! connection delivers messages in order, and loses them only when it ends. No rule relies on
+//! that.)
 //!
-//! All rules follow, by subject. Each names its file, which has the argument.
+//! This page is the index of all rules, by subject. Each rule names its file, relative to
+//! `src/protocol/`, and the top of that file argues why the rule is correct. `docs/ARCHITECTURE.md`
+//! has the invariants that the rules keep, and the glossary.
 //!
 //! # Placement
 //!
-//! - **Ranking** (`placement.rs`). Rendezvous hashing over node *names* ranks the *active* members,
-//!   those that are not leaving. The *home* of a key is the first. Its *keepers* are the first
-//!   `backups` that are not the owner. Their copies are *records*. A record without an owner lives
-//!   on the first `backups + 1`. So the home is the owner or its first keeper, and its record
-//!   doubles as the directory entry. Members that share a machine or a zone are not next to each
-//!   other in a ranking, if that can be; an owner that shares one with a keeper has one keeper
-//!   more.
-//! - **Sites** (`site.rs`). The nodes of one machine, or of one zone, may be lost together.
-//! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it has been the home in
-//!   every view since the last one whose barrier it completed, including that one.
-//! - **Rebalancing** (`balance.rs`). An actor that is nearly always called through one node belongs
-//!   there. Busy actors with mixed callers even the load.
-//! - **Move** (`engine/moves.rs`). The owner defers the requests of an actor until it can passivate
-//!   it. The home reserves the key for the target, which claims it when the requests arrive.
+//! - **Ranking** (`placement.rs`). For each key, rendezvous hashing over node *names* ranks the
+//!   *active* members, which are those that are not leaving. The first is the *home* of the key.
+//!   The *owner* runs the actor, and the first `backups` members other than the owner are its
+//!   *keepers*. Their copies are *records*. An ownerless record is stored on the first
+//!   `backups + 1` members. So the home is the owner or its first keeper, and its record doubles as
+//!   the directory entry. Where possible, members that share a machine or a zone are not adjacent
+//!   in a ranking (anti-affinity). An owner that shares one with a keeper gets one more keeper, if
+//!   that spreads the copies further.
+//! - **Sites** (`site.rs`). A machine and a zone are failure domains: their nodes may be lost
+//!   together.
+//! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it was the home in the
+//!   last view whose barrier it completed, and in every view since.
+//! - **Rebalancing** (`balance.rs`). An actor that is nearly always called through one node moves
+//!   to that node. Busy actors with mixed callers move to even the load.
+//! - **Move** (`engine/moves.rs`). To migrate an actor, its owner defers new requests until it can
+//!   passivate the actor. The home reserves the key for the target, which claims the key when the
+//!   deferred requests arrive.
 //!
 //! # Memory
 //!
 //! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each
-//!   member that will store it has reported room.
-//! - **Full members** (`engine/room.rs`). A keeper refuses the copies that do not fit, and the
-//!   barrier waits. Meanwhile a read needs only so many copies that their loss would be reported,
-//!   and a newcomer is admitted.
+//!   member that will store the state has reported room for it.
+//! - **Full members** (`engine/room.rs`). A keeper refuses the copies that do not fit, so the
+//!   barrier stays incomplete and the cluster is *degraded*. A read then needs only so many copies
+//!   that their loss would be reported, and a newcomer is still admitted.
 //!
 //! # Owner
 //!
-//! - **Replication** (`engine/owner.rs`). The owner passes a request to the server, and puts the
-//!   new state to every keeper under a version number. It replies when every keeper has that
-//!   version *and* the node has a lease. Meanwhile the server handles further requests. A client on
-//!   the owner's node may call the server directly; the outcome counts from when the part has
-//!   recorded it. The server itself answers a read if all keepers have the version that it read,
-//!   and the node has a lease in their view. A sole active member answers nobody, unless it is set
-//!   to have no backups.
-//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state: that of the latest
-//!   *generation*, the epoch of its owner's grant, and then of the highest version. It passes a
-//!   copy without an owner, a *Hold*, on to where it belongs. The sender of a Hold has that copy,
-//!   and does not get it back.
-//! - **Restart** (`engine/server.rs`). The successor of a server starts from the latest state, and
-//!   gets the requests that were not handled.
-//! - **Books** (`engine/pending.rs`). A part counts and limits the requests, replies and questions
-//!   that wait in it.
+//! - **Replication** (`engine/owner.rs`). The owner passes a request to the actor, and sends the
+//!   new state to every keeper in a *Put*, under a version number. It replies when every keeper has
+//!   that version *and* the node has a lease. Meanwhile the actor handles further requests
+//!   (pipelining). A client on the owner's node may call the actor directly; the outcome counts
+//!   only once the shard has recorded it. The actor answers a read by itself if all keepers have
+//!   the version that it read, and the node has a lease in their view. A sole active member answers
+//!   no client, unless it is configured to have no backups.
+//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state. States are ordered first by
+//!   *generation*, the epoch of their owner's grant, and then by version. A keeper passes an
+//!   ownerless copy on to the members where it belongs, in a *Hold*. The sender of a Hold already
+//!   has that copy, so it is not sent back.
+//! - **Restart** (`engine/server.rs`). When an actor exits, its successor starts from the latest
+//!   state, and gets the requests that were not handled.
+//! - **Pending requests** (`engine/pending.rs`). A shard counts its pending requests, held replies
+//!   and locate queries, and limits them by quotas.
 //!
 //! # Directory
 //!
-//! - **Claim** (`engine/routing.rs`). A request goes to the owner if its node knows one. Otherwise
-//!   it waits, and the node claims the key from the home.
+//! - **Claim** (`engine/routing.rs`). A node that knows the owner of a key sends a request there.
+//!   Otherwise the request waits, and the node claims the key from its home.
 //! - **Grant** (`engine/directory.rs`). Only a home with authority answers a claim: it names the
-//!   owner, or grants the key. A grant acknowledges no copy; the new owner confirms it with a put.
-//!   Only a node that hosts the server type gets a grant. To any other node, the home names the
-//!   first host in the ranking, which then claims the key. A home without room refuses a server
-//!   that does not exist yet.
-//! - **Inquiry** (`engine/key_recovery.rs`). A home without authority asks all members what they
-//!   have of one key, and has authority over it when all have answered. So nobody waits for the
-//!   copies of all keys. A member that has nothing of a key does not own it, whatever a record of
-//!   an earlier epoch says.
-//! - **Hints** (`shard/hints.rs`). A node forwards a request without a claim to the member that
-//!   owned the key a moment ago. A hint may be wrong in any way: the receiver follows no hint of
-//!   its own, but asks the home.
-//! - **Locate** (`engine/locate.rs`). A home with authority and a lease says where a server is. In
-//!   a degraded cluster it inquires first, and the owner answers, too.
-//! - **Census** (`engine/key_scan.rs`). All members together list or count the keys of a range,
-//!   each those whose home it is, within one view. For an export they list the backups, too.
+//!   owner, or grants the key. A grant does not acknowledge a copy; the new owner confirms the
+//!   grant with a Put. Only a node that hosts the actor type gets a grant. To any other claimant
+//!   the home names the first host in the ranking, which then claims the key. A home without room
+//!   refuses an actor that does not exist yet.
+//! - **Key recovery** (`engine/key_recovery.rs`). A home without authority asks all members what
+//!   they have of one key, and gains authority over that key when all have reported. So a failover
+//!   does not wait for the copies of all keys. A member that reports nothing does not own the key,
+//!   even if a record of an earlier epoch names it.
+//! - **Hints** (`shard/hints.rs`). A node caches which member owned a key recently, and forwards
+//!   requests there without a claim. A hint may be wrong in any way: a receiver that does not own
+//!   the key follows no hint of its own, but asks the home.
+//! - **Locate** (`engine/locate.rs`). A home with authority and a lease reports where an actor is.
+//!   In a degraded cluster the home first runs a key recovery, and the owner answers too.
+//! - **Key scan** (`engine/key_scan.rs`). The members list or count the keys of a range together,
+//!   within one view. Each covers the keys whose home it is. For an export they also list the
+//!   backups.
 //!
 //! # Views
 //!
-//! A *view* names the members of one *epoch*. The membership decides it:
+//! A *view* names the members of one *epoch*. The membership decides each view:
 //!
 //! - **Agreement** (`agreement.rs`). Each epoch has one instance of single-decree Paxos, whose
-//!   acceptors are the members of the view before. A quorum is a majority, or exactly half when all
-//!   the others are known dead. So the survivor of two nodes goes on with the other one after its
-//!   restart.
-//! - **Known dead** (`membership/dead.rs`). A member is *known dead* if a newer incarnation answers
-//!   at its address, an operator vouches for its end, it has said farewell, or its guardian has
-//!   witnessed the end of its process.
-//! - **Suspicion** (`membership/failure_detector.rs`). A node suspects the members that are silent
-//!   or refuse connections. A node that had no majority evicts no living member for one suspicion
-//!   time: its own links were broken, not theirs.
-//! - **Next view** (`membership/desired_view.rs`). A node first wishes to evict, then to drop
-//!   leavers, change the terms, admit, mark as leaving, and renew the view.
+//!   acceptors are the members of the previous view. A quorum is a majority, or exactly half if all
+//!   the others are known dead. So the survivor of two nodes continues with the other node once
+//!   that has restarted.
+//! - **Known dead** (`membership/dead.rs`). A member is *known dead* if a later incarnation answers
+//!   at its address, it has sent a farewell, its guardian has witnessed the end of its process, an
+//!   operator vouches for its end, or it has lost the lock on its membership record. Members pass
+//!   this knowledge on.
+//! - **Failure detection** (`membership/failure_detector.rs`). A node suspects the members that are
+//!   silent or refuse connections. After a node has been without a quorum, it evicts only known
+//!   dead members for one suspicion timeout: its own links were broken, not those of the others.
+//! - **Next view** (`membership/desired_view.rs`). In order of priority, a node wants to evict
+//!   members, drop leavers, change the cluster config, admit a joiner, restore from the stores, end
+//!   a loss or an outage, mark itself as leaving, and advance only the epoch.
 //! - **Proposer's turn** (`membership/turn.rs`). A proposer lets a rival finish. Then the proposers
-//!   take turns by rank.
-//! - **Guarded vote** (`membership/vote.rs`). A proposer names the members that it evicts already
-//!   in its *Prepare*. Acceptors stop ponging these members at once, and vote when their promises
-//!   to them have run out, unless they are known dead. So the cluster keeps answering while an
-//!   eviction waits.
-//! - **News of views** (`membership/gossip.rs`). Later views spread from node to node. A member
-//!   that hears that it was voted out asks for a confirmation before it gives up its data.
-//! - **Terms** (`membership/cluster_config.rs`). The view says which lease, promise, number of
-//!   backups and policy after a loss are in force. When all members were started with others, a
-//!   view of its own brings these.
-//! - **Copies left** (`membership/copies.rs`). Nothing is lost if the backups cover all members
-//!   that have vanished since the last barrier.
-//! - **Possible loss** (`membership/loss.rs`). If something may be lost, the members say so. If the
-//!   terms want it, they answer nobody until an operator accepts the loss. If all have disks, the
-//!   view carries the report, and opens an outage or waits for the stores.
-//! - **Forget** (`membership/forget.rs`). An operator's word makes a node dead, unless the node is
-//!   still heard.
-//! - **Leave** (`membership/leave.rs`). A leaver whose barrier is complete says farewell, so that
-//!   the others do not wait for its lease.
-//! - **Sound messages** (`membership/validate.rs`). The membership refuses what no correct node
-//!   sends.
+//!   take turns by rank, which prevents livelock.
+//! - **Guarded vote** (`membership/vote.rs`). A proposer names the members that it wants to evict
+//!   as early as its *Prepare*. Acceptors stop ponging these members at once. They vote when their
+//!   lease promises to these members have expired, and do not wait for a member that is known dead.
+//!   So the cluster keeps serving while an eviction waits.
+//! - **Gossip** (`membership/gossip.rs`). Decided views spread from node to node. A member that
+//!   learns of its own eviction asks for confirmation before it drops its data.
+//! - **Cluster config** (`membership/cluster_config.rs`). The view carries the settings in force:
+//!   the lease, the promise, the number of backups and the policy after a loss. When all active
+//!   members were started with the same new config, a view that changes nothing else adopts it.
+//! - **Copies left** (`membership/copies.rs`). No data is lost if the backups cover all members
+//!   that have vanished since the last complete barrier.
+//! - **Possible loss** (`membership/loss.rs`). If data may be lost, the members report it. If the
+//!   cluster config requires it, they refuse to serve until an operator accepts the loss. If all
+//!   members have disks, the view carries the report, and opens an outage or waits for the stores.
+//! - **Forget** (`membership/forget.rs`). An operator's `forget` declares a node dead (manual
+//!   downing), unless the node is still heard.
+//! - **Leave** (`membership/leave.rs`). A leaver whose barrier is complete sends a farewell, so
+//!   that the other members need not wait for its lease to expire.
+//! - **Membership validation** (`membership/validate.rs`). The membership refuses messages that no
+//!   correct node sends.
 //!
-//! Each part then moves its copies:
+//! Each shard then moves its copies to where the new view places them:
 //!
-//! - **Install** (`shard/mod.rs`). A new view voids all messages of the view before, and the part
-//!   sends again what still matters.
-//! - **Fit** (`engine/slots/reconcile.rs`). An owner puts its state to the keepers that lack it. A
-//!   node passes each record without a live, confirmed owner on to the members where such records
-//!   live.
-//! - **Sweep** (`engine/slots/sweep.rs`). A part fits its keys one by one. A key that is used
-//!   before its turn goes first.
-//! - **Healing** (`engine/slots/repair.rs`). A part sends missing copies a few at a time, until
-//!   they are acknowledged.
-//! - **Barrier** (`engine/barrier.rs`). When all its copies are acknowledged, a node says *done* to
-//!   all members, and whether it has their *done*; if not, they send it again. When *done* has
-//!   arrived from every member, the barrier is complete: the node has authority over all keys whose
-//!   home it is, and drops surplus records, not earlier.
-//! - **Parked messages** (`engine/parked.rs`). A message of a later epoch waits for its view.
+//! - **Install** (`shard/mod.rs`). A new view voids all messages of the previous view, and the
+//!   shard retransmits what is still needed.
+//! - **Reconcile** (`engine/slots/reconcile.rs`). An owner puts its state to the keepers that lack
+//!   it. A node passes each record without a live, confirmed owner on to the members that hold
+//!   ownerless records.
+//! - **Sweep** (`engine/slots/sweep.rs`). A shard reconciles its keys incrementally. A key that is
+//!   used before the sweep reaches it is reconciled first.
+//! - **Repair** (`engine/slots/repair.rs`). A shard sends the missing copies in small batches
+//!   (re-replication), and retransmits them until they are acknowledged.
+//! - **Barrier** (`engine/barrier.rs`). When all its copies are acknowledged, a node sends *Done*
+//!   to all members. A Done reports whether its sender has the receiver's Done; if not, the
+//!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The
+//!   node then has authority over all keys whose home it is. Only then does it drop surplus
+//!   records, unless it is full.
+//! - **Parked messages** (`engine/parked.rs`). A message of a later epoch is buffered until its
+//!   view is installed.
 //! - **Quiesce** (`engine/leave.rs`). A leaver refuses its clients, starts no request of a peer,
-//!   and then gives up all its servers.
+//!   and then gives up all its actors.
 //!
-//! # Founding
+//! # Bootstrap
 //!
-//! A node that is in no cluster joins a member of one. If it finds none, or if too few members are
-//! left to decide, a node *leads*: it founds a cluster, or goes on with its own. A node begins a
-//! new *life*, without data, at each start and after each eviction.
+//! A node that is in no cluster joins through a member of one. If it finds no member, or if too few
+//! members are left for a quorum, a node *leads*: it bootstraps a cluster, or continues its own. At
+//! each start and after each eviction, a node begins a new *incarnation*, without data.
 //!
-//! - **Names** (`membership/discovery.rs`). Nodes tell each other the names that they know, and
-//!   dial all of them. A member of a cluster that serves forgets names that nobody has met, and
-//!   after a while those of former members. Each of these is then like a newcomer, which dials the
-//!   others itself.
-//! - **Greetings** (`membership/hello.rs`). Nodes without a common view send each other their whole
-//!   greeting at each change.
-//! - **Everybody follows** (`membership/bootstrap.rs`). A leader asks all nodes that it knows
-//!   twice. First each says that it is in no cluster; then each follows, still in the same life.
-//!   The first view after a loss has a later epoch than any that the dead can have decided. Nodes
-//!   that come and go under new names are told how many of them begin a cluster, and ask only those
-//!   that they are linked with.
-//! - **One leader per life** (`membership/join.rs`). In one life, a node asks only one other node
-//!   to admit it. The life ends when that node is lost. An evicted node returns when it is linked
-//!   to all members, or else after a wait that doubles with each eviction in a row: a broken link
-//!   must not change views for ever.
-//! - **Admission** (`membership/admission.rs`). A newcomer is admitted when all members that live
-//!   can reach it.
-//! - **Files** (`membership/record.rs`). A node writes down whom it follows and which view it is in
-//!   before it tells others. It does not wait for stopped nodes of its own machine, and asks all
-//!   that run and were in its cluster.
+//! - **Discovery** (`membership/discovery.rs`). Nodes exchange the node names that they know, and
+//!   dial all of them. A member of a serving cluster forgets the names that nobody has met, and
+//!   after a timeout those of former members. A forgotten node returns like a newcomer, which dials
+//!   the others itself.
+//! - **Hello** (`membership/hello.rs`). Nodes without a common view exchange *hellos*. A node
+//!   resends its whole hello whenever it changes.
+//! - **Bootstrap** (`membership/bootstrap.rs`). A leader asks all nodes that it knows twice. First
+//!   each reports that it is in no cluster; then each follows the leader, still in the same
+//!   incarnation. The first view after a loss has a later epoch than any that the dead members can
+//!   have decided. Nodes that come and go under new names are configured with the number of nodes
+//!   that bootstrap a cluster, and ask only the nodes that they are linked to.
+//! - **Join** (`membership/join.rs`). Each incarnation asks only one node to admit it, and ends if
+//!   that node is lost. An evicted node rejoins when it is linked to all members, or else after a
+//!   backoff that doubles with each consecutive eviction: a broken link must not keep changing the
+//!   view.
+//! - **Admission** (`membership/admission.rs`). A newcomer is admitted when all live members can
+//!   reach it.
+//! - **Membership record** (`membership/record.rs`). A node persists whom it follows and which view
+//!   it is in before it announces either. It waits for no stopped node on its own machine, and asks
+//!   all running ones that were in its cluster.
 //! - **Two clusters** (`membership/foreign.rs`). A node belongs to the cluster that it was in last,
-//!   until it leaves for good or nobody else of that cluster is left. Nodes of two clusters may
-//!   meet, and learn nothing from each other.
-//! - **Connect** (`membership/connect.rs`). An operator's `connect` succeeds when the peer is in
-//!   the view, or says why it is not.
+//!   until it leaves permanently or no other node of that cluster is left. Nodes of two clusters
+//!   may meet, but accept no names, epochs or invitations from each other.
+//! - **Connect** (`membership/connect.rs`). An operator's `connect` succeeds once the peer is in
+//!   the view, and otherwise reports why it is not.
 //!
 //! # Lease
 //!
-//! - **Lease** (`lease.rs`). A pong counts for its pinger for L from when the ping was *sent*; the
-//!   ponger promises not to vote the pinger out for G > L. A node has a lease while pongs from a
-//!   strict majority of the members count. It counts itself, unless it has voted on the next view.
-//!   A new view may have another L and G; no promise is shortened by that.
-//! - **Heartbeat** (`membership/heartbeat.rs`). A pong waits for the next heartbeat of the ponger,
-//!   unless its pinger needs it.
+//! - **Lease** (`lease.rs`). A pong counts for the pinger for the lease time L, from when the ping
+//!   was *sent*. The ponger promises not to vote the pinger out for a time G > L. A node has a
+//!   lease while pongs from a strict majority of the members count. It counts itself, unless it has
+//!   voted on the next view. A new view may change L and G, but shortens no promise.
+//! - **Heartbeat** (`membership/heartbeat.rs`). A pong is piggybacked on the ponger's next
+//!   heartbeat, unless the pinger needs it earlier.
 //! - **Serving** (`membership/serving.rs`). A node answers clients while it has a lease, unless it
-//!   is alone, or a possible loss waits for an operator.
-//! - **Lease of one view** (`shard/input.rs`). A part answers only when it has installed the view
-//!   of the lease.
+//!   is alone, or an operator has yet to accept a possible loss.
+//! - **Lease of one view** (`shard/input.rs`). A shard answers only if the view that it has
+//!   installed is the view of the lease.
 //!
-//! # Rest
+//! # Passivation
 //!
-//! - **Rest** (`engine/passivation.rs`). An idle server goes to rest when its keepers have its
-//!   state and the barrier is complete. Its owner turns it into a record without an owner, one
-//!   version later, and drops a surplus record only when the first `backups + 1` members have it.
-//!   So a key has at most one owner *at a time*, and versions order two owners of one epoch. A
-//!   claim carries the number of servers that its sender has put to rest, and the grant repeats it:
-//!   a grant from before a rest is void.
-//! - **Stateless servers** (`shard/deleted.rs`). A deleted server is one without a state. It is
-//!   backed up like any other, and goes to rest at once.
-//! - **Blanks** (`engine/slots/tombstones.rs`). The record of a deleted server is dropped when no
-//!   older copy can be left.
+//! - **Passivation** (`engine/passivation.rs`). An idle actor is passivated when its keepers have
+//!   its state and the barrier is complete; only a home that is short of memory may do so earlier.
+//!   The owner turns the actor into an ownerless record with the next version, and drops its own
+//!   record, if that is surplus, only when the first `backups + 1` members have it. So a key has at
+//!   most one owner *at a time*, and versions order two owners of one epoch. A claim carries its
+//!   sender's count of passivations as a fencing token, and the grant repeats it: a grant from
+//!   before a passivation is void.
+//! - **Deleted actors** (`shard/deleted.rs`). A deleted actor is an actor without a state. It is
+//!   backed up like any other, and is passivated without an idle timeout.
+//! - **Tombstones** (`engine/slots/tombstones.rs`). The record of a deleted actor, its *tombstone*,
+//!   is dropped when no older copy can exist.
 //!
 //! # Retries
 //!
-//! - **Intake** (`engine/backpressure.rs`). A retry takes the place of its first try, if that is
-//!   still here. A part refuses a request if too much waits.
-//! - **Forwarding** (`engine/forwards.rs`). Only the node of the client forwards a request, and
-//!   sends it again until it is answered, also under a new view. Any other node names the owner. So
-//!   requests do not go in circles, and the node of the client always knows who has its request.
-//!   The requests of one key are in flight to one node at a time, so a move keeps their order.
-//! - **Ids of nodes** (`dedup/issuer.rs`). A node that forwards a request gives it an id, and says
-//!   how many of its latest ids may still be retried.
-//! - **Replies** (`dedup/mod.rs`). A server remembers the replies to requests that may be retried,
-//!   with its state. It forgets those to older requests of a node, and does not carry out late
-//!   copies of them.
-//! - **Ids of clients** (`dedup/old_ids.rs`). The id of a client counts for some minutes, also when
-//!   its reply is forgotten.
-//! - **What a server writes** (`shard/backup.rs`). A change and its reply go into one version. A
-//!   failure is a reply like any other. A request that changed nothing, and whose client gave no
-//!   id, makes no version.
-//! - **Suspects** (`engine/poison.rs`). A request that was with a node when that node died goes to
-//!   one more node, when all copies are in place again. If that node dies as well, no handler gets
-//!   the request any more.
+//! - **Backpressure** (`engine/backpressure.rs`). A retry replaces its first attempt if that is
+//!   still pending. A shard refuses a request if too many are pending, in the shard or for the key.
+//! - **Forwarding** (`engine/forwards.rs`). Only the client's node forwards a request. It
+//!   retransmits the request until it is answered, also under a new view. Any other node redirects
+//!   to the owner. So there are no forwarding loops, and the client's node always knows which node
+//!   has its request. The requests of one key are in flight to one node at a time, so a move keeps
+//!   their order.
+//! - **Ids of nodes** (`dedup/issuer.rs`). A node that forwards a request gives it an id, and
+//!   states how many of its latest ids may still be retried.
+//! - **Dedup window** (`dedup/mod.rs`). An actor stores, with its state, the replies to requests
+//!   that may be retried. It evicts the replies to a node's older requests, and does not execute
+//!   late duplicates of those requests.
+//! - **Ids of clients** (`dedup/old_ids.rs`). A client's id (an idempotency key) is remembered for
+//!   some minutes, even after its reply is evicted.
+//! - **Commit** (`shard/backup.rs`). A change and its reply are committed atomically in one
+//!   version. A failure is a reply like any other. A request that changed nothing, and whose client
+//!   gave no id, makes no version.
+//! - **Poison messages** (`engine/poison.rs`). A request that a node had when it died may have
+//!   crashed that node. It is retried *on probation*, on one more node, once all copies are in
+//!   place again. If that node dies too, the request is *quarantined*: no handler gets it again.
 //!
 //! # Casts and timers
 //!
-//! - **Casts** (`shard/casts.rs`). What a handler says to other servers leaves when all keepers
-//!   have the state behind it, and the node has a lease. It is dropped if the server moves first,
-//!   or if too much waits.
-//! - **Timers** (`engine/timers.rs`). A server can want a call later. The time is in its backup,
-//!   and the home of its key sees to it until a backup records that the timer has rung.
-//! - **Schedule** (`shard/schedule.rs`). A server's timers ring one after the other, and none holds
-//!   up the others. A repeated one gets its next round also if its handler fails.
-//! - **Ringing** (`shard/fire_timers.rs`). The call of a timer is a cast, or a suspect if a lost
-//!   node may have died with it.
-//! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of a server is told
-//!   once of its next change. Meanwhile the server does not go to rest.
+//! - **Casts** (`shard/casts.rs`). A handler's casts and calls to other actors are held back until
+//!   all keepers have the state behind them, and the node has a lease (output commit). They are
+//!   dropped if the node gives up the actor first, or if too many are held back.
+//! - **Timers** (`engine/timers.rs`). An actor can schedule a call to itself. The due time is in
+//!   its backup, and the home of its key fires the timer until a backup records that it has fired.
+//! - **Schedule** (`shard/schedule.rs`). The timers of an actor fire one after the other, and none
+//!   blocks the others. A repeating timer gets its next round even if its handler fails.
+//! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast. If it may have crashed a
+//!   lost node, it is retried as a possible poison message.
+//! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
+//!   notified once of the next change. Meanwhile the actor is not passivated.
 //!
-//! # Disks
+//! # Durability
 //!
-//! A node may write what it holds into a *folder*, behind its memory. [`durability::Durability`]
-//! has the rules of one folder; the membership drives it.
+//! A node may persist its records to a *store* on disk, behind its memory (write-behind).
+//! [`durability::Durability`] has the rules of one store, and the membership drives it.
 //!
-//! - **Changes** (`engine/slots/dirty.rs`). A part marks what changes, and copies the latest
-//!   version of it into the next cut.
-//! - **Cuts** (`durability/checkpoint.rs`). A node writes a *cut* twice a second, and ends it with
-//!   a *note* on its place in the cluster. A newcomer replaces its store, and keeps the old one
-//!   until the new one has its copies. A disk that takes nothing for ten seconds is given up.
-//! - **Rounds** (`durability/sync_rounds.rs`). A member asks in its pings, and each other one
-//!   answers when a cut that began later is on disk.
-//! - **Settling** (`durability/gc.rs`). A disk keeps a record that has moved away until the other
-//!   disks have it. A blank is dropped only when no folder that counts has an older copy.
-//! - **Rewrite** (`durability/compaction.rs`). Old files go when all records were written once
-//!   more, and all that the disk had to keep may go.
-//! - **Sure answers** (`durability/durable_replies.rs`). An answer is on disk when a round that
-//!   began after it is answered.
-//! - **Stop of all** (`durability/full_shutdown.rs`). Members that are all told to stop hand
-//!   nothing over, and write their last cuts.
-//! - **Waves** (`durability/drain.rs`). Before they stop, they wait for their open casts, again and
-//!   again, so that chains of casts arrive.
-//! - **Roll** (`durability/recovery_plan.rs`). The notes of the folders say whose records count,
-//!   who is missing, and whether something may be lost.
-//! - **Restore** (`membership/cold_start.rs`). After a stop of all, and in the place of a possible
-//!   loss, a view *waits* for the folders. The next one goes on from all of them at once, in an
-//!   epoch beyond any that a client can have seen.
+//! - **Dirty records** (`engine/slots/dirty.rs`). A shard marks each record that changes as dirty,
+//!   and copies its latest version into the next checkpoint.
+//! - **Checkpoints** (`durability/checkpoint.rs`). A node writes an incremental *checkpoint* about
+//!   twice a second, and ends it with a *manifest* that records the node's place in the cluster. A
+//!   newcomer replaces its store, and keeps the old one until the new one has all its copies. A
+//!   disk that completes no checkpoint for ten seconds is given up.
+//! - **Sync rounds** (`durability/sync_rounds.rs`). A member asks for a *sync round* in its pings.
+//!   Each other member answers when a checkpoint that began after the request is durable.
+//! - **Garbage collection** (`durability/gc.rs`). A disk keeps a record that has moved away until
+//!   the other disks have it. A tombstone is dropped only when no store that can be restored has an
+//!   older copy.
+//! - **Compaction** (`durability/compaction.rs`). Old files are deleted when all records have been
+//!   written again, and everything that the disk had to keep may be removed.
+//! - **Durable replies** (`durability/durable_replies.rs`). A reply is durable when a sync round
+//!   that began after the reply is answered.
+//! - **Full shutdown** (`durability/full_shutdown.rs`). If all members are told to stop, they hand
+//!   nothing over, and write their final checkpoints.
+//! - **Drain** (`durability/drain.rs`). Before a full shutdown, the members wait for their
+//!   outstanding casts in several phases, so that chains of casts complete.
+//! - **Recovery plan** (`durability/recovery_plan.rs`). The manifests of the stores determine which
+//!   stores are restored, who is missing, and whether data may be lost.
+//! - **Cold start** (`membership/cold_start.rs`). After a full shutdown or a power loss, and
+//!   instead of a possible loss, a view *waits* for the stores. The next view restores from all of
+//!   them at once, in an epoch beyond any that a client can have seen.
 //! - **Outages** (`membership/outages.rs`). If more disks are missing than the backups cover, a
-//!   majority goes on in an *outage*. Only the return of the stores ends it, or an operator, or an
-//!   operator's option.
+//!   majority continues in an *outage*. It ends only when the stores return, or when an operator or
+//!   a configured timeout gives them up.
 //! - **Proof** (`engine/proof.rs`). During an outage, a key is served only if the members can prove
 //!   that they have its latest version, or that it never existed.
 //!
 //! # Frames
 //!
+//! A *frame* is a batch of messages from a shard to the same shard on another node.
+//!
 //! - **One frame in flight** (`shard/exchange.rs`). The next frame with requests or copies waits
-//!   until the last one is acknowledged, or given up.
+//!   until the previous one is acknowledged or given up (stop-and-wait).
 //! - **Acknowledgements** (`shard/acks.rs`). One acknowledgement covers all copies of a frame, and
 //!   counts in one epoch only.
-//! - **Pace** (`shard/repair_pacing.rs`). A frame has about as many copies that heal the cluster as
+//! - **Repair pacing** (`shard/repair_pacing.rs`). A frame has about as many repair copies as
 //!   messages that clients wait for.
-//! - **Patches** (`engine/patch.rs`). Of a large state, a keeper gets only what has changed.
-//! - **Early frames** (`shard/early.rs`). A frame of another cluster waits for a view of that
-//!   cluster.
-//! - **Message checks** (`engine/validate.rs`). A part takes only what a correct member can send in
-//!   the installed epoch.
+//! - **Patches** (`engine/patch.rs`). A keeper gets only the changes to a large state (delta
+//!   replication).
+//! - **Early frames** (`shard/early.rs`). A frame from another cluster is buffered until a view of
+//!   that cluster is installed.
+//! - **Shard validation** (`engine/validate.rs`). A shard accepts only messages that a correct
+//!   member can have sent in the installed epoch.
 
 pub mod agreement;
 pub mod balance;
@@ -295,7 +313,7 @@ pub mod snapshot;
 pub mod types;
 pub mod view;
 
-/// The number of independent parts of the key space. Each part has its own owners, records, barrier
-/// and stream of messages, so that a node works on several parts at once. The number belongs to the
-/// wire protocol: it is the same on every node.
+/// The number of independent shards of the key space. Each shard has its own owners, records,
+/// barrier and stream of messages, so that a node works on several shards at once. The number
+/// belongs to the wire protocol: it is the same on every node.
 pub const SHARDS: usize = 4;

@@ -8,6 +8,7 @@
 //!   text, bytes   the length, then the bytes
 //!   number        a varint: 7 bits in each byte, the lowest first
 //! ```
+//!
 //! A reader takes the fields that it knows, and skips the remainder of the struct. A missing
 //! trailing field takes its default. The outermost struct has no length prefix, since it ends with
 //! the input.
@@ -18,8 +19,9 @@
 //! #[serde(default, skip_serializing_if = "codec::is_default")]
 //! zone: Option<String>,
 //! ```
-//! The new field comes last, but before a [`UnknownFields`]. While it is unused, the bytes equal
-//! those of the previous release. Its default must serialize as a zero byte, which holds for
+//!
+//! The new field comes last, but before an [`UnknownFields`] field. While it is unused, the bytes
+//! equal those of the previous release. Its default must serialize as a zero byte, which holds for
 //! numbers, booleans, options, strings and lists.
 //!
 //! A reader borrows from the input, and never allocates for data that the input does not contain.

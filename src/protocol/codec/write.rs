@@ -12,7 +12,8 @@ pub(super) struct CodecWriter<'a> {
     to: &'a mut Vec<u8>,
     /// Whether the value ends the output. A struct needs no length prefix then.
     is_last: bool,
-    /// Whether the next bytes belong to a [`Later`](super::Later), and so get no length prefix.
+    /// Whether the next bytes belong to [`UnknownFields`](super::UnknownFields), and so get no
+    /// length prefix.
     is_unknown_fields: bool,
 }
 
@@ -84,8 +85,9 @@ fn set_length(to: &mut Vec<u8>, at: usize, room: usize) {
     }
 }
 
-/// Appends the output of `write` with a length prefix, so that [`next`](super::next) finds its end.
-/// `estimated_len` is the estimated length: a bad estimate only costs time.
+/// Appends the output of `write` with a length prefix, so that
+/// [`take_prefixed`](super::take_prefixed) finds its end. `estimated_len` is the estimated length:
+/// a bad estimate only costs time.
 ///
 /// # Errors
 /// `write` fails.

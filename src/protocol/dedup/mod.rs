@@ -11,11 +11,12 @@
 //!                                          of a client: its id, for minutes
 //!                                          of a node:   its latest id
 //! ```
+//!
 //! A node that forwards a request gives it an id, and states how far back its own ids may still be
 //! retried. Older requests were answered or abandoned: the actor evicts their replies, and does not
-//! execute late duplicates. So a window has as many replies as there are requests in flight,
-//! not 32. This follows RIFL's acknowledgements (Lee, Park, Kejriwal, Matsushita and Ousterhout,
-//! 2015), without a session to maintain.
+//! execute late duplicates. So a window has as many replies as there are requests in flight, rather
+//! than always [`DEDUP_WINDOW_LEN`]. This follows RIFL's acknowledgements (Lee, Park, Kejriwal,
+//! Matsushita and Ousterhout, 2015), without a session to maintain.
 //!
 //! *Failures are replies.* A duplicate can arrive late in many ways: its node sent the request
 //! twice, or retransmitted it to another node under a new view, or the actor has moved meanwhile.

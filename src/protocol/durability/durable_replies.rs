@@ -11,7 +11,7 @@
 //! barrier. If the cluster has meanwhile recovered from its disks or continued after a loss, the
 //! change itself may be gone.
 //!
-//! [`Sure`] owns the one wait in progress. It begins a sync round, and expedites the next
+//! [`DurableWait`] owns the one wait in progress. It begins a sync round, and expedites the next
 //! checkpoint.
 
 use super::checkpoint::Checkpoints;

@@ -8,8 +8,8 @@
 //! disks and announce the same, nobody hands over. They drain their last casts ([`DrainPhases`]),
 //! and each writes its final checkpoint. An operator can request a full shutdown on any member.
 //!
-//! [`Stop`] owns the progress of this node's shutdown. It reads the progress that the members have
-//! reported.
+//! [`FullShutdown`] owns the progress of this node's shutdown. It reads the progress that the
+//! members have reported.
 
 use super::drain::{DrainPhases, DrainStep};
 use super::interface::{Effect, ShutdownMode};

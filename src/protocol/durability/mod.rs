@@ -25,6 +25,8 @@
 //! | When does a stop become a full shutdown? | `full_shutdown.rs` |
 //! | When are the last casts drained? | `drain.rs` |
 //! | Which stores are restored, who is missing, and is data lost? | `recovery_plan.rs` |
+//! | What does a ping report about a disk? | `progress.rs` |
+//! | Which inputs and effects does the driver see? | `interface.rs` |
 
 mod checkpoint;
 mod compaction;

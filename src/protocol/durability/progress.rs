@@ -15,16 +15,16 @@ pub struct DiskProgress {
     pub serial: u64,
     /// The lag: all changes older than this are durable.
     pub behind: Millis,
-    /// The durable [`Note::changes`](super::Note::changes). It is 0 until the first checkpoint of
-    /// the sender's incarnation is complete.
+    /// The durable [`Manifest::changes`](super::Manifest::changes). It is 0 until the first
+    /// checkpoint of the sender's incarnation is complete.
     pub changes: u64,
-    /// The durable [`Note::epoch`](super::Note::epoch).
+    /// The durable [`Manifest::epoch`](super::Manifest::epoch).
     pub manifest_epoch: Epoch,
-    /// The durable [`Note::base`](super::Note::base).
+    /// The durable [`Manifest::base`](super::Manifest::base).
     pub base: Epoch,
-    /// The durable [`Note::purged`](super::Note::purged).
+    /// The durable [`Manifest::purged`](super::Manifest::purged).
     pub purged: Epoch,
-    /// The durable [`Note::gc_epoch`](super::Note::gc_epoch).
+    /// The durable [`Manifest::gc_epoch`](super::Manifest::gc_epoch).
     pub gc_epoch: Epoch,
     /// Whether the disk has completed no checkpoint for so long that nobody should wait for it.
     pub is_given_up: bool,

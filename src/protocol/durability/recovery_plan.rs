@@ -4,7 +4,8 @@
 //! Rule: **Recovery plan** (durability).
 //!
 //! Generation and version order the copies of an actor, so the records of any stores can be merged.
-//! The only danger is that a deleted actor returns because its tombstone is gone. Hence:
+//! The only danger is that a deleted actor returns because its tombstone is gone. `gc.rs` explains
+//! the GC epoch, the base view and purged stores. The rules:
 //!
 //! - *Restore only from stores that were purged at the latest GC epoch, or later.* The memory of a
 //!   node that has kept running is used if its view is at least that late.

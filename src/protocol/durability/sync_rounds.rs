@@ -42,7 +42,7 @@ struct PeerDisk {
     in_checkpoint: u64,
     /// Its latest round that our disk has caught up with.
     answered: u64,
-    /// The urgent fields ([`news`]) of our last ping to it.
+    /// The [`urgent_fields`] of our last ping to it.
     notified: DiskProgress,
 }
 

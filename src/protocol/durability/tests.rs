@@ -1,5 +1,5 @@
-//! Tests the durability rules on three nodes whose pings arrive at once. `tests/model_disks`
-//! explores all interleavings.
+//! Tests the durability rules on three nodes whose pings arrive at once.
+//! `tests/protocol/model/durability/` explores all interleavings.
 
 use super::*;
 use crate::protocol::types::{ClusterId, Member, StoreId};

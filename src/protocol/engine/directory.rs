@@ -75,7 +75,7 @@ impl Directory<'_> {
         {
             // `from` already owns the key, or has passivated the actor. In the second case its Hold
             // is in flight, and it will claim again. Only a record of an earlier epoch may be
-            // wrong: then we ask `from`, see `inquiry::forget_stale_owner`.
+            // wrong: then we ask `from`, see `key_recovery::forget_stale_owner`.
             if rec.gen_ < layout.epoch() {
                 out.send(from, Msg::RecoverKey { key: key.to_key() });
             }

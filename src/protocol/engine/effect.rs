@@ -89,7 +89,7 @@ pub enum Effect {
     ShowView(NodeId),
     /// The peer is in a later epoch: ask it for its view.
     WantView(NodeId),
-    /// The barrier has advanced (see [`Progress`]).
+    /// The barrier has advanced (see [`BarrierProgress`]).
     Progress(Epoch, BarrierProgress),
     /// An invariant of the protocol is violated: a bug in this code. The text states what happened
     /// and what was expected.

@@ -71,7 +71,7 @@ pub(super) struct Forwarded {
 pub(super) struct Outbound {
     pub(super) key: Key,
     pub(super) pending: PendingRequest,
-    /// The nodes that died while they had this request: see `suspects`.
+    /// The nodes that died while they had this request: see `poison.rs`.
     pub(super) dead: Vec<NodeName>,
 }
 

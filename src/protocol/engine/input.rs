@@ -133,7 +133,7 @@ pub enum Input {
     /// the cluster can survive the loss of a node.
     Synced(Epoch),
     /// There is room for more of the repair copies that a new view needs: see
-    /// [`is_healing`](super::Engine::is_healing).
+    /// [`is_repairing`](super::Engine::is_repairing).
     Repair,
     /// Time has passed: retransmit old unacknowledged messages, and answer the clients that only
     /// waited for the lease.

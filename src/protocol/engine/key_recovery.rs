@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!   claimant          home (no authority)                 every other member
-//!      │── Claim ──────────▶│── Inquire ────────────────────────▶│
+//!      │── Claim ──────────▶│── RecoverKey ─────────────────────▶│
 //!      │                    │◀─ Report: owner, a copy, nothing ──┤   in this epoch
 //!      │◀─ Grant, OwnerIs ──│
 //! ```
@@ -50,7 +50,7 @@ use crate::protocol::types::{Key, NodeId};
 /// them.
 const KEY_RECOVERIES_MAX: usize = 4_096;
 
-/// The members that claim a key, each with the `rests` of its claim.
+/// The members that claim a key, each with the `passivations` of its claim.
 pub(super) type Claims = BTreeMap<NodeId, u64>;
 
 /// The running key recoveries of this epoch.

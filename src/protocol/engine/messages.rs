@@ -202,7 +202,7 @@ fn answer<'de, D: Deserializer<'de>>(from: D) -> Result<CallAnswer, D::Error> {
     Ok(CallAnswer::deserialize(from).unwrap_or(CallAnswer::Unknown))
 }
 
-/// The delta between two versions of a state: see `patch`.
+/// The delta between two versions of a state: see `patch.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Patch {
     /// The key.

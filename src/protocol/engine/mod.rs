@@ -11,24 +11,28 @@
 //!   a new view:     Put, Hold ─▶ acks ─▶ Done ─▶ every member's Done: the barrier is complete
 //! ```
 //!
-//! The shards of a node are independent instances of the data protocol: each has its own barrier.
+//! A `Put` carries an owner's state to a keeper. A `Hold` carries an ownerless record to its
+//! *holders*, the first `backups + 1` members of its ranking. The shards of a node are independent
+//! instances of this protocol: each has its own barrier.
 //!
 //! # The files
 //!
 //! Each rule has a file, and keeps its state in private fields. No rule gets the [`Engine`]: a
 //! struct of borrows, or the parameters of a function, list everything that the rule may touch. A
-//! row of this table depends only on itself and the rows below it.
+//! row of this table depends only on itself and the rows below it. `tests.rs` is the fixture of all
+//! unit tests.
 //!
 //! | subject | files |
 //! | --- | --- |
-//! | dispatch of inputs, and the order of the rules | `machine` |
-//! | the path of a request | `intake`, `routing`, `forwards`, `suspects`, `timers` |
-//! | the home of a key | `directory`, `inquiry`, `locate`, `census` |
-//! | the owner and its keepers | `owner`, `server`, `keeper`, `patch`, `rest`, `leave` |
-//! | the slots, and their missing copies | `slots`, with `fit`, `sweep`, `healing`, `blanks`, `changes`, `retained`, `stock` |
-//! | queues and their limits | `books`, `wanted`, `parked`, `moves` |
-//! | the view | `layout`, `proof`, `room`, `barrier`, `context`, `checks` |
-//! | types and containers, without rules | `messages`, `effect`, `store` |
+//! | dispatch of inputs, and the order of the rules | `machine/` |
+//! | the path of a request | `backpressure.rs`, `routing.rs`, `forwards.rs`, `poison.rs`, `timers.rs` |
+//! | the home of a key | `directory.rs`, `key_recovery.rs`, `locate.rs`, `key_scan.rs` |
+//! | the owner and its keepers | `owner.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
+//! | the slots, and their missing copies | `slots/` |
+//! | queues and their limits | `pending.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
+//! | the inputs from the driver | `input.rs` |
+//! | the view | `layout.rs`, `proof.rs`, `room.rs`, `barrier.rs`, `context.rs`, `validate.rs` |
+//! | types and containers, without rules | `effect.rs`, `messages.rs`, `request.rs`, `selection.rs`, `containers/` |
 
 mod backpressure;
 mod barrier;

@@ -1,6 +1,6 @@
 //! Passivation of idle actors. An actor that gets no request for a long time is stopped, and an
-//! ownerless record stays on each of the first `backups + 1` nodes of its ranking. The next
-//! request, on any node, claims the key and activates the actor from that record.
+//! ownerless record stays on each of the first `backups + 1` (`b + 1`) nodes of its ranking. The
+//! next request, on any node, claims the key and activates the actor from that record.
 //!
 //! ```text
 //!   owner                 home             the others of the first b + 1
@@ -42,7 +42,7 @@
 //!   no forwarding loop lasts long, and ids keep the actor from handling a request twice.
 //!
 //! An actor is passivated only when the barrier is complete. Then every member is in this epoch and
-//! has sent `Done`, no copy of an earlier epoch is in flight, and `healing` is free for the Holds.
+//! has sent `Done`, no copy of an earlier epoch is in flight, and repair is free to send the Holds.
 //! A leaving node passivates no actor: the barrier hands over its keys anyway.
 //!
 //! There is one exception, since a degraded cluster completes no barrier and must still free
@@ -51,8 +51,8 @@
 //! does not even wait for the keepers: its barrier then waits for the Holds, as it would have
 //! waited for the Puts.
 //!
-//! An actor stays active while a holder that is not its keeper refuses copies. That member may be a
-//! keeper of the next owner, which could then answer no call.
+//! An actor stays active while a member among the first `b + 1` refuses copies and is not its
+//! keeper. That member may be a keeper of the next owner, which could then answer no call.
 //!
 //! Rule: **Passivation** (passivation).
 //!

@@ -138,8 +138,8 @@ pub enum CallAnswer {
     /// node sends the request there, and so always knows which node has it. No client gets this
     /// answer.
     Elsewhere(NodeId),
-    /// Not executed, now or later: this request for this actor is quarantined (see `suspects`), and
-    /// no other node is left that could report the crash.
+    /// Not executed, now or later: this request for this actor is quarantined (see `poison.rs`),
+    /// and no other node is left that could report the crash.
     Quarantined(Box<(Key, Request)>),
     /// Not executed: a member that is missing in an outage may have the latest version.
     Unavailable,

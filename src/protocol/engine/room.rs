@@ -8,8 +8,8 @@
 //!   copy is dropped for it. The cluster is *degraded*.
 //! - *A home refuses a new key* if a member that would store it is full, and leaves no record
 //!   behind.
-//! - *A member that is short of memory activates only the keys whose first host it is.* That member
-//!   has the record already.
+//! - *A member that is short of memory activates only the keys whose first host it is.* The first
+//!   host is the first member in the ranking that hosts the actor type. It has the record already.
 //! - *A degraded cluster answers reads.* The reply to a call that changed nothing does not wait for
 //!   a keeper that refuses copies.
 //! - *A version that a client has read never vanishes silently.* It needs so many copies that their

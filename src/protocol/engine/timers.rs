@@ -13,7 +13,7 @@
 //!
 //! A call that crashes its node must not crash the next home, too. If the timer was due before a
 //! member was lost, that member may have had the call, and the home may have been lost with it. So
-//! such a call is a possible poison message: see `probation`. If a second member was lost after the
+//! such a call is a possible poison message: see `poison.rs`. If a second member was lost after the
 //! next barrier, and the timer still exists, the actor gets the call quarantined, and the timer
 //! ends.
 //!

@@ -2,7 +2,7 @@
 //! installed epoch (fencing), and only if a correct member can have sent it. A forged message must
 //! not block a key, overflow a number, or make this node an owner without a grant from the home.
 //! Both nodes have the same view, which determines who may send what. The checks that need a slot
-//! are in `keeper` and `owner`, which read the slot anyway.
+//! are in `keeper.rs` and `owner.rs`, which read the slot anyway.
 //!
 //! Rule: **Shard validation** (frames).
 //!

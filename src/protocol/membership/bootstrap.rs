@@ -18,7 +18,7 @@
 //! Now a has this answer from both, and would bootstrap a second cluster while c has the data.
 //!
 //! A node in another cluster does not follow the leader. It still answers the second round, to
-//! confirm that it remains there: see `foreign`.
+//! confirm that it remains there: see `foreign.rs`.
 //!
 //! # Bootstrap by node count
 //!

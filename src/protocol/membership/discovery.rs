@@ -4,8 +4,8 @@
 //!
 //! Rule: **Discovery** (bootstrap).
 //!
-//! [`Contacts`] owns the names, and the mark of this node's own cluster. Both outlive an
-//! incarnation. It reads the facts and the hellos.
+//! [`Contacts`] owns the names, and the mark (cluster id and epoch) of the latest view of this
+//! node's own cluster. Both outlive an incarnation. It reads the facts and the hellos.
 
 use std::collections::{BTreeMap, BTreeSet};
 

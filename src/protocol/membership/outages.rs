@@ -12,8 +12,9 @@
 //!   revive no deleted actor when they return.
 //! - *A store returns through a waiting view.* All members read their stores, and merge them as in
 //!   a cold start: see `cold_start.rs`.
-//! - *If some stores stay away*, those that have returned count as witnesses again after a minute.
-//!   Their records must be on the other disks by then, since each may be the only copy.
+//! - *If some stores stay away*, those that have returned count as witnesses (`engine/proof.rs`)
+//!   again after a minute. Their records must be on the other disks by then, since each may be the
+//!   only copy.
 //!
 //! [`Outages`] owns the pending commands, and the time at which this node learnt of each outage.
 

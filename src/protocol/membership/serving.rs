@@ -1,5 +1,5 @@
 //! Notifies the driver until when this node may answer clients: while it has a lease, is not alone,
-//! and refuses no loss.
+//! and no possible loss waits for an operator.
 //!
 //! Rule: **Serving** (lease).
 //!

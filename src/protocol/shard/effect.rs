@@ -79,9 +79,9 @@ pub enum Effect {
     /// Ask the membership for the view after this epoch, with the same members, so that tombstones
     /// can be dropped.
     Renew(Epoch),
-    /// Give the next shard of the node [`Input::Calm`](super::Input::Calm). So a node mostly sends
-    /// one possible poison message at a time, and if that kills another node, no other request has
-    /// to be blamed.
+    /// Give the next shard of the node [`Input::Synced`](super::Input::Synced). So a node mostly
+    /// sends one possible poison message at a time, and if that kills another node, no other
+    /// request has to be blamed.
     TurnOver(Epoch),
 
     /// Log that a protocol invariant is violated, which is a bug in statekeeper.

@@ -5,8 +5,8 @@
 //! A request goes to that node without asking the key's home, even while a home that has just
 //! joined does not know the owner yet. A hint may be wrong in any way. The engine follows it only
 //! to an active member, and a member that does not own the key asks the home and names the owner.
-//! So a wrong hint only costs extra hops, and each hint expires within two periods. This file
-//! touches no other state.
+//! So a wrong hint only costs extra hops, and each hint expires within two periods of
+//! [`PERIOD_TICKS`]. This file touches no other state.
 
 use super::super::engine::Index;
 use super::super::types::{Key, NodeId, spread};

@@ -2,7 +2,8 @@
 //!
 //! Rule: **Lease of one view** (lease).
 //!
-//! Each input comes with a [`Leased`], which names its view.
+//! Each input comes with a [`Leased`], which names the view in which the node has a lease. The
+//! shard answers only if it has installed that view.
 
 use super::super::blob::Blob;
 use super::super::engine::{Ran, RecoveredRecords, Request, Room, Selection};

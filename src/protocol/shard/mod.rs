@@ -16,6 +16,16 @@
 //! An actor runs outside its shard, on any thread. It counts its versions and deduplicates retries
 //! with its [`Backup`].
 //!
+//! | subject | files |
+//! | --- | --- |
+//! | the interface to the driver | `input.rs`, `effect.rs`, `settings.rs` |
+//! | sending frames | `out.rs`, `exchange.rs`, `outbox.rs`, `repair_pacing.rs` |
+//! | receiving frames | `acks.rs`, `early.rs` |
+//! | the location cache | `hints.rs` |
+//! | what an actor commits | `backup.rs`, `schedule.rs` |
+//! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
+//! | types and containers, without rules | `frame.rs`, `requests.rs`, `keys.rs` |
+//!
 //! Rule: **Install** (views).
 //!
 //! A new view voids everything that is queued for peers. Then the engine installs the view, and

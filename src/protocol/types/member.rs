@@ -78,11 +78,12 @@ pub struct Member {
     /// The actor types that it hosts, and that no member may write to disk.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub off_disk: Vec<ActorKind>,
-    /// Whether it has a store, and supports [outages](super::outage). Releases up to 0.2.7 do not.
+    /// Whether it has a store, and supports [outages](crate::protocol::outage). Releases up to
+    /// 0.2.7 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_outages: bool,
-    /// Whether it reports its [load](super::load), and supports moves and the rules for full
-    /// members. Releases up to 0.2.8 do not.
+    /// Whether it reports its [load](crate::protocol::load), and supports moves and the rules for
+    /// full members. Releases up to 0.2.8 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub reports_load: bool,
     /// Fields that later releases add.

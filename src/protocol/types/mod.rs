@@ -1,4 +1,4 @@
-//! The basic types of the protocol.
+//! The basic types of the protocol: actor keys, node identities, members, request ids and time.
 
 mod key;
 mod member;

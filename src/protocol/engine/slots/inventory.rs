@@ -40,7 +40,7 @@ struct Derived {
     /// the table.
     has_unlisted: bool,
     /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for
-    /// the lease. A key that only this epoch's barrier waits for is listed only in `healing`.
+    /// the lease. A key that only this epoch's barrier waits for is only in the repair lists.
     lagging: Lagging,
     timers: TimerIndex,
     /// None on a node without a disk.

@@ -1,5 +1,5 @@
 //! The in-memory state of a shard: one slot for each key, and the tracking of missing copies. All
-//! access goes through [`Slots`].
+//! access goes through [`Slots`]. Its main methods are above the line, and its files below:
 //!
 //! ```text
 //!   touch(key) ──▶ Swept ──▶ get, owned, stored, insert, remove        for the rules outside
@@ -7,7 +7,8 @@
 //!   sweep (when a slot meets a new view) ──▶ reconcile (what the view does to the slot)
 //!   repair (sends missing copies)            tombstones (drops those of deleted actors)
 //!   recovered (records read from disk)       retained (dropped records that an outage needs)
-//!   inventory (the table, and all counts)    dirty records (what the next checkpoint writes)
+//!   inventory (the table, and all counts)    dirty (what the next checkpoint writes)
+//!   slot (the entry of one key)              prefetch (warms the CPU cache for a batch)
 //! ```
 //!
 //! After an install, a slot may still reflect the old view. So a rule names a slot by a [`Swept`]
@@ -578,8 +579,8 @@ impl Slots {
         match slot {
             Slot::Own(own) => {
                 let is_listed = own.listed.lags && self.inventory.lagging().has(key, own.listed);
-                // Copies in `repair` are retransmitted without being in `lagging`. Without keepers
-                // there are no copies.
+                // Repair retransmits its copies, so their keys need not be in `lagging`. Without
+                // keepers there are no copies.
                 let is_elsewhere = own.under_replicated || own.keepers.is_empty();
                 cx.layout.keepers(key, cx.layout.me()).eq(own.keeper_ids())
                     && (is_listed || is_elsewhere || own.waiting.is_empty() && !own.lags())

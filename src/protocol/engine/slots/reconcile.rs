@@ -10,8 +10,8 @@
 //!
 //! Rule: **Reconcile** (views).
 //!
-//! The rule owns no state. It reads the context, and changes the one slot that it is given. `sweep`
-//! decides when that happens.
+//! The rule owns no state. It reads the context, and changes the one slot that it is given.
+//! `sweep.rs` decides when that happens.
 
 use super::slot::{Own, Rec, Slot};
 use crate::protocol::defect::Defect;

@@ -1,5 +1,5 @@
 //! A slot is a shard's entry for one key: the state of an actor that this node owns, or a record.
-//! Rules read its fields, but change a stored slot only through `inventory`.
+//! Rules read its fields, but change a stored slot only through `inventory.rs`.
 
 use std::sync::Arc;
 

@@ -18,7 +18,7 @@
 //! Rule: **Sweep** (views).
 //!
 //! [`Sweep`] owns the cursor, and the surplus records that it has found. [`Sweeper`] changes slots
-//! as `reconciled` decides, and reports its findings to [`Repair`] and [`Tombstones`].
+//! as `reconcile.rs` decides, and reports its findings to [`Repair`] and [`Tombstones`].
 
 use std::collections::VecDeque;
 

@@ -3,8 +3,8 @@
 //!
 //! Only this file and its submodules see the whole of [`Members`]. They call the rules in order,
 //! and carry out their decisions: `inputs` dispatches each input, `views` runs a view change from
-//! proposal to install, `life` runs the lifecycle of an incarnation, `stores` drives durability,
-//! and `report` answers the driver's queries.
+//! proposal to install, `incarnation` runs the lifecycle of an incarnation, `stores` drives
+//! durability, and `report` answers the driver's queries.
 
 use super::admission::Admission;
 use super::bootstrap::{Bootstrap, BootstrapState};
