@@ -245,6 +245,7 @@ pub enum CallError {
     )]
     Alone,
     /// Too few members answer for a quorum. Not carried out.
+    #[doc(alias = "no quorum")]
     #[error("suspended: {}", waits_for(.0))]
     Suspended(Vec<NodeName>),
     /// This node waits for others that are running, but have a different cookie. Not carried out.
@@ -270,12 +271,14 @@ pub enum CallError {
     /// Deadlock: a handler called an actor that waits for this handler's answer, perhaps through
     /// others. Not carried out. If the actors called each other at the same moment, only one of the
     /// calls fails, and a retry succeeds.
+    #[doc(alias = "deadlock")]
     #[error(
         "deadlock: the call would come back to an actor that waits for it; try again if they called each other by chance, otherwise use 'cast', or answer first"
     )]
     Loop,
     /// The call timed out. It may or may not have been carried out: a retry with the same id is
     /// safe (see [`Server::with_id`](crate::Server::with_id)).
+    #[doc(alias = "timeout")]
     #[error(
         "no answer within {timeout_ms} ms: the outcome is unknown; ask again, with the same request id to be safe"
     )]
@@ -290,11 +293,13 @@ pub enum CallError {
     )]
     Lost,
     /// Too many requests are already waiting (backpressure). Not carried out.
+    #[doc(alias = "backpressure")]
     #[error("overloaded, try again: too many requests wait on this node")]
     Overloaded,
     /// The call would create an actor or grow a state, and there is no room: a node is out of
     /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and
     /// writes that do not grow a state still work. Not carried out.
+    #[doc(alias = "out of memory")]
     #[error(
         "no room for a new name or a larger state: a node is at its limit of memory or of actors; delete some, start more nodes, or raise the limit on all"
     )]
@@ -352,6 +357,7 @@ impl CallError {
 
     /// Whether the same call may succeed later, or on another node: the cause is in the cluster,
     /// not in the call or its handler.
+    #[doc(alias = "retryable", alias = "transient")]
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Crashed(_)

@@ -12,6 +12,7 @@ use crate::util::clock::{self, Utc};
 
 /// The cluster as one node sees it. Its `Display` output also explains why this node has no link to
 /// others, as of the moment of formatting.
+#[doc(alias = "membership")]
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ViewInfo {
     /// The cluster's id, which all its views share.
@@ -80,6 +81,7 @@ pub struct DiskInfo {
     /// The member.
     pub node: NodeName,
     /// The disk's lag: it has all changes that are older than this. None if the member has no disk.
+    #[doc(alias = "lag")]
     pub behind: Option<Duration>,
     /// Whether the disk has all copies that the last view change brought to its node.
     pub has_all_copies: bool,
@@ -123,6 +125,7 @@ pub struct Whereis {
 }
 
 /// An actor on this node.
+#[doc(alias = "actor")]
 #[derive(Clone, Debug)]
 pub struct LocalServer<S> {
     /// Its key.

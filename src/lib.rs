@@ -60,13 +60,7 @@
 //!
 //! Continue with the [guide]. [`security`] describes the threat model.
 //!
-//! # Reading the source
-//!
-//! Imports point down only. At the bottom is `protocol`, pure and deterministic: the membership
-//! (views agreed by Paxos, leases) and the data (owners, keepers, directory). The same code is
-//! model-checked, simulated and run. Above it is the network, with one encrypted link between each
-//! pair of nodes. Then comes the runtime, whose ractor actors drive the protocol, and [`Node`] on
-//! top.
+//! To read the source, begin with [`guide::source`], which describes the architecture.
 
 // The binary compiles `http` as a module of its own, so `http` refers to this crate as
 // `statekeeper`, as any user does.
@@ -76,12 +70,14 @@ extern crate self as statekeeper;
 mod call;
 pub mod config;
 mod crash_file;
+#[doc(alias = "admin socket", alias = "remote shell")]
 pub mod door;
 mod encoding;
 #[cfg(feature = "erlang")]
 pub mod erlang;
 mod error;
 mod gen_server;
+#[doc(alias = "death notice", alias = "failure detector")]
 pub mod guardian;
 pub mod guide;
 mod host;

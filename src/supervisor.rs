@@ -20,6 +20,7 @@ pub enum RestartKind {
 }
 
 /// When an actor is restarted (one-for-one strategy): at once, unless it failed to start.
+#[doc(alias = "supervisor", alias = "supervision")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Restart {
     /// Which exits are followed by a restart.

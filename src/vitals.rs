@@ -9,6 +9,7 @@ use crate::util::clock::{self, Utc};
 
 /// The metrics of one node at one moment: see [`Node::vitals`](crate::Node::vitals). Counters start
 /// at zero when the node starts.
+#[doc(alias = "metrics")]
 // Nodes of adjacent releases read these fields by name.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -30,14 +31,18 @@ pub struct Vitals {
     /// How many nodes it has seen vanish without leaving.
     pub nodes_lost: u64,
     /// The active actors on this node.
+    #[doc(alias = "active", alias = "passivate")]
     pub awake: u64,
     /// Its copies of passivated actors.
+    #[doc(alias = "passivated", alias = "passivate")]
     pub at_rest: u64,
     /// Its copies of actors that run on other nodes. When a new node takes over as their keeper,
     /// this one may still hold an older copy. So all nodes together may keep more copies than there
     /// are backups.
+    #[doc(alias = "replicas")]
     pub kept: u64,
     /// How many of all these are known to be under-replicated: they lack a copy on another node.
+    #[doc(alias = "under-replicated")]
     pub copies_missing: u64,
     /// The calls of its clients that wait for an answer.
     pub waiting_calls: u64,
@@ -46,6 +51,7 @@ pub struct Vitals {
     /// How often an actor has crashed here.
     pub crashes: u64,
     /// The lag of its disk, which has all changes that are older than this. None if it has no disk.
+    #[doc(alias = "lag")]
     pub disk_behind_ms: Option<u64>,
     /// How many bytes its records on the disk take.
     pub disk_bytes: Option<u64>,
@@ -142,6 +148,7 @@ impl CallCounts {
 
 /// A condition that needs an operator's attention, for as long as it lasts: see
 /// [`Node::alarms`](crate::Node::alarms).
+#[doc(alias = "alert")]
 // A further field needs `serde(default)`: older nodes do not send it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -185,16 +192,19 @@ impl fmt::Display for Alarm {
 #[non_exhaustive]
 pub enum AlarmKind {
     /// The node is not serving, since it reaches too few others for a quorum.
+    #[doc(alias = "no quorum")]
     NoMajority,
     /// More nodes have vanished at once than the backups cover.
     PossibleLoss,
     /// Some actors are under-replicated: they have fewer copies than they should.
+    #[doc(alias = "under-replicated")]
     CopyMissing,
     /// The disk of this node accepts no writes.
     DiskFull,
     /// The disk of this node is more than five seconds behind.
     DiskBehind,
     /// The queues of this node are more than half full.
+    #[doc(alias = "backpressure")]
     TooMuchWaits,
     /// The members were started with different cluster configs.
     OptionsDiffer,

@@ -24,6 +24,7 @@ const PAIR: u8 = 4;
 /// assert_eq!(CallId::from(("order", 5_u8)), CallId::from(("order".to_owned(), 5_i64)));
 /// assert_ne!(CallId::from(5), CallId::from("5"));
 /// ```
+#[doc(alias = "idempotency key", alias = "dedup")]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct CallId(RequestId);
 

@@ -1,5 +1,16 @@
 //! Calls, independent of actor types: the payload of a request, the outcome that its client
 //! receives, and the transport between them.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `payload.rs` | the format of a request |
+//! | `outcome.rs` | the format of an answer or a failure |
+//! | `timers.rs` | the answer to a request for an actor's timers |
+//! | `id.rs` | call ids (idempotency keys) |
+//! | `version.rs` | the version of a state |
+//! | `transport.rs` | the trait that carries calls, in a real node or in the simulator |
+//! | `handler.rs` | what a running handler needs to call other actors |
+//! | `meter.rs` | call counts and latency histograms |
 
 mod handler;
 mod id;

@@ -1,6 +1,7 @@
 //! The configuration of a node: its name, the address where it listens, the shared secret, the
 //! timings and the limits.
 
+// Reads the memory limit of the container or machine, from which some defaults follow.
 pub(crate) mod memory;
 
 use std::ffi::OsString;
@@ -28,14 +29,17 @@ pub struct Config {
     /// nodes the same list: a node skips its own name. A cluster bootstraps when all of them are
     /// present, but does not wait for nodes of this machine that are not running. After that, a
     /// node that starts joins the remaining nodes.
+    #[doc(alias = "seed nodes", alias = "discovery")]
     pub connect: Vec<String>,
     /// The data directory, through which this user's nodes on this machine discover each other, and
     /// in which each node finds its cluster after a restart. The default is the variable
     /// `STATEKEEPER_DATA`, or else `~/.local/state/statekeeper`. It must be on this machine, and
     /// should survive a reboot.
+    #[doc(alias = "data directory")]
     pub data: Option<PathBuf>,
     /// The file with the shared secret. The default is `~/.statekeeper.cookie`, created at the
     /// first start.
+    #[doc(alias = "shared secret")]
     pub cookie_file: Option<PathBuf>,
     /// Whether a crash writes a file with the call and the state before it: see
     /// [`testing::replay`](crate::testing::replay).
@@ -50,9 +54,11 @@ pub struct Config {
     /// adopts a new number once all its nodes were started with it. The same holds for
     /// [`on_possible_loss`](Self::on_possible_loss), and for the lease and the promise in
     /// [`timings`](Self::timings). So change them with a rolling restart.
+    #[doc(alias = "replicas", alias = "replication factor")]
     pub backups: usize,
     /// The heartbeat interval, the lease duration, the failure detector's timeout and similar
     /// timings.
+    #[doc(alias = "heartbeat", alias = "failure detector")]
     pub timings: Timings,
     /// What the survivors do when more nodes are lost at once than the backups cover.
     pub on_possible_loss: OnPossibleLoss,
@@ -61,6 +67,7 @@ pub struct Config {
     /// The idle timeout. An actor that gets no call for this long is passivated: it stops, its
     /// records stay, and the next request, on any node, reactivates it. Zero disables passivation
     /// of idle actors.
+    #[doc(alias = "passivate", alias = "passivation", alias = "idle timeout")]
     pub idle: Duration,
     /// How many actors this node may hold, as owner or as keeper, before it refuses new ones
     /// ([`CallError::Full`](crate::CallError::Full)). Existing actors keep working. Each node
@@ -69,16 +76,19 @@ pub struct Config {
     pub actors_max: usize,
     /// The most active actors on this node. Beyond that, some are passivated early, before their
     /// [`idle`](Self::idle) timeout.
+    #[doc(alias = "active_max", alias = "passivate", alias = "passivation")]
     pub awake_max: usize,
     /// Backpressure: the most requests that may wait on this node, divided equally among the
     /// shards. Each of the node's threads may exceed this by one request. Further requests are
     /// refused as overloaded.
+    #[doc(alias = "backpressure")]
     pub waiting_max: usize,
     /// Backpressure: the most bytes of requests, replies and messages that may wait in all queues
     /// of this node, divided equally among the shards. A request counts about 0.5 KiB more than its
     /// call. Requests that would exceed this are refused as overloaded, whoever sent them. At least
     /// [`WAITING_BYTES_MIN`]. Network buffers are not included: up to 64 MiB to each node, and up
     /// to 112 MiB from it.
+    #[doc(alias = "backpressure")]
     pub waiting_bytes_max: usize,
 }
 

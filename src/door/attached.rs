@@ -25,6 +25,7 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A shell's handle to a running node: a local node of this user, or a remote node that a local one
 /// is linked to.
+#[doc(alias = "admin client", alias = "remote shell")]
 #[derive(Clone, Debug)]
 pub struct Attached {
     pub(super) name: NodeName,

@@ -15,6 +15,12 @@
 //! A shell reaches a node on another machine through a local node. The local node proxies the
 //! request if it is linked to the target node, and the target's application executes it.
 
+// | file | job |
+// | --- | --- |
+// | `attached.rs` | the shell's side |
+// | `listener.rs` | the node's side |
+// | `protocol.rs` | the wire format, and the socket's path |
+
 mod attached;
 mod listener;
 pub(crate) mod protocol;

@@ -16,13 +16,14 @@ use crate::protocol::types::NodeName;
 
 /// The byte that acknowledges a request. The node sends it before it executes the request.
 pub(super) const ACK: u8 = b'+';
-/// The prefix byte of an [`ProxyRequest`]. No [`Question`] begins with it, so a node of an older
+/// The prefix byte of a [`ProxyRequest`]. No [`Question`] begins with it, so a node of an older
 /// release replies that it does not understand.
 pub(super) const PROXY_PREFIX: u8 = 0x7f;
 /// The `expect` message for serialization, which cannot fail.
 const SERIALIZABLE: &str = "our own requests and responses are serializable";
 
 /// A request from a shell to a node.
+#[doc(alias = "admin request")]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// Execute a command line.
@@ -40,6 +41,7 @@ pub enum Question {
 }
 
 /// The lines of a response, or one line with the error.
+#[doc(alias = "admin response")]
 pub type Answer = Result<Vec<String>, String>;
 
 /// A request to a local node to find or reach a remote node.

@@ -7,7 +7,7 @@
 //! # use statekeeper::{BoxError, GenServer, Node};
 //!
 //! # async fn run<Player: GenServer>(node: Node) -> Result<(), BoxError> {
-//! let _door = Erlang::new(&node).expose::<Player>().open().await?;
+//! let _listener = Erlang::new(&node).expose::<Player>().open().await?;
 //! node.stopped().await;
 //! # Ok(())
 //! # }
@@ -18,13 +18,18 @@
 //! ```
 //! The guide has [the calls, the errors and the limits](crate::guide::erlang).
 
-// ```text
-//   epmd ◀── our port
-//   listener ─ handshake, cookie                     authentication
-//      └─ connection ─ session ─┬─ signal ─ codec    frames and their Erlang terms
-//                               └─ names ─ values ─ writer
-//                                                    routing; Erlang terms to and from Rust values
-// ```
+// | file | job |
+// | --- | --- |
+// | `epmd.rs` | registers our port with Erlang's name server |
+// | `listener.rs` | the accept loop |
+// | `handshake.rs`, `cookie.rs` | authentication |
+// | `connection.rs` | the I/O loop of one connection |
+// | `session.rs` | emulates the processes that the peer talks to, and orders its requests |
+// | `names.rs` | routes a request to its actor type or module |
+// | `signal.rs` | the frames of the distribution protocol |
+// | `term.rs`, `codec.rs` | Erlang terms, and their external format |
+// | `values.rs`, `writer.rs` | convert terms to Rust values, and back |
+// | `exception.rs` | the exit reason of a failed call |
 
 mod codec;
 mod connection;
@@ -76,6 +81,7 @@ pub struct Erlang {
 
 /// A running Erlang listener. It closes when you drop it or when its node stops, and Erlang then
 /// sees `nodedown`. Like any handle, it keeps the node running.
+#[doc(alias = "listener")]
 #[must_use = "the Erlang listener closes when this is dropped"]
 pub struct Door {
     addr: SocketAddr,
@@ -138,7 +144,7 @@ impl Erlang {
     /// }
     ///
     /// # async fn run(node: Node) -> Result<(), BoxError> {
-    /// let _door = Erlang::new(&node).expose_with(answer).open().await?;
+    /// let _listener = Erlang::new(&node).expose_with(answer).open().await?;
     /// # Ok(())
     /// # }
     /// ```
@@ -183,7 +189,7 @@ impl Erlang {
     /// }
     ///
     /// # async fn run(node: Node) -> Result<(), BoxError> {
-    /// let _door = Erlang::new(&node).module("stats", stats).open().await?;
+    /// let _listener = Erlang::new(&node).module("stats", stats).open().await?;
     /// # Ok(())
     /// # }
     /// ```

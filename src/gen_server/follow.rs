@@ -46,6 +46,7 @@ impl<G: GenServer> Server<G> {
     /// is its last item, and so is [`CallError::Loop`] after ten tries. A
     /// [refusal](ReplyTo::refuse) is an answer, so a stream can follow an actor that does not exist
     /// yet, or no longer exists. A call that replies creates the actor, even after a deletion.
+    #[doc(alias = "subscribe", alias = "watch")]
     pub fn follow<T: DeserializeOwned + Send + 'static>(
         &self,
         ask: impl FnMut(ReplyTo<T>) -> G::Call + Send + 'static,

@@ -30,6 +30,7 @@ use super::{Context, GenServer, ReplyTo};
 
 /// A handle to one actor, wherever it runs. Creating a handle costs nothing, since no node is
 /// contacted. A handle does not keep its node running.
+#[doc(alias = "actor", alias = "ActorRef", alias = "grain")]
 pub struct Server<G> {
     pub(super) transport: Arc<dyn CallTransport>,
     name: SmolStr,
@@ -55,6 +56,7 @@ impl<G: GenServer> Context<G> {
     /// call that would deadlock, because it returns to an actor that waits for it, fails with
     /// [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this call is
     /// replicated, and is not sent if the handler fails.
+    #[doc(alias = "actor")]
     pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
         let handler = self.handler.get_or_init(|| {
             let mut waiting = self.waiting.clone();
@@ -115,6 +117,7 @@ impl<G: GenServer> Server<G> {
     ///
     /// # Errors
     /// See [`CallError`].
+    #[doc(alias = "ask")]
     pub async fn call<T: DeserializeOwned>(
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
@@ -155,6 +158,7 @@ impl<G: GenServer> Server<G> {
     ///
     /// # Errors
     /// See [`CallError`]. The call was not sent.
+    #[doc(alias = "tell")]
     pub fn cast(&self, call: G::Call) -> Result<(), CallError> {
         let key = self.key()?;
         let request = call::request(self.id(), &[], &call)
@@ -266,6 +270,7 @@ impl<G: GenServer> Server<G> {
     /// After a try with an unknown outcome, a retry through the same handle, or a clone of it,
     /// fails with [`CallError::Lost`] if it does not reach the actor, since the first try may have
     /// taken effect.
+    #[doc(alias = "idempotency key", alias = "dedup")]
     #[must_use]
     pub fn with_id(self, id: impl Into<CallId>) -> Self {
         self.under(id.into().into())
@@ -274,6 +279,7 @@ impl<G: GenServer> Server<G> {
     /// Like [`with_id`](Self::with_id), for any hashable value. Use this only for retries on the
     /// same node: the hash of a value can differ between nodes built by different compilers, and
     /// between integer types.
+    #[doc(alias = "idempotency key", alias = "dedup")]
     #[must_use]
     pub fn once(self, id: impl Hash) -> Self {
         let mut hasher = SipHasher13::new();
@@ -306,6 +312,7 @@ impl<G: GenServer> Server<G> {
     /// [`CallError::Suspended`]. Both errors name the member, and the call is not carried out. If a
     /// disk fails while the answer is waiting, the outcome is unknown. The wait for the disks has a
     /// separate [`timeout`](Self::timeout).
+    #[doc(alias = "durable", alias = "fsync")]
     #[must_use]
     pub fn sure(self) -> Self {
         let is_durable = true;

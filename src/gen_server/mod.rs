@@ -1,5 +1,13 @@
 //! The trait that users implement: a [`GenServer`] is an actor in the style of Erlang's
-//! `gen_server`, whose state survives the loss of its node. `handle.rs` has the API for calling it.
+//! `gen_server`, whose state survives the loss of its node.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `handle.rs` | [`Server`](crate::Server), through which an actor is called |
+//! | `retry.rs` | the retries of a call, with backoff |
+//! | `follow.rs` | subscriptions to an actor's changes |
+//! | `reply.rs` | what a handler returns |
+//! | `timer.rs` | how a handler sets and cancels timers |
 
 mod follow;
 pub(crate) mod handle;
@@ -86,6 +94,7 @@ pub use reply::{Answer, BoxError, ReplyTo};
 ///
 /// States and calls are serialized with their field names, so that nodes with two releases of an
 /// application can work in one cluster: see [upgrades](crate::guide::upgrades).
+#[doc(alias = "actor", alias = "grain")]
 pub trait GenServer: Sized + Send + Sync + 'static {
     /// The name of the actor type on the wire. It must be the same on every node, and unique among
     /// the registered types.
@@ -99,10 +108,12 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// Whether nodes with a [disk](crate::NodeBuilder::disk) persist the actors of this type. Set
     /// it to false if [`init`](Self::init) reads a database: after a power loss, the disk may have
     /// an older state than the database, and would restore that.
+    #[doc(alias = "persistence")]
     const ON_DISK: bool = true;
 
     /// Whether every call is durable: its answer waits until it is on the disks of the owner and
     /// the keepers, as with [`Server::sure`](crate::Server::sure).
+    #[doc(alias = "durable", alias = "fsync")]
     const SURE: bool = false;
 
     /// The replicated state of an actor. Serialized, it may have at most

@@ -45,6 +45,7 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
     ///
     /// # Errors
     /// The answer cannot be serialized, or is too large.
+    #[doc(alias = "rollback")]
     pub fn refuse(self, error: E) -> Result<Answer, BoxError> {
         Ok(Answer {
             outcome: call::refused(&Err::<T, E>(error))?,

@@ -20,6 +20,7 @@ use super::{BoxError, Context, GenServer};
 /// Setting or cancelling it replaces the previous timer of that name, once the handler has
 /// succeeded. Setting it fails if the call cannot be serialized, or if the name is empty, longer
 /// than 255 bytes, or has control characters. No delay is too long: `Duration::MAX` means never.
+#[doc(alias = "reminder", alias = "schedule")]
 #[must_use = "this only names a timer: set it, or cancel it"]
 pub struct Timer<'a, G> {
     cx: &'a Context<G>,

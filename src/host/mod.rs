@@ -1,5 +1,14 @@
 //! The machine of a node: host names, its boot id, the registry in the data directory, and file
 //! permissions.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `names.rs` | parses and matches node names |
+//! | `registry.rs` | this user's nodes on this machine, each with a locked file |
+//! | `record.rs` | the format of that file |
+//! | `boot.rs` | identifies the machine and its current boot |
+//! | `secret_file.rs` | reads and creates cookie and token files |
+//! | `permissions.rs` | checks who can access secrets and the data directory |
 
 pub(crate) mod boot;
 pub(crate) mod names;

@@ -1,11 +1,6 @@
 //! A node's HTTP API: its actors as JSON, health checks, metrics, and a dashboard of the cluster.
 //! It needs the feature `http`.
 //!
-//! ```text
-//!   request ─► guard ─┬─ servers ─ exposed, json   read, call, cast, delete, list, follow
-//!   (host, origin,    ├─ cluster                   the vitals of all members, for the dashboard
-//!    token, limits)   └─ metrics
-//! ```
 //! [`Http`] builds a `tower` service, which your web server mounts beside its own routes. It opens
 //! no socket, and installs nothing global. The guide describes [the
 //! requests](statekeeper::guide::http), and [what to monitor](statekeeper::guide::monitoring).
@@ -15,12 +10,23 @@
 //! # use statekeeper::{BoxError, GenServer, Node};
 //!
 //! # async fn run<Session: GenServer>(node: Node) -> Result<(), BoxError> {
-//! let door = Http::new(&node, Token::read_or_create("http-token")?).expose::<Session>();
-//! let app = axum::Router::new().nest_service("/statekeeper", door.service());
+//! let api = Http::new(&node, Token::read_or_create("http-token")?).expose::<Session>();
+//! let app = axum::Router::new().nest_service("/statekeeper", api.service());
 //! axum::serve(tokio::net::TcpListener::bind("127.0.0.1:8080").await?, app).await?;
 //! # Ok(())
 //! # }
 //! ```
+
+// | file | job |
+// | --- | --- |
+// | `service.rs` | the `tower` service |
+// | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
+// | `servers.rs` | the routes for actors: read, call, cast, delete, list, follow |
+// | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
+// | `problem.rs` | error responses |
+// | `health.rs` | the liveness and readiness probes |
+// | `metrics.rs`, `own_metrics.rs` | `/metrics`: the node's, and the application's |
+// | `dashboard.rs`, `cluster.rs` | the dashboard, and its backend |
 
 // The binary compiles these files as a module of its own, so they use only the public API. If the
 // binary enabled the feature, every application with the default features would link `serde_json`
@@ -99,6 +105,7 @@ impl Http {
 
     /// Like [`expose`](Self::expose), but each call is [durable](statekeeper::Server::sure): its
     /// reply waits for the fsync.
+    #[doc(alias = "durable", alias = "fsync")]
     #[must_use]
     pub fn expose_sure<G: GenServer>(mut self) -> Self {
         self.types.add::<G>(true);
@@ -115,8 +122,8 @@ impl Http {
     ///
     /// ```
     /// # use statekeeper::http::Http;
-    /// # fn add(door: Http, registry: prometheus_client::registry::Registry) -> Http {
-    /// door.metrics(move || {
+    /// # fn add(api: Http, registry: prometheus_client::registry::Registry) -> Http {
+    /// api.metrics(move || {
     ///     let mut text = String::new();
     ///     prometheus_client::encoding::text::encode(&mut text, &registry)?;
     ///     Ok(text)
@@ -142,6 +149,7 @@ impl Http {
 
     /// Sets the rate limit in requests per second, at least one. Further requests get the
     /// status 429. Requests without the token do not count.
+    #[doc(alias = "rate limit")]
     #[must_use]
     pub fn rate_max(mut self, requests: u32) -> Self {
         self.rate_max = requests.max(1);

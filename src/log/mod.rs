@@ -1,9 +1,15 @@
-//! Logging: panic-safe wrappers for `tracing`, rate limiting, and diagnostics for [missing
-//! links](unlinked) and [blocked] threads.
+//! Logging: panic-safe wrappers for `tracing`, with rate limiting and diagnostics.
 //!
 //! The subscriber belongs to the application and may panic, for example when its disk is full or
 //! its pipe is broken. Such a panic is caught and only loses the event. Otherwise it would end the
 //! ractor actor that logs.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `throttle.rs` | a rate limit for lines that others can trigger |
+//! | `repeats.rs` | deduplicates the lines about a lasting condition |
+//! | `unlinked.rs` | why this node has no link to a peer |
+//! | `blocked.rs` | a watchdog for stalled threads |
 
 pub(crate) mod blocked;
 pub(crate) mod repeats;

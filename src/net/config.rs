@@ -17,7 +17,7 @@ pub(crate) struct NetConfig {
     /// The ports to choose from.
     pub(crate) ports: RangeInclusive<u16>,
     /// The address that this name had before. We take it again if it is free: see
-    /// [`Claim::before`](crate::host::registry::Claim::before).
+    /// [`NameClaim::before`](crate::host::registry::NameClaim::before).
     pub(crate) before: Option<SocketAddr>,
     /// The ports to leave to other names: see
     /// [`Registry::ports_of_others`](crate::host::registry::Registry::ports_of_others).

@@ -2,28 +2,28 @@
 //! peers over authenticated, encrypted links, and carries frames over them.
 //!
 //! ```text
-//!   names, registry ── where a node is          cookie ── whom we trust
-//!          │                                       │
-//!   seek: all addresses of a node, and why there is no link
-//!          │
-//!   dial ──┴──▶ noise, handshake ◀── accept (our listener)    arbiter: which duplicate link stays
-//!   vigil ─┘ the path monitor: switches to a relay (detour) if the direct path is broken
-//!                   │
-//!                  life ── the lifetime of a link, from its handshake to its end
-//!                   │ │
-//!                   │ └── reader ◀── records of frames ◀── the peer
-//!                   │        └──▶ Event::Frame
-//!                   └──── outgoing ── queue ── groups ──▶ records of frames ──▶ the peer
-//!
-//!   hub: the links by peer name, and the other shared state
+//!   find_peer ──▶ connect::dial ───┐                         ┌── link::reader ──▶ NetEvent::Frame
+//!                                  ├──▶ auth ──▶ link::task ─┤
+//!   a peer ─────▶ connect::accept ─┘                         └── framing::outgoing ──▶ the peer
 //! ```
-//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the
-//! [`link::clock_skew`], and one for the [stream](self::framing::stream) of ractor_cluster. The
-//! thread that sends a frame also writes it to the socket, and the task that reads a frame also
-//! handles it. So a replicated write wakes each node once.
+//! A link multiplexes *lanes*: one for each shard, one for the membership, one for the clock
+//! reports, and one for the tunnel of ractor_cluster. The thread that sends a frame also writes it
+//! to the socket, and the task that reads a frame also handles it. So a replicated write wakes each
+//! node once.
 //!
 //! Requests that are proxied from a shell to a remote node do not travel over a link. They use
-//! [separate connections](self::connect::remote_shell).
+//! [separate connections](connect::remote_shell).
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `find_peer.rs` | dials all addresses of a node, and records why there is no link |
+//! | `connect/` | opens connections, directly or through a relay |
+//! | `auth/` | encrypts and authenticates them |
+//! | `link/` | the established links, and their receive path |
+//! | `framing/` | the frame format, and the send path |
+//! | `arrival.rs` | backpressure on received frames |
+//! | `config.rs`, `event.rs`, `counters.rs` | the settings of this layer, its events and its metrics |
+//! | `partitions.rs` | simulated network partitions, for tests |
 
 mod arrival;
 pub(crate) mod auth;

@@ -112,6 +112,7 @@ impl NodeBuilder {
     ///     Ok(())
     /// }
     /// ```
+    #[doc(alias = "standalone")]
     #[must_use]
     pub fn solo(mut self) -> Self {
         self.is_solo = true;
@@ -120,12 +121,13 @@ impl NodeBuilder {
 
     /// Makes the node persist what it holds to a store in [`Config::data`], with a lag of at most a
     /// second (write-behind). The cluster then survives a full shutdown: see
-    /// [disks](crate::guide::disks). Only the answer to a durable call ([`Server::sure`]) waits for
-    /// the disk.
+    /// [disks](crate::guide::disks). Only the answer to a durable call
+    /// ([`Server::sure`](crate::Server::sure)) waits for the disk.
     ///
     /// Give all nodes a disk, even those that host nothing, since they keep backups. A
     /// [`solo`](Self::solo) node can have one, too. If the `init` of an actor type reads a
     /// database, keep that type [off the disk](GenServer::ON_DISK).
+    #[doc(alias = "persistence", alias = "storage")]
     #[must_use]
     pub fn disk(mut self) -> Self {
         self.platform.disk.is_on = true;
@@ -157,7 +159,7 @@ impl NodeBuilder {
     /// Sets the memory budget: how many bytes the process may use, including the application's own
     /// memory. At least 64 MiB. The default is the limit of the container, or else the memory of
     /// the machine. Near the budget, writes that create or grow a state fail with
-    /// [`CallError::Full`]: see [memory](crate::guide::memory).
+    /// [`CallError::Full`](crate::CallError::Full): see [memory](crate::guide::memory).
     ///
     /// This also limits [`Config::waiting_bytes_max`] to an eighth of the budget, as the limit of a
     /// container does by default.
@@ -215,6 +217,7 @@ impl NodeBuilder {
 
     /// Forgets the cluster of the last node that had this name here. Otherwise the node tries to
     /// rejoin that cluster. Records on the [disk](Self::disk) are set aside.
+    #[doc(alias = "reset")]
     #[must_use]
     pub fn begin_anew(mut self) -> Self {
         self.begins_anew = true;
@@ -236,6 +239,7 @@ impl NodeBuilder {
     /// Sets the zone (failure domain) of the node's machine, such as a data centre. Each actor has
     /// a backup on another machine, and in another zone, if there is one. For that, some actors
     /// have one backup more than [`Config::backups`]. Nodes tell machines apart automatically.
+    #[doc(alias = "failure domain", alias = "rack")]
     #[must_use]
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.platform.zone = name.into();
@@ -250,6 +254,7 @@ impl NodeBuilder {
     /// ended. Give all nodes the same number: the total number of replicas. With a lower number,
     /// two clusters may bootstrap (split brain). With [disks](Self::disk), this many nodes wait a
     /// minute for missing stores, and then continue without them.
+    #[doc(alias = "bootstrap", alias = "bootstrap_expect")]
     #[must_use]
     pub fn begin_with(mut self, nodes: usize) -> Self {
         self.platform.begin_with = nodes;
@@ -259,6 +264,7 @@ impl NodeBuilder {
     /// Graceful shutdown: keeps the node answering for this time after it is told to leave. It is
     /// not [ready](Node::is_ready) meanwhile, so that a load balancer's health check has time to
     /// notice. The leave takes that much longer. By default it begins at once.
+    #[doc(alias = "graceful shutdown")]
     #[must_use]
     pub fn drain(mut self, time: Duration) -> Self {
         self.platform.drain = time;

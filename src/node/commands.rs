@@ -71,7 +71,7 @@ const COMMANDS: [(&str, &str); 18] = [
 
 impl Node {
     /// Executes the built-in commands; `help` lists them. An application can set a function of its
-    /// own with [`NodeBuilder::commands`](super::NodeBuilder::commands), and pass the other
+    /// own with [`NodeBuilder::commands`](crate::NodeBuilder::commands), and pass the other
     /// commands on to this one.
     pub async fn answer(&self, question: Question) -> Answer {
         match question {

@@ -15,7 +15,7 @@ use crate::runtime::client::durable;
 use crate::runtime::handle::messages::{ToDisks, ToMembers};
 
 impl Node {
-    /// The status and lag of each member's [disk](super::NodeBuilder::disk), sorted by name. Empty
+    /// The status and lag of each member's [disk](crate::NodeBuilder::disk), sorted by name. Empty
     /// if no member has a disk, and while this node is not in a serving cluster.
     pub fn disks(&self) -> Vec<DiskInfo> {
         let statuses = self.shared.standings.borrow().1.clone();
@@ -48,6 +48,7 @@ impl Node {
     ///
     /// # Errors
     /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
+    #[doc(alias = "rolling restart")]
     pub async fn wait_safe(&self, max_wait: Duration) -> Result<(), DiskError> {
         let (mut info, mut statuses) = (
             self.shared.info.subscribe(),
@@ -97,6 +98,7 @@ impl Node {
     /// With [`DiskError::NoDisk`] and [`DiskError::GivenUp`], no node stops. The same holds for
     /// [`DiskError::NotSafe`]: this node is still looking for its cluster. With
     /// [`DiskError::NotWritten`], all nodes have stopped.
+    #[doc(alias = "full shutdown", alias = "graceful shutdown")]
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this sync round it has either written, or is
         // given up.

@@ -1,5 +1,18 @@
-//! [`Node`], the handle through which an application uses a node: its queries and commands. The
-//! files beside this one add the builder, the startup, the shutdown and further methods.
+//! [`Node`], the handle through which an application uses a node. This file has its basic queries
+//! and commands.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `builder.rs`, `platform.rs` | the builder, and its deployment settings |
+//! | `start.rs`, `store.rs` | the startup, and the opening of the store |
+//! | `shutdown/` | the shutdown, graceful or after a failure |
+//! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
+//! | `names.rs` | key scans |
+//! | `rebalance.rs` | rebalancing on request |
+//! | `vitals.rs`, `alarms/` | metrics and alarms |
+//! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
+//! | `transfer.rs` | the node's side of `export` and `import` |
+//! | `faults.rs` | fault injection for tests |
 
 mod admin;
 mod alarms;
@@ -79,19 +92,20 @@ impl Node {
         &self.shared.name
     }
 
-    /// Where this node listens; port 0 if it is [solo](NodeBuilder::solo).
+    /// Where this node listens; port 0 if it is [solo](crate::NodeBuilder::solo).
     pub fn addr(&self) -> SocketAddr {
         self.addr
     }
 
-    /// The data directory of this node: see [`Config::data`]. None if it is
-    /// [solo](NodeBuilder::solo).
+    /// The data directory of this node: see [`Config::data`](crate::config::Config::data). None if
+    /// it is [solo](crate::NodeBuilder::solo).
     pub fn data(&self) -> Option<&Path> {
         self.registry.as_ref().map(Registry::dir)
     }
 
     /// The readiness check for a load balancer: the node answers requests, and has not been told to
     /// leave.
+    #[doc(alias = "readiness")]
     pub fn is_ready(&self) -> bool {
         self.view().status.answers() && !self.shared.drains.load(Ordering::Acquire)
     }
@@ -101,6 +115,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`ConnectError`]. Fails within 5 s if the peer does not answer.
+    #[doc(alias = "join")]
     pub async fn connect(&self, peer: &str) -> Result<(), ConnectError> {
         if self.is_leaving() {
             return Err(ConnectError::Stopped);
@@ -136,6 +151,7 @@ impl Node {
     }
 
     /// The cluster as this node sees it.
+    #[doc(alias = "membership")]
     pub fn view(&self) -> ViewInfo {
         let mut info = self.shared.info.borrow().clone();
         if self.is_leaving() {
@@ -150,7 +166,7 @@ impl Node {
     }
 
     /// How many bytes of requests, replies and messages wait on this node; see
-    /// [`Config::waiting_bytes_max`].
+    /// [`Config::waiting_bytes_max`](crate::config::Config::waiting_bytes_max).
     pub fn waiting_bytes(&self) -> usize {
         self.shared
             .shards
@@ -165,7 +181,9 @@ impl Node {
         self.server_count()
     }
 
-    /// How many actors this node holds, as owner or as keeper; see [`Config::actors_max`].
+    /// How many actors this node holds, as owner or as keeper; see
+    /// [`Config::actors_max`](crate::config::Config::actors_max).
+    #[doc(alias = "actor_count")]
     pub fn server_count(&self) -> usize {
         self.holdings().total()
     }
@@ -182,6 +200,7 @@ impl Node {
     }
 
     /// A handle to the actor `key` of type `G`, wherever it runs, for calls and casts.
+    #[doc(alias = "actor")]
     pub fn server<G: GenServer>(&self, key: &str) -> Server<G> {
         Server::new(&self.transport, key)
     }
@@ -207,6 +226,7 @@ impl Node {
 
     /// The liveness check for a watchdog: waits until this node's membership and all its shards
     /// have responded. It needs no other node. If the node hangs, this does not return.
+    #[doc(alias = "liveness")]
     pub async fn respond(&self) {
         let (reply_tx, answer) = oneshot::channel();
         self.shared.members.push(ToMembers::Respond(reply_tx));
@@ -230,6 +250,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`CallError`].
+    #[doc(alias = "locate")]
     pub async fn whereis<G: GenServer>(&self, key: &str) -> Result<Option<Whereis>, CallError> {
         self.locate(key_of::<G>(key)?).await
     }
@@ -294,6 +315,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Failure`].
+    #[doc(alias = "evict", alias = "down")]
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
         let info = self.shared.info.borrow().clone();
         let known: BTreeSet<&NodeName> = info.waiting_for.iter().chain(&info.members).collect();
@@ -333,15 +355,16 @@ impl Node {
     }
 
     /// Graceful shutdown: hands all data over, leaves the cluster, and stops. Waits until that is
-    /// done, for 9 s at most after the [`drain`](NodeBuilder::drain). All callers get the same
-    /// result. Dropping the future, on a timeout for instance, does not cancel the leave.
+    /// done, for 9 s at most after the [`drain`](crate::NodeBuilder::drain). All callers get the
+    /// same result. Dropping the future, on a timeout for instance, does not cancel the leave.
     ///
-    /// If all members have [disks](NodeBuilder::disk), the node first waits a second for the
+    /// If all members have [disks](crate::NodeBuilder::disk), the node first waits a second for the
     /// others. If they all leave within that time, this is a full shutdown and none hands over, as
     /// with [`stop_all`](Self::stop_all).
     ///
     /// # Errors
     /// See [`Failure`]. The node has stopped regardless.
+    #[doc(alias = "graceful shutdown")]
     pub async fn leave(&self) -> Result<(), Failure> {
         self.shutdown.leave();
         self.left().await
@@ -353,6 +376,7 @@ impl Node {
     ///
     /// # Errors
     /// See [`Failure`]. The node has stopped regardless.
+    #[doc(alias = "decommission")]
     pub async fn leave_for_good(&self) -> Result<(), Failure> {
         self.shutdown.leave_for_good();
         self.left().await

@@ -28,6 +28,7 @@ use super::Node;
 /// All other errors are [temporary](CallError::is_temporary). While nodes are
 /// [missing](crate::ViewInfo::missing_nodes), the names are incomplete: a stream ends with
 /// [`CallError::PossibleLoss`] after those that are available, and a count or a page fails with it.
+#[doc(alias = "key scan")]
 #[derive(Clone)]
 pub struct Names {
     shared: Arc<Shared>,
@@ -51,6 +52,7 @@ impl Node {
     /// # Ok(())
     /// # }
     /// ```
+    #[doc(alias = "key scan")]
     pub fn names<G: GenServer>(&self, prefix: &str) -> Names {
         Names {
             shared: Arc::clone(&self.shared),

@@ -1,4 +1,4 @@
-//! The node's side of `export` and `import`: see `transfer.rs`.
+//! The node's side of `export` and `import`: see `transfer/mod.rs`.
 
 use std::collections::BTreeMap;
 

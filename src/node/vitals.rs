@@ -25,6 +25,7 @@ const QUESTION: &str = "statekeeper:vitals";
 impl Node {
     /// The metrics of this node, for a monitoring system. They are collected now; the actor counts
     /// are as of the last tick.
+    #[doc(alias = "metrics")]
     pub fn vitals(&self) -> Vitals {
         let (shared, stats) = (&self.shared, &self.shared.stats);
         let (view, holdings) = (self.view(), self.holdings());

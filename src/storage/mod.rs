@@ -18,6 +18,18 @@
 //! - Damage costs only the entries that it touches.
 //!
 //! `protocol/durability/mod.rs` decides what is written when. This module has no cluster logic.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `store/` | the log: appends, fsyncs, reads and replaces its files |
+//! | `file.rs`, `batch.rs` | the format of a log file, and of its entries |
+//! | `store_dir.rs`, `layout.rs` | finds and locks the directory `NAME.disk`, and what it contains |
+//! | `newest.rs`, `refusal.rs` | marker files that reveal a missing log file, or a missing checkpoint |
+//! | `restores.rs` | detects mistakes of a manual restore |
+//! | `stopped.rs` | reads the stores of stopped nodes |
+//! | `limit.rs` | the size limit, and when to compact |
+//! | `dir.rs` | crash-safe file system operations |
+//! | `error.rs` | the errors |
 
 mod batch;
 mod dir;

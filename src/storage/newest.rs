@@ -4,8 +4,8 @@
 //!
 //! It is written after the header of a new log file is durable, and before that file gets a frame.
 //! So after any crash, the file that it names exists, and a later file has only a header. Earlier
-//! releases ignore it, and their files have no [log id](super::file::Head). A store whose `newest`
-//! is missing or damaged is read without these checks.
+//! releases ignore it, and their files have no [log id](super::file::FileHeader). A store whose
+//! `newest` is missing or damaged is read without these checks.
 
 use std::fs::File;
 use std::io::Read;

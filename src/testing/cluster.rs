@@ -197,6 +197,7 @@ impl Cluster {
     /// Simulates a power loss of all nodes at the same moment. They stop as with
     /// [`kill`](Self::kill), and their [disks](NodeBuilder::disk) keep only what was fsynced.
     /// [`power_on`](Self::power_on) restarts them.
+    #[doc(alias = "power loss")]
     pub async fn power_off(&self) {
         let processes: Vec<NodeThread> = {
             let mut incarnations = lock(&self.incarnations);
@@ -221,6 +222,7 @@ impl Cluster {
     ///
     /// # Errors
     /// A node cannot start, or the nodes do not form one cluster within a minute.
+    #[doc(alias = "cold start")]
     pub async fn power_on(&self) -> Result<(), BoxError> {
         let has_stopped = |node: &usize| self.node(*node).view().status == Status::Leaving;
         let stopped: Vec<usize> = (0..self.files.nodes).filter(has_stopped).collect();
@@ -242,6 +244,7 @@ impl Cluster {
     ///
     /// # Panics
     /// There is no such node.
+    #[doc(alias = "partition")]
     #[track_caller]
     pub fn cut(&self, one: usize, other: usize) {
         self.check(one);

@@ -3,6 +3,14 @@
 //! several nodes. A [`Simulation`] injects faults into your actors in virtual time. See
 //! [testing](crate::guide::testing).
 
+// | file | job |
+// | --- | --- |
+// | `cluster.rs` | real nodes in one process, with fault injection |
+// | `simulation.rs` | the public API of the simulator |
+// | `world/` | the simulator |
+// | `simulate.rs`, `linear.rs` | a ready-made linearizability test, and its checker |
+// | `no_others.rs` | a stub environment for an actor in isolation |
+
 mod cluster;
 mod linear;
 mod no_others;

@@ -68,6 +68,7 @@ const TRIES_MAX: usize = 100;
 /// # Panics
 /// No order of the calls explains the replies: the message has the seed and a short trace. Or no
 /// call of any seed succeeded.
+#[doc(alias = "linearizability")]
 pub fn simulate<G: GenServer>(
     seeds: Range<u64>,
     server: impl Fn() -> G,

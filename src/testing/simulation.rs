@@ -205,6 +205,7 @@ impl Sim {
     /// Stops injecting faults. Then waits until the cluster is quiescent: all nodes are back, no
     /// call or cast is in flight, and no timer is due. Waits for a virtual minute at most. For
     /// timers that are due later, [sleep](Self::sleep) first.
+    #[doc(alias = "quiesce")]
     pub async fn settle(&self) {
         let (done, settled) = oneshot::channel();
         self.port.command(WorldCommand::Settle(done));
@@ -218,6 +219,7 @@ impl Sim {
     }
 
     /// Adds a line to the trace that a failure prints.
+    #[doc(alias = "trace")]
     pub fn note(&self, line: impl fmt::Display) {
         self.port.command(WorldCommand::Trace(line.to_string()));
     }

@@ -13,6 +13,8 @@
 //!
 //! The subscriber belongs to the application. If it panics, the span is lost, and the call
 //! continues.
+//!
+//! `fields.rs` formats the fields of spans, and `variants.rs` finds the name of a call.
 
 mod fields;
 mod variants;

@@ -9,6 +9,8 @@
 //! inference. A request travels as a line of text, like any command.
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
+//!
+//! `saved.rs` has the exported form of an actor, and `stores.rs` the offline export.
 
 mod saved;
 pub mod stores;
@@ -23,7 +25,7 @@ use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
 pub use saved::{Saved, SavedContent, SavedTimer};
 
-/// The first word of a line with an [`TransferRequest`].
+/// The first word of a line with a [`TransferRequest`].
 pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
 
 /// A node's answer to `export` and `import`. A shell that receives it runs the command itself. So
@@ -57,7 +59,7 @@ pub enum TransferRequest {
     },
 }
 
-/// A node's reply to an [`TransferRequest`].
+/// A node's reply to a [`TransferRequest`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TransferReply {
     /// The actors of a range of keys.
@@ -110,7 +112,7 @@ pub fn encode(message: &impl Serialize) -> String {
     BASE64_STANDARD.encode(serialize(message))
 }
 
-/// Decodes the output of [`word`].
+/// Decodes the output of [`encode`].
 ///
 /// # Errors
 /// A message for the user.

@@ -34,7 +34,7 @@ pub struct SavedContent {
     pub timers: Vec<SavedTimer>,
 }
 
-/// A timer of a [`Content`].
+/// A timer of a [`SavedContent`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SavedTimer {
     /// Empty for the timer of `send_after`.

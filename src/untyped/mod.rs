@@ -1,5 +1,5 @@
 //! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API and
-//! the Erlang listener both call actors through this module.
+//! the Erlang listener both call actors through this module. `lenient.rs` deserializes the call.
 
 mod lenient;
 

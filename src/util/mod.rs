@@ -1,4 +1,10 @@
 //! Small helpers that depend on nothing else in this crate.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `clock.rs` | the wall clock |
+//! | `panics.rs` | isolates the panics of application code |
+//! | `sync.rs` | locks and atomics, which the interleaving tests replace |
 
 pub(crate) mod clock;
 pub(crate) mod panics;

@@ -8,7 +8,7 @@
 //! `net/link/clock_skew.rs`.
 //!
 //! The decoder returns errors, never panics, and never allocates according to a length that the
-//! sender claims.
+//! sender claims. `versions.rs` negotiates the version of the format.
 //!
 //! # How to change a message
 //!
@@ -27,7 +27,8 @@
 //! - They report a new kind of message as [`NotKnown`](crate::protocol::codec::NotKnown), and
 //!   continue. A request begins with its token, so that its sender can tell which one they mean.
 //! - A new variant inside a message makes the whole message unknown to them, or turns an answer
-//!   into [`Unknown`](crate::protocol::engine::Answer). So answer old requests in the old way.
+//!   into [`Unknown`](crate::protocol::engine::CallAnswer::Unknown). So answer old requests in the
+//!   old way.
 //! - A new form of a copy goes through [`FrameWriter::push_copy`], or old nodes would acknowledge
 //!   it unread.
 //!

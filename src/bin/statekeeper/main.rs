@@ -1,24 +1,19 @@
 //! The binary: one node of the player demo, and its shell. This file has the startup and the
 //! graceful shutdown.
 //!
-//! ```text
-//!   args ─► main ─┬─ task        help, status and the like: no node starts
-//!                 ├─ allocator   mimalloc and its configuration
-//!                 ├─ limits      checks the limits on files and threads
-//!                 ├─ cluster     --cluster: more nodes, as child processes
-//!                 ├─ web ─ http  the HTTP API; `http` is the library's module
-//!                 ├─ erlang      the Erlang listener, and its module `interface`
-//!                 ├─ service     systemd notifications
-//!                 ├─ signals ─ job   shutdown signals and job control
-//!                 └─ shell ─┬─ editor    line editing in a terminal
-//!                           ├─ transfer  export and import: the file is on the shell's side
-//!                           └─ place     the node of this process, or with --remsh another one
-//!                               └─ execute ─┬─ command ─ verb, syntax ─ pasted   the parser
-//!                                           ├─ complete  tab completion
-//!                                           ├─ drill     kills a node on purpose
-//!                                           ├─ players   the actor type and its interface
-//!                                           └─ render    formats results
-//! ```
+//! | file | job |
+//! | --- | --- |
+//! | `args/`, `option_values.rs` | the command line, and the parsers of its values |
+//! | `subcommands.rs` | `help`, `status` and the like, which start no node |
+//! | `players.rs` | the actor type and its interface |
+//! | `shell/` | reads and executes commands, on this node or with `--remsh` on another |
+//! | `language/` | parses commands, and formats their results |
+//! | `cluster.rs` | `--cluster`: more nodes, as child processes |
+//! | `drill/` | a failover drill, which kills a node on purpose |
+//! | `web/` | the listener of the HTTP API. The library's `http/` handles the requests |
+//! | `erlang.rs` | the Erlang listener, and its module `interface` |
+//! | `process/` | signals, job control, resource limits, systemd and the allocator |
+//! | `log/` | the log, as text or JSON |
 
 mod args;
 mod cluster;

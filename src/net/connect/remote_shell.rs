@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   initiator                                       acceptor
-//!     the handshake, with Purpose::Ask
+//!     the handshake, with ConnectionPurpose::Ask
 //!     the request, in records; an empty one ─────▶
 //!                                           ◀─────  empty records as keepalives, while it runs
 //!                                           ◀─────  the response, in records; then EOF

@@ -15,8 +15,7 @@ pub(crate) const HEAD_BYTES: usize = 4;
 /// The maximum number of lanes: each has one bit in a `u64`.
 pub(crate) const LANES_MAX: usize = 64;
 
-/// The acknowledgement flags of a shard's frame. They drive the coalescing in
-/// [`groups`](super::coalesce).
+/// The acknowledgement flags of a shard's frame. They drive the [coalescing](super::coalesce).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AckFlags {
     /// Whether the frame is ack-eliciting: the peer must acknowledge it. Until the acknowledgement

@@ -1,5 +1,6 @@
 //! An ordered, flow-controlled byte stream beside the frames of a link, for the
-//! [tunnel](crate::net::tunnel). It is an in-memory pipe whose bytes travel on their own lane.
+//! [tunnel](crate::net::link::ractor_tunnel). It is an in-memory pipe whose bytes travel on their
+//! own lane.
 //!
 //! ```text
 //!   tunnel ──▶ pipe ──▶ at most one window that the peer's tunnel has not read ──▶ the peer

@@ -1,5 +1,5 @@
 //! Periodically sends our wall clock to the peers, so that they can detect clock skew: see
-//! [`clocks`](super::clock_skew).
+//! [`clock_skew`](super::clock_skew).
 
 use std::sync::Arc;
 use std::time::Duration;

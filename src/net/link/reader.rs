@@ -32,7 +32,7 @@ pub(super) struct LinkReader {
     hub: Arc<Hub>,
     link: Arc<Link>,
     socket: ReadHalf,
-    /// The peer's listening address, for [`Cuts`](crate::net::partitions::Cuts).
+    /// The peer's listening address, for [`Partitions`](crate::net::Partitions).
     peer: Option<SocketAddr>,
     /// The reassembly buffer of each lane.
     large: Vec<Vec<u8>>,

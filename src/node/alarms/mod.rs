@@ -2,7 +2,7 @@
 //!
 //! Each alarm has a cause that can be polled at any moment. Some causes are normal for a short
 //! time, as when a node joins. Their alarms are debounced: they are raised only when the cause
-//! persists.
+//! persists. `limits.rs` has the causes that concern memory and the other limits.
 
 mod limits;
 

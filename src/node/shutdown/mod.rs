@@ -15,6 +15,8 @@
 //! node waits only for that, because stopping 200,000 actors would take longer than handing them
 //! over. A node that has *stopped* has also ended its actors, and another node can start in this
 //! process.
+//!
+//! `disk.rs` writes the final checkpoint. `ends.rs` has the log lines of startup and shutdown.
 
 mod disk;
 mod ends;

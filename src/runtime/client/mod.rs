@@ -1,5 +1,6 @@
 //! The entry point for calls from local clients and handlers. It checks that the node is serving,
-//! routes the call to the key's shard, and maps the result to a `CallError`.
+//! routes the call to the key's shard, and maps the result to a `CallError`. `durable.rs` adds the
+//! wait for fsync.
 
 pub(crate) mod durable;
 

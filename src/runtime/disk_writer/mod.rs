@@ -7,7 +7,7 @@
 //!        └── written ──────────┘── batches, the manifest, fsync ──▶ store
 //! ```
 //! At most one checkpoint is requested at a time, so the command queue stays short and each shard
-//! has one batch.
+//! has one batch. `load.rs` reads the stores for a cold start.
 
 mod load;
 #[cfg(test)]
@@ -196,7 +196,7 @@ struct WriterThread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
-    /// The manifest of an [`WriterCommand::Clear`] that has not succeeded yet, and whether to set
+    /// The manifest of a [`WriterCommand::Clear`] that has not succeeded yet, and whether to set
     /// the records aside.
     to_clear: Option<(Box<Manifest>, bool)>,
     /// Batches that could not be written yet. They must stay in order, or old versions would

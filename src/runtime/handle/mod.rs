@@ -5,6 +5,19 @@
 //!      │          └─ a read of a replicated state ────────────────────────────────────────┘
 //!      └─────▶ inbox, otherwise
 //! ```
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `inbox.rs`, `batch.rs`, `messages.rs` | the inbox, its buffer, and its messages |
+//! | `backpressure.rs` | admits or refuses a call |
+//! | `pending_replies.rs` | the waiting clients, and their timeouts |
+//! | `residents.rs`, `activation.rs` | the table of active actors, and the shared data of each |
+//! | `idle.rs` | idle timeouts for passivation |
+//! | `lease.rs` | the node's lease, readable without a lock |
+//! | `deadlock.rs` | detects cycles of calls between handlers |
+//! | `contain.rs` | isolates user code that panics or blocks |
+//! | `subscriptions.rs` | subscriptions to the changes of actors |
+//! | `listing.rs`, `checkpoint_job.rs` | incremental jobs of a shard: a listing, and a checkpoint |
 
 pub(crate) mod activation;
 pub(crate) mod backpressure;

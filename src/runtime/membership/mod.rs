@@ -1,5 +1,13 @@
 //! The ractor actor that drives the [`Members`] state machine. It passes views to the shards, and
 //! publishes the node's status.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `address_book.rs` | peer discovery |
+//! | `dial.rs` | dials the nodes that the state machine asks for |
+//! | `status.rs` | publishes the status, and logs what the node waits for |
+//! | `storage_driver.rs` | executes the effects of the durability rules |
+//! | `solo.rs` | replaces this ractor actor on a solo node |
 
 pub(crate) mod address_book;
 mod dial;
@@ -275,7 +283,7 @@ impl MembersActor {
         }
     }
 
-    /// Executes an operator's command. Logs `news`, unless the command is refused.
+    /// Executes an operator's command. Logs `message`, unless the command is refused.
     fn command(
         &self,
         s: &mut MembersState,

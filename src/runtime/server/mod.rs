@@ -4,7 +4,16 @@
 //!
 //! A panic ends the actor. The crash report is an outcome like a reply, the in-memory state is
 //! dropped, and the supervisor restarts the actor from the last backup.
-//! [`server_slot`](self::slot) schedules the actors.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `slot/` | schedules the actor, and ties it to its ractor actor |
+//! | `turns.rs` | lets one task at a time hold the actor |
+//! | `hosted.rs` | a registered actor type, type-erased |
+//! | `done.rs` | the result of a request before its commit |
+//! | `admission.rs` | checks that there is memory for a write |
+//! | `import.rs` | applies an imported state |
+//! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
 mod done;

@@ -1,6 +1,12 @@
 //! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
 //! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
 //! middle of a file.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `files.rs` | the names and lengths of the live log files |
+//! | `read.rs` | scans them, and reports corruption |
+//! | `replace.rs` | replaces a store atomically |
 
 pub(super) mod files;
 pub(super) mod read;

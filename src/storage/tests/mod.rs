@@ -1,5 +1,14 @@
 //! Tests the guarantees of the storage engine on real files. This file has the helpers, and the
 //! scenarios of a single store.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `damage.rs`, `salvage.rs` | corruption is detected, and costs only the entries that it touches |
+//! | `directories.rs` | which store directory a node takes |
+//! | `markers.rs` | the marker files |
+//! | `replacement.rs` | the replacement of a store |
+//! | `restores.rs` | mistakes of a manual restore |
+//! | `stopped.rs` | the reader of stopped stores |
 
 mod damage;
 mod directories;

@@ -4,11 +4,23 @@
 //! ```text
 //!   the test ─┐                   ┌─ nodes:   shards, frames, views
 //!             ├─ port ─▶ driver ──┼─ servers: the actors' queues and running handlers
-//!   handlers ─┘                   └─ clients, faults, story (the trace)
+//!   handlers ─┘                   └─ clients, faults, trace
 //! ```
 //! This file has the event loop. It polls the test and the handlers until all of them wait, and
 //! then advances the clock to the next event. While the cluster is idle, the shards get no ticks,
 //! and the clock jumps to the next timer or to the end of a sleep.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `port.rs` | what the test and the handlers share with the simulator |
+//! | `tasks.rs` | the deterministic executor |
+//! | `event_queue.rs`, `timers.rs` | the events in virtual time, and the next timer of all actors |
+//! | `driver/` | connects nodes, actors and clients, and injects faults |
+//! | `nodes.rs` | the nodes and the network |
+//! | `servers.rs` | the active actors |
+//! | `clients.rs` | pending requests and subscriptions |
+//! | `faults.rs` | decides when a fault happens, and which |
+//! | `trace.rs` | the trace that a failure prints |
 
 mod clients;
 mod driver;

@@ -1,4 +1,10 @@
 //! Tests frames, both as nodes send them and as malformed bytes.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `recorded.rs` | the golden files of each release |
+//! | `samples.rs`, `calls.rs`, `load.rs`, `stored.rs` | the messages that those files record |
+//! | `later.rs` | compatibility with what a later release may add |
 
 mod calls;
 mod later;

@@ -1,5 +1,6 @@
 //! Command-line flags and environment variables, and the node configuration built from them. Doc
-//! comments on the clap types are the text of `--help`.
+//! comments on the clap types are the text of `--help`. `usage.rs` adds its usage lines and
+//! examples.
 
 pub(crate) mod usage;
 
@@ -96,8 +97,8 @@ pub(crate) struct Args {
     /// Bootstrap a cluster once N nodes are present, this one included, whatever their names: for
     /// replicas behind one name, which come and go. Give each replica the total number of replicas
     /// [default: all nodes of --connect bootstrap it]
-    #[arg(long, value_name = "N", env = "STATEKEEPER_BEGIN_WITH", hide_env_values = true, conflicts_with = "cluster", requires = "connect",
-          value_parser = |text: &str| number::<usize>(text, 2..=1000))]
+    #[arg(long, visible_alias = "bootstrap-expect", value_name = "N", env = "STATEKEEPER_BEGIN_WITH", hide_env_values = true,
+          conflicts_with = "cluster", requires = "connect", value_parser = |text: &str| number::<usize>(text, 2..=1000))]
     pub(crate) begin_with: Option<usize>,
 
     /// The address at which other nodes reach this one, if it differs from the listen address, as
@@ -202,7 +203,7 @@ pub(crate) struct Args {
 
     /// Make rewards and deletions durable: reply only when they are on disk, so that no power loss
     /// undoes them; each waits for an fsync on all disks
-    #[arg(long, env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    #[arg(long, visible_alias = "durable", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 
     /// Do not save the player and the request of a crash to a file; 'replay' needs that file to
@@ -328,7 +329,7 @@ pub(crate) struct Args {
 
     /// The limit on this node's active players. Beyond it some are passivated early. In a
     /// container, the default uses at most a quarter of its memory
-    #[arg(long, value_name = "N", env = "STATEKEEPER_AWAKE_MAX", hide_env_values = true,
+    #[arg(long, visible_alias = "active-max", value_name = "N", env = "STATEKEEPER_AWAKE_MAX", hide_env_values = true,
           default_value_t = Config::new("").awake_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) awake_max: usize,
@@ -690,6 +691,22 @@ mod tests {
         assert_eq!(config.actors_max, default.actors_max);
         assert_eq!(config.awake_max, default.awake_max);
         assert_eq!(config.waiting_bytes_max, default.waiting_bytes_max);
+    }
+
+    #[test]
+    fn an_alias_parses_like_its_flag() {
+        let parsed = |option: &str| {
+            let args = parse(&format!("a --connect b {option}")).unwrap();
+            format!("{args:?}")
+        };
+        for (alias, flag) in [
+            ("--durable", "--sure"),
+            ("--active-max 40", "--awake-max 40"),
+            ("--bootstrap-expect 3", "--begin-with 3"),
+        ] {
+            assert_eq!(parsed(alias), parsed(flag));
+            assert_ne!(parsed(alias), parsed(""), "{alias} has no effect");
+        }
     }
 
     #[test]

@@ -4,7 +4,8 @@
 //!   safety check ─► players on the victim ─► rewards ─► kill ─► repair ─► restart ─► report
 //!                                            └─ each total must grow by 1 ─┘
 //! ```
-//! The node that receives the command runs the drill, and is never its victim.
+//! The node that receives the command runs the drill, and is never its victim. `load.rs` generates
+//! the load, and `victim.rs` has the exchange with the node that is killed.
 
 mod load;
 pub(crate) mod victim;

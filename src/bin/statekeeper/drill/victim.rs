@@ -77,7 +77,9 @@ impl Victim {
             line: String::new(),
         };
         let unknown = || {
-            format!("{name} takes part in no drill: it runs another program; name another member")
+            format!(
+                "{name} takes part in no drill: it runs another application; name another member"
+            )
         };
         let answer = victim
             .ask(COMMAND_PREFIX.to_owned())

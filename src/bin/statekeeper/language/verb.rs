@@ -216,7 +216,7 @@ impl Verb {
                 erlang: "kill(<<\"player1\">>).",
                 example: "kill player1",
                 about: "crashes a player of this node",
-                details: "Kills the actor of a player that lives on this node. Its supervisor restarts it from the backup: the next reward shows that nothing is lost.",
+                details: "Kills the actor of a player that runs on this node. Its supervisor restarts it from the backup: the next reward shows that nothing is lost.",
             },
             Self::DeletePlayer => HelpEntry {
                 name: "delete_player",

@@ -1,4 +1,5 @@
 //! Logging setup. The log goes to stderr, or above the prompt while a line is being edited.
+//! `json.rs` formats it for `--log-format json`.
 
 mod json;
 

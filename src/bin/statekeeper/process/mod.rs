@@ -1,4 +1,13 @@
 //! What the binary needs from the operating system: signals, job control, limits and systemd.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `signals.rs` | turns SIGINT, SIGTERM and SIGHUP into a graceful shutdown |
+//! | `job.rs` | detects a background job, and ignored signals |
+//! | `limits.rs` | checks the limits on open files and threads |
+//! | `systemd.rs` | notifies systemd of readiness and status, and feeds its watchdog |
+//! | `allocator.rs` | mimalloc and its configuration |
+//! | `executable.rs` | the path of this executable, for child processes |
 
 pub(crate) mod allocator;
 pub(crate) mod executable;

@@ -5,6 +5,14 @@
 //!                                   ├─► run ── the node ──► standard output
 //!   anything else ── lines (thread)─┘                       (errors of scripts: standard error)
 //! ```
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `editor.rs` | line editing in a terminal |
+//! | `input.rs` | reads a script from standard input |
+//! | `target.rs` | the node that gets the commands: this one, or with `--remsh` another |
+//! | `execute.rs` | executes a command, on the node's side |
+//! | `transfer/` | `export` and `import`, whose file is on the shell's side |
 
 pub(crate) mod editor;
 pub(crate) mod execute;

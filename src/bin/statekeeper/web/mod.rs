@@ -1,5 +1,6 @@
 //! Starts the listener of the HTTP API, with or without TLS, and prints how to connect. `http`
-//! handles the requests.
+//! handles the requests. `options.rs` has the flags, and `connections.rs` the accept loop with its
+//! limits.
 
 mod connections;
 pub(crate) mod options;

@@ -2,7 +2,7 @@
 //! between them. Its counterpart in a real node is `runtime/shard/driver/mod.rs`.
 //!
 //! A shard gets no input while some of its effects are pending. So an effect that leads to an input
-//! becomes an [`DriverEvent`].
+//! becomes a [`DriverEvent`]. `strikes.rs` injects the faults that stop an actor or a node.
 
 mod strikes;
 

@@ -1,5 +1,5 @@
 //! Tests actors with and without ractor actors of their own. The test replaces the shard's driver,
-//! and checks what the actors put into the shard's inbox.
+//! and checks what the actors put into the shard's inbox. `ends.rs` tests failures and stops.
 
 mod ends;
 
