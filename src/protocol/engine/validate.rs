@@ -79,7 +79,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
             from_home("a Grant", key)
         }
         Msg::OwnerIs { key, .. } => from_home("an OwnerIs", key),
-        Msg::RecoverKey { key } => from_home("an Inquire", key),
+        Msg::RecoverKey { key } => from_home("a RecoverKey", key),
         Msg::Full { key } => from_home("a Full", key),
         Msg::Unavailable { key } => from_home("an Unavailable", key),
         Msg::Report { key, report } => {

@@ -14,7 +14,7 @@
 //! The release that raises the format records a further set beside the others, and commits it:
 //!
 //! ```text
-//!   cargo test --test all disks::recorded::record -- --ignored
+//!   cargo test --test all api::disks::recorded::record -- --ignored
 //! ```
 
 use std::fs::{self, DirBuilder, OpenOptions};
