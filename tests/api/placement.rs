@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::support::WAIT_TIMEOUT;
+use crate::support::slow::skip_at_quick_depth;
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -179,6 +180,7 @@ async fn a_request_evens_the_load_and_no_call_or_cast_is_lost_or_handled_twice()
 
 #[tokio::test]
 async fn actors_move_by_themselves_but_in_a_test_only_if_it_asks() -> Res {
+    skip_at_quick_depth!();
     let asked = start(&Counter::default(), |it| {
         it.rebalance_after(Duration::from_secs(1))
     })

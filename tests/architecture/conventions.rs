@@ -9,7 +9,7 @@ use super::{code, sources};
 /// Words that must not be in the name of a type or a file, each with the standard term.
 const RETIRED: [(&str, &str); 21] = [
     ("blank", "tombstone"),
-    ("book", "pending requests"),
+    ("books", "pending requests"),
     ("census", "key scan"),
     ("circle", "deadlock or cycle"),
     ("condemned", "quarantined"),

@@ -380,8 +380,12 @@ fn rules() -> Vec<(String, String, PathBuf)> {
 fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("docs/ARCHITECTURE.md")).expect("the page");
-    let is_label =
-        |word: &&str| matches!(word.as_bytes(), [b'I' | b'V' | b'L' | b'C' | b'D', b'1'..=b'9']);
+    let is_label = |word: &&str| {
+        matches!(
+            word.as_bytes(),
+            [b'I' | b'V' | b'L' | b'C' | b'D', b'1'..=b'9']
+        )
+    };
     let mut cited = BTreeSet::new();
     for path in sources(&root.join("tests/protocol")) {
         let text = fs::read_to_string(path).expect("a check");

@@ -1,6 +1,6 @@
 //! The variable `TEST_DEPTH` sets how thorough the tests are: `quick` (the default) for daily work,
-//! `merge` for every change, `nightly` for long runs. Every test runs at each depth; only the
-//! amount of work differs.
+//! `merge` for every change, `nightly` for long runs. Most tests run at each depth, with
+//! different amounts of work.
 
 /// The value for the current depth.
 ///

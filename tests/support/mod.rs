@@ -22,6 +22,8 @@ pub(crate) mod rng;
 pub(crate) mod sandbox;
 pub(crate) mod shell;
 pub(crate) mod skipped;
+#[allow(unused_imports, unused_macros, reason = "the benches use none of it")]
+pub(crate) mod slow;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;

@@ -75,8 +75,6 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     cargo
         .arg(env!("CARGO"))
         .current_dir(&sources)
-        // An optimised build would take longer than its nodes run.
-        .env_remove("CARGO_PROFILE_DEV_OPT_LEVEL")
         .args(["build", "--locked", "--bin", "statekeeper"])
         .args(["--no-default-features", "--features", "cli"])
         .arg("--target-dir")

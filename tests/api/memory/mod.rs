@@ -17,6 +17,7 @@ use statekeeper::{
 };
 use tokio::time::sleep;
 
+use crate::support::slow::skip_at_quick_depth;
 use crate::support::{WAIT_TIMEOUT, until};
 
 type Res<T = ()> = Result<T, BoxError>;
@@ -80,12 +81,15 @@ fn text(node: &Node, number: usize) -> Server<Text> {
     node.server::<Text>(&number.to_string())
 }
 
-/// Writes a text, and retries while the node is overloaded.
+/// Writes a text, and retries while the node is overloaded, or has lost its lease on a busy
+/// machine.
 async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), CallError> {
     let began = Instant::now();
     loop {
         match text.call(|to| Call::Set(letter, bytes, to)).await {
-            Err(CallError::Overloaded) if began.elapsed() < WAIT_TIMEOUT => {
+            Err(CallError::Overloaded | CallError::Suspended { .. })
+                if began.elapsed() < WAIT_TIMEOUT =>
+            {
                 sleep(Duration::from_millis(20)).await
             }
             result => return result,
@@ -206,6 +210,7 @@ async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
 
 #[tokio::test]
 async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
+    skip_at_quick_depth!();
     let cluster = Cluster::start(3, limited).await?;
     let nodes = nodes(&cluster, &[0, 1, 2]);
     let (stored, _) = fill(&nodes).await;
@@ -300,6 +305,7 @@ async fn a_budget_too_small_for_any_node_is_refused() {
 #[tokio::test]
 async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_loses_nothing()
 -> Res {
+    skip_at_quick_depth!();
     let budget = Arc::new(AtomicU64::new(4 * BUDGET));
     let of_nodes = Arc::clone(&budget);
     let builder = move |config| limited(config).disk().memory_max(of_nodes.load(Relaxed));

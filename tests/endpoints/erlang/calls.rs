@@ -9,6 +9,7 @@ use statekeeper::testing::Cluster;
 use super::{Call, Cart, Scene, with_shell};
 use crate::support::erlang::{Epmd, has};
 use crate::support::sandbox::run;
+use crate::support::slow::skip_at_quick_depth;
 
 #[test]
 fn erlang_terms_become_the_calls_of_an_actor_and_its_replies_become_erlang_terms() {
@@ -142,6 +143,7 @@ fn a_slow_call_holds_up_only_its_own_sender_and_a_late_answer_reaches_no_mailbox
 
 #[test]
 fn several_shells_with_many_callers_get_an_exact_total() {
+    skip_at_quick_depth!();
     let callers = "Me = self(), Callers = [spawn(fun() -> [Call({a, {add_item, a, 1}}) || _ <- lists:seq(1, 100)], Me ! self() end)
         || _ <- lists:seq(1, 8)], length([receive C -> C end || C <- Callers])";
     with_shell(|epmd, scene, shell| {

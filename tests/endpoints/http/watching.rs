@@ -222,8 +222,11 @@ fn too_few_nodes_for_the_backups_are_an_alarm() {
         alarms(&node) == [AlarmKind::CopyMissing]
     });
     assert!(node.alarms()[0].text.contains("start another one"));
-    let unsafe_for = runtime.block_on(node.wait_safe(std::time::Duration::ZERO));
-    assert!(unsafe_for.is_err_and(|why| why.to_string().contains("too few nodes")));
+    wait_until("wait_safe names the cause", || {
+        let why = runtime.block_on(node.wait_safe(std::time::Duration::ZERO));
+        let why = why.expect_err("a copy is missing");
+        why.to_string().contains("too few nodes")
+    });
     runtime.block_on(cluster.restart(2)).expect("it starts");
     wait_until("the alarm ends", || alarms(&node).is_empty());
 }

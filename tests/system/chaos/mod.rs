@@ -26,6 +26,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::support::depth::at_depth;
 use crate::support::skipped::{say, skipped};
+use crate::support::slow::skip_at_quick_depth;
 use faults::Fault;
 use fleet::Plan;
 use run::{Report, Setup};
@@ -179,6 +180,7 @@ mod planted {
 
     #[test]
     fn without_a_defect_the_same_faults_show_nothing() {
+        skip_at_quick_depth!();
         let mut setup = setup("three", 1, at_depth(8, 20, 20));
         setup.faults = vec![
             Fault::Spreading,
@@ -205,11 +207,13 @@ mod planted {
 
     #[test]
     fn a_sync_that_waits_for_no_copy_is_found() {
+        skip_at_quick_depth!();
         assert_detected("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::UnplugLong]);
     }
 
     #[test]
     fn two_halves_that_both_go_on_are_found() {
+        skip_at_quick_depth!();
         assert_detected("Half", 4, &[Fault::Shatter]);
     }
 }

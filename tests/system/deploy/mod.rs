@@ -24,6 +24,7 @@ use std::thread;
 use self::clients::Clients;
 use self::machine::Machines;
 use crate::support::skipped::skipped;
+use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 /// A deployment platform that runs the nodes.
@@ -160,6 +161,7 @@ fn survive_each_full_shutdown(platform: &dyn Platform) {
 
 #[test]
 fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
+    skip_at_quick_depth!();
     match systemd::Systemd::new("") {
         Ok(machines) => survive_each_full_shutdown(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
@@ -168,6 +170,7 @@ fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
 
 #[test]
 fn containers_have_their_players_after_a_full_shutdown() {
+    skip_at_quick_depth!();
     match containers::Containers::new() {
         Ok(containers) => survive_each_full_shutdown(&containers),
         Err(reason) => skipped("containers, which need root", &reason),
@@ -176,6 +179,7 @@ fn containers_have_their_players_after_a_full_shutdown() {
 
 #[test]
 fn pods_have_their_players_after_a_full_shutdown() {
+    skip_at_quick_depth!();
     match pods::Pods::new() {
         Ok(pods) => survive_each_full_shutdown(&pods),
         Err(reason) => skipped("pods, which need root", &reason),
@@ -186,6 +190,7 @@ fn pods_have_their_players_after_a_full_shutdown() {
 /// members' stores are not the first three.
 #[test]
 fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
+    skip_at_quick_depth!();
     let containers = match containers::Containers::new() {
         Ok(containers) => containers,
         Err(reason) => return skipped("containers, which need root", &reason),
@@ -205,6 +210,7 @@ fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
 
 #[test]
 fn machines_with_systemd_go_through_a_year_without_a_loss() {
+    skip_at_quick_depth!();
     match systemd::Systemd::new("") {
         Ok(machines) => simulate_a_year(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
@@ -213,6 +219,7 @@ fn machines_with_systemd_go_through_a_year_without_a_loss() {
 
 #[test]
 fn systemd_starts_a_node_again_that_hangs_and_no_other() {
+    skip_at_quick_depth!();
     let machines = match systemd::Systemd::new("WatchdogSec=5") {
         Ok(machines) => machines,
         Err(reason) => return skipped("machines with systemd, which need root", &reason),
@@ -232,6 +239,7 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
 
 #[test]
 fn containers_behind_one_name_go_through_a_year_without_a_loss() {
+    skip_at_quick_depth!();
     match containers::Containers::new() {
         Ok(containers) => simulate_a_year(&containers),
         Err(reason) => skipped("containers, which need root", &reason),

@@ -453,7 +453,7 @@ impl Driver {
         let Some(verdict) = self.servers.ended(server, abnormal) else {
             return;
         };
-        info!(node = %self.shared.name, key = key.name(), "actor.exit {verdict:?}");
+        info!(node = %self.shared.name, key = key.name(), "server.exit {verdict:?}");
         self.step(Input::Exited {
             key: key.clone(),
             gen_,

@@ -5,10 +5,12 @@ use std::fs;
 use nix::sys::signal::Signal;
 
 use super::stage::{ABC, Stage, awaited_by, copy, counter, disk_line};
+use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 #[test]
 fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_loss() {
+    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.wait_on_disk();
@@ -99,6 +101,7 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
 
 #[test]
 fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
+    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.break_disk("a", "slow");
@@ -121,6 +124,7 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
 /// The stores of a and b have no record of the last incarnation of c, which has everything.
 #[test]
 fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_without_it() {
+    skip_at_quick_depth!();
     let stage = Stage::new();
     assert!(stage.terminate(&["c"]));
     stage.wait_safe("a");

@@ -7,6 +7,7 @@ use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, counter, disk_line}
 use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
+use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 const BY_ITSELF: &str = "this wait ends by itself";
@@ -225,6 +226,7 @@ fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
 
 #[test]
 fn nodes_that_may_lack_something_go_on_waiting() {
+    skip_at_quick_depth!();
     let stage = Stage::with(&FIVE, |spec| spec.env(POWER_CUTS, "1"));
     stage.wait_safe("a");
     stage.lose_power();
@@ -246,6 +248,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
 
 #[test]
 fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
+    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.lose_power();

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::stage::{ABC, POWER_CUTS, Stage, copy, disk_line, files};
 use crate::support::load::players;
+use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 const COUNT: usize = 120;
@@ -71,6 +72,7 @@ fn accept(stage: &Stage, cause: &str) {
 
 #[test]
 fn a_backup_that_was_taken_node_by_node_has_all_players() {
+    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         for name in ABC {
             restart(stage, name, || {
@@ -114,6 +116,7 @@ fn snapshots_from_different_moments_have_all_players() {
 
 #[test]
 fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
+    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         stage.stop_all();
         let place = |name: &str, player: &str| {
@@ -180,6 +183,7 @@ fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
 
 #[test]
 fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
+    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         ABC.iter().for_each(|name| stage.break_disk(name, "full"));
         for name in ABC {

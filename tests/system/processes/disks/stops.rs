@@ -6,6 +6,7 @@ use std::process::Command;
 use super::random::seeded_rng;
 use super::stage::{ABC, Stage, files};
 use crate::support::sandbox::PROGRAM;
+use crate::support::slow::skip_at_quick_depth;
 use crate::system::releases::BEFORE;
 
 /// Three nodes have stopped one after the other: c, b, and a as the last one.
@@ -30,6 +31,7 @@ fn the_nodes_that_stopped_first_wait_for_the_last_one() {
 
 #[test]
 fn the_last_node_may_be_forgotten_since_it_answered_nobody_while_it_was_alone() {
+    skip_at_quick_depth!();
     let stage = stopped_in_turn();
     stage.start(&["c", "b"]);
     stage.forget("a");
