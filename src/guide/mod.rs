@@ -106,8 +106,13 @@ mod tests {
     #[test]
     fn the_links_of_the_readme_and_the_guide_work_on_a_code_host_too() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let guide = fs::read_dir(root.join("src/guide")).expect("the guide");
-        let guide = guide.map(|page| page.expect("a page").path());
+        let dirs =
+            ["src/guide", "docs"].map(|dir| fs::read_dir(root.join(dir)).expect("the pages"));
+        let guide = dirs
+            .into_iter()
+            .flatten()
+            .map(|page| page.expect("a page").path());
+        let guide = guide.filter(|path| path.extension().is_some_and(|it| it == "md"));
         let others = ["README.md", "CHANGELOG.md", "src/security.md"].map(|file| root.join(file));
         let pages: Vec<PathBuf> = guide.chain(others).collect();
         let mut files = 0;

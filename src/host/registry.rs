@@ -5,7 +5,7 @@
 //! the process ends, for whatever reason. The file stays, so that a restarted node gets its address
 //! back, and finds its cluster.
 //!
-//! [`record`](super::record) has the file format.
+//! [`record`] has the file format.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io::{self, Read};

@@ -24,7 +24,7 @@
 //! **A new variant** comes last in its enum, but before a variant that serde skips. Old nodes do
 //! not know it:
 //!
-//! - They report a new kind of message as [`NotKnown`](crate::protocol::codec::NotKnown), and
+//! - They report a new kind of message as [`NotKnown`], and
 //!   continue. A request begins with its token, so that its sender can tell which one they mean.
 //! - A new variant inside a message makes the whole message unknown to them, or turns an answer
 //!   into [`Unknown`](crate::protocol::engine::CallAnswer::Unknown). So answer old requests in the

@@ -325,7 +325,7 @@ fn the_library_logs_through_its_own_macros() {
     }
     assert!(
         wrong.is_empty(),
-        "not through `log.rs`:\n{}",
+        "not through `log/mod.rs`:\n{}",
         wrong.join("\n")
     );
 }
