@@ -35,7 +35,7 @@ async fn main() -> Result<(), BoxError> {
     };
     let node = builder.register_shared(Session).start().await?;
     println!(
-        "dashboard: http://127.0.0.1:{port}/?token={}",
+        "the page: http://127.0.0.1:{port}/?token={}",
         token.as_str()
     );
 

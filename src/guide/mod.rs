@@ -85,8 +85,10 @@ pages! {
     checks,
 }
 
-#[doc = include_str!("../../docs/ARCHITECTURE.md")]
-#[doc = include_str!("../../docs/CONTRIBUTING.md")]
+/// The pages for maintainers: the architecture, and how to contribute.
+///
+#[cfg_attr(doc, doc = include_str!("../../docs/ARCHITECTURE.md"))]
+#[cfg_attr(doc, doc = include_str!("../../docs/CONTRIBUTING.md"))]
 pub mod source {}
 
 #[cfg(test)]

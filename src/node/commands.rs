@@ -138,14 +138,14 @@ impl Node {
                 let key = KeyRef::new(self.kind(server)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
-                    None => Err(failed("there is no such actor")),
+                    None => Err(failed("there is no such server")),
                 }
             }
             ["timers", server, key] => {
                 Key::check(key).map_err(failed)?;
                 let key = KeyRef::new(self.kind(server)?, key);
                 if self.locate(key).await.map_err(failed)?.is_none() {
-                    return Err(failed("there is no such actor"));
+                    return Err(failed("there is no such server"));
                 }
                 let timers: Vec<ListedTimer> =
                     self.ask(key, call::timers()).await.map_err(failed)?;
@@ -156,7 +156,7 @@ impl Node {
                 let key = KeyRef::new(self.kind(server)?, key);
                 match self.ask(key, call::delete()).await.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
-                    false => Err(failed("there is no such actor")),
+                    false => Err(failed("there is no such server")),
                 }
             }
             ["export" | "import", ..] => Err(transfer::FOR_THE_SHELL.to_owned()),

@@ -125,7 +125,7 @@ impl HttpListener {
         }
         tokio::spawn(connections::serve(self.listener, self.tls, http.service()));
         Ok([
-            format!("dashboard: {site}/?token={in_url}"),
+            format!("the page: {site}/?token={in_url}"),
             format!(
                 "a reward: curl {site}/servers/player/player1 -H \"Authorization: Bearer {in_line}\" -H 'Content-Type: application/json' -d '{{\"Reward\": [5]}}'"
             ),
