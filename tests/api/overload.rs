@@ -324,11 +324,12 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
     }
     // Another flood takes no more memory, so the first one has leaked nothing. (What the allocator
     // returns to the system, and when, is not tested.)
-    for (node, peak_max) in [&mut first, &mut third].into_iter().zip(limits) {
+    let flooded = [("first", &mut first), ("third", &mut third)];
+    for ((name, node), peak_max) in flooded.into_iter().zip(limits) {
         assert_eq!(node.ask(&format!("flood {}", few()))?, "offered");
         let _: Tally = from_hex(&node.answer()?);
         let peak = resident(node, "VmHWM");
-        assert!(peak < peak_max, "{peak} bytes of memory");
+        assert!(peak < peak_max, "{name}: {peak} bytes of memory");
         wait(node, "waiting", "0")?;
     }
     Ok(())

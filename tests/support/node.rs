@@ -275,7 +275,7 @@ impl Node {
     /// Sends a signal. After SIGSTOP, waits until all threads have stopped, since they can run on
     /// for a moment on a busy machine.
     pub(crate) fn signal(&self, signal: Signal) {
-        lock(&self.process).signal(signal);
+        self.signal_without_waiting(signal);
         let is_stopped = |thread: fs::DirEntry| {
             let status = fs::read_to_string(thread.path().join("status"));
             status.is_ok_and(|it| it.contains("State:\tT"))
@@ -287,6 +287,10 @@ impl Node {
                 threads.flatten().all(is_stopped)
             });
         }
+    }
+
+    pub(crate) fn signal_without_waiting(&self, signal: Signal) {
+        lock(&self.process).signal(signal);
     }
 
     /// The resident memory of the process, in bytes.

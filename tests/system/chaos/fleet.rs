@@ -199,7 +199,7 @@ impl Fleet {
     pub(crate) fn leave(&self, name: &str) -> Result<(), String> {
         let node = self.node(name)?;
         lock(&self.nodes).remove(name);
-        node.signal(Signal::SIGTERM);
+        node.signal_without_waiting(Signal::SIGTERM);
         let mut status = None;
         self.within(&format!("{name} leaves"), || {
             status = node.exit_status().map(|status| status.success());
@@ -215,13 +215,13 @@ impl Fleet {
     pub(crate) fn freeze(&self, name: &str) {
         if let Some(node) = lock(&self.nodes).get(name) {
             lock(&self.frozen).insert(name.to_owned());
-            node.signal(Signal::SIGSTOP);
+            node.signal_without_waiting(Signal::SIGSTOP);
         }
     }
 
     pub(crate) fn thaw(&self, name: &str) {
         if let Some(node) = lock(&self.nodes).get(name) {
-            node.signal(Signal::SIGCONT);
+            node.signal_without_waiting(Signal::SIGCONT);
             lock(&self.frozen).remove(name);
         }
     }
