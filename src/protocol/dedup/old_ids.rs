@@ -23,7 +23,8 @@ use super::super::codec;
 use super::super::types::RequestId;
 
 /// The time to live (TTL) of a client id: it is remembered at least this long. A user who reloads a
-/// page, and a proxy that retries after a minute, are done by then.
+/// page, and a proxy that retries after a minute, are done by then. A tombstone is retained as
+/// long, since it holds such ids.
 pub const REMEMBERED_MS: u64 = 5 * 60 * 1_000;
 
 /// This many client ids are remembered for the whole TTL, whatever else arrives: fifty calls a

@@ -1,6 +1,7 @@
 //! Log compaction: decides when the old files of a store may be deleted. The store only appends, so
 //! old versions pile up. In a *compaction* the shards write all their records again, some in each
-//! checkpoint, and then the earlier files are deleted.
+//! checkpoint, and then the earlier files are deleted. `storage/limit.rs` decides when a compaction
+//! begins.
 //!
 //! Rule: **Compaction** (durability).
 //!

@@ -5,8 +5,8 @@
 //! reach the newcomer, one of the two would be evicted again, and the whole cluster would pause. A
 //! member that this node does not hear is not waited for, since it is about to be evicted. The same
 //! rule keeps out a node that was evicted for a broken link, until the link is back. This node
-//! gossips the candidate to the members that it has not met, and they dial it: connections may work
-//! in that direction only.
+//! gossips the candidate to the members that the candidate has not met, and they dial it:
+//! connections may work in that direction only.
 //!
 //! Rule: **Admission** (bootstrap).
 //!

@@ -1,8 +1,8 @@
-//! Throttles repair (re-replication): how many repair copies, which no client waits for, go into a
-//! frame. Repair should finish soon without stalling clients. So a frame has about as many repair
-//! copies as messages that clients wait for. Clients then keep about half of a busy machine,
-//! however many they are and wherever the copies go, and a busy node repairs no slower. The next
-//! copies wait until the peer has acknowledged this frame.
+//! Throttles the bandwidth of repair (re-replication): how many repair copies, which no client
+//! waits for, go into a frame. Repair should finish soon without stalling clients. So a frame has
+//! about as many repair copies as messages that clients wait for. Clients then keep about half of a
+//! busy machine, however many they are and wherever the copies go, and a busy node repairs no
+//! slower. The next copies wait until the peer has acknowledged this frame.
 //!
 //! Rule: **Repair pacing** (frames).
 

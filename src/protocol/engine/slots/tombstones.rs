@@ -16,7 +16,8 @@
 //! - *Nothing newer is dropped*: the record must be the same as in e. A new actor of that name has
 //!   a later generation.
 //! - *A tombstone has a grace period*, since it remembers the requests of clients: a first attempt
-//!   may arrive minutes after its retry.
+//!   may arrive minutes after its retry. The retention is the time to live of their ids,
+//!   `REMEMBERED_MS` in `dedup/old_ids.rs`.
 //! - *Views keep coming.* The view does not change by itself while no node joins or leaves, so a
 //!   member with tombstones requests a new view periodically. A cluster that deletes a million
 //!   sessions a day must not remember them for ever.
