@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use super::{MembersActor, MembersState, credible};
 use crate::log::debug;
 use crate::log::unlinked::{Reason, Why};
 use crate::net::DialError;
 use crate::protocol::membership::Input;
 use crate::protocol::types::{Member, NodeName};
-
-use super::super::handle::messages::ToMembers;
-use super::{MembersActor, MembersState, credible};
+use crate::runtime::handle::messages::ToMembers;
 
 impl MembersActor {
     /// Reads this machine's registry while the node needs it for discovery, at most once per
