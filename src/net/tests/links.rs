@@ -63,10 +63,14 @@ impl Node {
     }
 
     async fn hears(&mut self, from: &Self, expected: &[u8]) {
+        assert_eq!(self.next_frame(from).await, expected);
+    }
+
+    async fn next_frame(&mut self, from: &Self) -> Vec<u8> {
         match self.next().await {
             NetEvent::Frame {
                 from: id, bytes, ..
-            } => assert!(id == from.me.id && *bytes == *expected),
+            } if id == from.me.id => bytes.to_vec(),
             other => panic!("{other:?}"),
         }
     }
@@ -88,8 +92,10 @@ async fn nodes_of_one_process_are_linked_and_hear_all_until_the_end() {
     let large = vec![5; 1_000_000];
     assert!(a.send(&b, &large) && a.send(&b, b"farewell"));
     a.net.stop().await;
-    b.hears(&a, b"farewell").await;
-    b.hears(&a, &large).await;
+    // The small frame overtakes the large one, unless another thread has sent that already.
+    let mut heard = [b.next_frame(&a).await, b.next_frame(&a).await];
+    heard.sort_by_key(Vec::len);
+    assert!(heard == [b"farewell".to_vec(), large]);
     let (me, peer) = (a.me.id.clone(), b.me.id.clone());
     for (node, lost) in [(&mut b, me), (&mut a, peer)] {
         let down = node.next().await;
