@@ -58,7 +58,7 @@ pub(crate) trait CallTransport: Send + Sync {
     /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
     ///
     /// # Errors
-    /// It is unknown whether the answer would survive a power loss.
+    /// The answer may or may not survive a power loss.
     fn on_disk(
         &self,
         _since: Epoch,

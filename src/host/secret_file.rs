@@ -27,11 +27,11 @@ pub enum GroupAccess {
 /// Why a secret file was not read.
 #[derive(Debug)]
 pub enum SecretFileError {
-    /// It cannot be opened or read.
+    /// The file cannot be opened or read.
     Io(io::Error),
-    /// It is a directory, a pipe or a device.
+    /// The path names a directory, a pipe or a device.
     NotAFile,
-    /// Other users have permissions on it.
+    /// Other users have permissions on the file.
     Exposed {
         /// Whether this user owns it.
         is_ours: bool,

@@ -32,7 +32,7 @@ pub(crate) struct Reason {
     pub(crate) addr: String,
 }
 
-/// What was found at a node's address, or what is wrong with its store.
+/// The reason why a node is missing: a finding at its address, or a fault of its store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Why {
     /// The host name does not resolve. This is the system's error.

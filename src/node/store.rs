@@ -22,11 +22,11 @@ pub(super) struct DiskOptions {
 /// What the node does with the records that it finds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum OpenMode {
-    /// It brings the records to its cluster, which has other copies.
+    /// The node brings the records to its cluster, which has other copies.
     Member,
-    /// It sets the records aside, and starts empty.
+    /// The node sets the records aside, and starts empty.
     Fresh,
-    /// It has the only copy.
+    /// The node has the only copy.
     Solo,
 }
 

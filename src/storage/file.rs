@@ -121,7 +121,7 @@ pub(super) fn seed(number: u64, at: u64) -> u64 {
     number.rotate_left(32) ^ at
 }
 
-/// What a scan has found in a file so far, apart from the records.
+/// The findings of the scan of a file so far, apart from the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct ScanState {
     /// The bytes up to here are valid. What follows is the torn tail of a power loss.

@@ -78,7 +78,7 @@ pub struct MemberEntry {
     pub was_given_up: bool,
 }
 
-/// What a reader finds in a store, apart from the records.
+/// A summary of a store: all that a reader finds in it, apart from the records.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct StoreSummary {
     /// The last manifest.

@@ -98,7 +98,7 @@ pub enum Effect {
     Refused {
         /// The sender.
         from: NodeId,
-        /// What arrived, and what was expected.
+        /// A description of the message and of what was expected.
         reason: String,
     },
 }

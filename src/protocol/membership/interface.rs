@@ -168,7 +168,7 @@ pub enum Effect {
     Refused {
         /// The sender.
         from: NodeId,
-        /// What arrived and what was expected, for the operator's log.
+        /// A description of the message and of what was expected, for the operator's log.
         reason: String,
     },
     /// Data may be lost with the members that vanished since the last complete barrier: there are

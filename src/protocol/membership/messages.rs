@@ -115,11 +115,11 @@ pub enum JoinRefusal {
 /// Whether a node is in a cluster, or has asked to be admitted to one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Role {
-    /// It is in no cluster, and has asked nobody to admit it.
+    /// The node is in no cluster, and has asked nobody to admit it.
     Looking,
-    /// It has asked this leader to admit it. An incarnation asks only one node.
+    /// The node has asked this leader to admit it. An incarnation asks only one node.
     Following(NodeId),
-    /// It is in a cluster.
+    /// The node is in a cluster.
     Member,
 }
 

@@ -72,7 +72,7 @@ pub(super) fn receive_frame<'a, E>(
     read
 }
 
-/// What is collected while the messages of a frame are read.
+/// The state that is collected while the messages of a frame are read.
 #[derive(Default)]
 struct ReadOutcome {
     /// The indices of the copies that we do not keep.

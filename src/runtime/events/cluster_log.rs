@@ -28,9 +28,9 @@ pub(crate) enum Departure {
     Unlinked,
     /// Its guardian saw its process end.
     Died,
-    /// It said farewell without having handed over. It may have failed internally.
+    /// The member said farewell without having handed over. It may have failed internally.
     Stopped,
-    /// It said farewell after it had handed over.
+    /// The member said farewell after it had handed over.
     Left,
 }
 

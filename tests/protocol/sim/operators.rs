@@ -1,4 +1,4 @@
-//! What simulated operators do: let nodes leave, forget lost ones, accept losses, and end all
+//! Simulated operators. They let nodes leave, forget lost ones, accept losses, and end all
 //! faults.
 
 use std::collections::BTreeSet;

@@ -16,7 +16,7 @@ impl Cluster {
         self.processes.get_mut(&p)?.servers.get_mut(key)
     }
 
-    /// That activation of an actor, unless it has ended.
+    /// The given activation of an actor, unless it has ended.
     fn instance(&mut self, p: u64, key: &Key, instance: u64) -> Option<&mut Server> {
         self.server(p, key).filter(|it| it.instance == instance)
     }

@@ -22,7 +22,8 @@ static RESTART: OnceLock<RestartMethod> = OnceLock::new();
 /// How a killed node is restarted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RestartMethod {
-    /// It cannot be: it is the first node of `--cluster`, and all others exit with it.
+    /// The node cannot be restarted: it is the first node of `--cluster`, and all others exit with
+    /// it.
     Never,
     /// By the first node of `--cluster`.
     ByParent,

@@ -40,9 +40,9 @@ fn only(seen: Seen) -> Choice {
 pub(super) struct Promise {
     /// What clients have seen last.
     pub(super) last: Seen,
-    /// What the cluster may restore from its stores without reporting a loss.
+    /// The states that the cluster may restore from its stores without reporting a loss.
     may_return: Choice,
-    /// What it may restore if all stores are present.
+    /// The states that the cluster may restore if all stores are present.
     may_return_from_all: Choice,
     /// The epoch in which x has changed, or 0.
     pub(super) changed_in: Epoch,
