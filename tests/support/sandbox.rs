@@ -169,13 +169,11 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
     let file = || tempfile::tempfile().expect("a temporary file");
     let (stdout, stderr) = (file(), file());
     let clone = |file: &File| file.try_clone().expect("another handle");
-    let child = command
+    command
         .stdin(Stdio::piped())
         .stdout(clone(&stdout))
-        .stderr(clone(&stderr))
-        .spawn()
-        .expect("the program starts");
-    let mut child = KillOnDrop(child);
+        .stderr(clone(&stderr));
+    let mut child = KillOnDrop::spawn(&mut command);
     if let Some(mut stdin) = child.0.stdin.take() {
         // The process may exit without reading an input that fits into the pipe.
         let _ = stdin.write_all(input.as_bytes());

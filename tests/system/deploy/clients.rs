@@ -138,8 +138,7 @@ impl Shell {
     fn open(platform: &dyn Platform, node: &str) -> Option<Self> {
         let mut command = platform.beside(node, &["--remsh", "app", "--concurrent"])?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let process = command.stderr(Stdio::null()).spawn().expect("a shell");
-        let mut process = KillOnDrop(process);
+        let mut process = KillOnDrop::spawn(command.stderr(Stdio::null()));
         Some(Self {
             stdin: process.0.stdin.take()?,
             stdout: BufReader::new(process.0.stdout.take()?),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, Permissions};
 use std::net::Ipv4Addr;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
@@ -86,10 +86,7 @@ impl Machines {
         root: &Path,
         command: &[impl AsRef<OsStr>],
     ) {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.sandbox.log_file(name));
+        let log = self.sandbox.open_log(name);
         let mut parent = enter(&self.network.file(&cable.to_string()), "setpriv");
         // If this test is killed, its machines end as well.
         parent.args(["--pdeathsig", "KILL", "unshare", "--kill-child", "--fork"]);
@@ -97,7 +94,7 @@ impl Machines {
         parent.args(["sh", "-c", MACHINE, "machine.sh"]).arg(root);
         parent.args([name, PROGRAM]).arg(self.sandbox.path("log"));
         parent.args(command).stdin(Stdio::null());
-        parent.stdout(Stdio::null()).stderr(log.expect("a log"));
+        parent.stdout(Stdio::null()).stderr(log);
         let parent = KillOnDrop::spawn(&mut parent);
         let children = format!("/proc/{0}/task/{0}/children", parent.0.id());
         let first = wait_for("the first process", || {

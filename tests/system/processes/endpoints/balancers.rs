@@ -1,7 +1,7 @@
 //! Tests the nginx and HAProxy files in `examples/deploy`, each with its real load balancer in
 //! front of real nodes. Only addresses and paths are replaced.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
@@ -225,11 +225,8 @@ impl Balancer {
             }
             Kind::Haproxy => command.args(["-db", "-f", "statekeeper.conf"]),
         };
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(sandbox.log_file("balancer"));
-        command.current_dir(&dir).stderr(log.expect("a log"));
+        let log = sandbox.open_log("balancer");
+        command.current_dir(&dir).stderr(log);
         let mut process = KillOnDrop::spawn(&mut command);
         wait_until("the balancer listens", || {
             assert_eq!(process.0.try_wait().expect("its status"), None);

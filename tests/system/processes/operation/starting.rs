@@ -157,15 +157,12 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
     let starter = Starter::new(&sandbox, "exit 1");
     let names = ["s1", "s2", "s3"];
     let start = |name: &str| {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(sandbox.log_file(name));
+        let log = sandbox.open_log(name);
         let mut command = starter.command(start_sh());
         command
             .args([name, "--connect", "s1,s2,s3"])
             .stdin(Stdio::null())
-            .stderr(log.expect("a log"));
+            .stderr(log);
         KillOnDrop::spawn(&mut command)
     };
     let ask = |line: &str| sandbox.run(&["--remsh", "s1", "--eval", line], "").stdout;

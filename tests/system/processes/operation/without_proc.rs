@@ -1,6 +1,6 @@
 //! Nodes without `/proc`, as on macOS and in some containers.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command, Stdio};
 
@@ -45,11 +45,7 @@ impl NoProc {
     /// Starts nodes that get no commands. Their lease is so long that only their guardians can
     /// report a crash.
     fn start(&self, before: &str, arguments: &[&str], input: Stdio) -> KillOnDrop {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.sandbox.log_file("nodes"))
-            .expect("a log");
+        let log = self.sandbox.open_log("nodes");
         let mut command = self.command(before, PROGRAM);
         command
             .args(arguments)
