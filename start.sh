@@ -22,7 +22,7 @@ fail() {
 }
 
 # Whether the node will run unattended, with no user at a terminal or a pipe. The binary has the
-# same rules: `is_unattended` in src/bin/statekeeper/shell/mod.rs.
+# same rules: `is_unattended` in src/app/shell/mod.rs.
 is_service() {
     # These commands start no node, and a script may run them only to trigger the build.
     case $1 in help | replay) return 1 ;; esac

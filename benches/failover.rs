@@ -10,8 +10,8 @@
 //! while clients call through the other nodes, as behind a load balancer that drains it. The
 //! results are the number of failed requests, and the longest latency.
 //!
-//! `cargo bench --bench failover [-- --trials N] [--json]`. The network partition needs root, for
-//! network namespaces.
+//! `cargo bench --bench failover [-- --trials N] [--json]`. The containers and the network
+//! partition need root, for namespaces.
 
 #[path = "../tests/support/mod.rs"]
 #[allow(dead_code, reason = "the tests use more of it")]
@@ -22,10 +22,12 @@ use std::sync::{Arc, RwLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::{Signal, kill};
 use support::cluster::Cluster;
 use support::load::{self, Outcome};
 use support::namespaces::Namespaces;
-use support::node::Node;
+use support::node::{Node, Spec, can_contain};
+use support::sandbox::Sandbox;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAYERS: usize = 12;
@@ -35,14 +37,20 @@ const PLAYERS: usize = 12;
 enum Loss {
     Kill,
     KillWithoutGuardian,
+    /// The node crashes in its container, a PID namespace.
+    CrashInContainer,
+    /// Process 1 is killed, and with it the node and its guardian.
+    KillContainer,
     Freeze,
     Partition,
 }
 
 impl Loss {
-    const ALL: [Self; 4] = [
+    const ALL: [Self; 6] = [
         Self::Kill,
         Self::KillWithoutGuardian,
+        Self::CrashInContainer,
+        Self::KillContainer,
         Self::Freeze,
         Self::Partition,
     ];
@@ -51,6 +59,8 @@ impl Loss {
         match self {
             Self::Kill => "kill -9",
             Self::KillWithoutGuardian => "kill -9, no guardian",
+            Self::CrashInContainer => "kill -9 in a container",
+            Self::KillContainer => "kill -9 of the whole container",
             Self::Freeze => "SIGSTOP",
             Self::Partition => "cable pulled, nobody is told",
         }
@@ -109,6 +119,13 @@ fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     match loss {
         Loss::Kill | Loss::Freeze => Ok((None, Cluster::start(3))),
         Loss::KillWithoutGuardian => Ok((None, Cluster::unguarded(3))),
+        Loss::CrashInContainer | Loss::KillContainer => {
+            can_contain()?;
+            Ok((
+                None,
+                Cluster::start_with(Sandbox::new(), 3, Spec::in_container),
+            ))
+        }
         Loss::Partition => {
             let (machines, cluster) = Cluster::on_machines(&NODES, |spec| spec)?;
             Ok((Some(machines), cluster))
@@ -127,6 +144,16 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
         let lost_at = Instant::now();
         let killed = match loss {
             Loss::Kill | Loss::KillWithoutGuardian => Some(cluster.kill9("a")),
+            Loss::CrashInContainer | Loss::KillContainer => {
+                let [init, node] = cluster.node("a").init_and_node();
+                let victim = if loss == Loss::KillContainer {
+                    init
+                } else {
+                    node
+                };
+                kill(victim, Signal::SIGKILL).expect("a process to kill");
+                Some(cluster.take("a"))
+            }
             Loss::Freeze => {
                 cluster.stop("a");
                 None
@@ -145,7 +172,10 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
         });
         times.push(lost_at.elapsed());
         match (loss, killed) {
-            (_, Some(killed)) => drop(cluster.restart(&killed)),
+            (_, Some(killed)) => {
+                killed.wait_for_end();
+                cluster.restart(&killed);
+            }
             (Loss::Freeze, None) => cluster.cont("a"),
             (_, None) => machines.as_ref().expect("machines").plug_in("a"),
         }

@@ -1,7 +1,8 @@
-//! Polls over HTTP: health checks, errors as status codes, idempotent retries, live results, and
-//! graceful shutdown. The page "Web servers" of the guide has more.
+//! Polls over HTTP: errors as status codes, idempotent retries and live results. The page "Web
+//! servers" of the guide has more.
 
 use std::collections::BTreeMap;
+use std::process::ExitCode;
 use std::time::Duration;
 
 use axum::Router;
@@ -12,16 +13,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
-use statekeeper::config::Config;
-use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status, Stopped,
-};
-use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
+use statekeeper::app::{self, App};
+use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
 
 /// A poll ends a day after its last vote.
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// How long a request waits for the cluster, and a shutdown for slow clients.
+/// How long a request waits for the cluster.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Poll;
@@ -103,17 +100,6 @@ impl IntoResponse for Problem {
     }
 }
 
-async fn ready(State(node): State<Node>) -> StatusCode {
-    match node.view().status {
-        Status::Serving | Status::Syncing => StatusCode::OK,
-        _ => StatusCode::SERVICE_UNAVAILABLE,
-    }
-}
-
-async fn alive(State(node): State<Node>) {
-    node.respond().await;
-}
-
 async fn vote(
     State(node): State<Node>,
     Path((name, choice)): Path<(String, String)>,
@@ -151,70 +137,40 @@ async fn list(State(node): State<Node>, Query(wanted): Query<Wanted>) -> Result<
     Ok(page.into_iter().map(|name| name + "\n").collect())
 }
 
-/// Serves HTTP until the node has stopped and the last responses are sent.
-async fn serve(node: Node, listener: TcpListener) -> Result<(), BoxError> {
-    let routes = Router::new()
-        .route("/healthz", get(alive))
-        .route("/readyz", get(ready))
+fn routes(node: Node) -> Router {
+    Router::new()
         .route("/", get(list))
         .route("/polls/{name}", get(show))
         .route("/polls/{name}/live", get(live))
         .route("/polls/{name}/votes/{choice}", post(vote))
-        .with_state(node.clone());
-    let stopped = node.stopped();
-    let web = axum::serve(listener, routes).with_graceful_shutdown(async { drop(stopped.await) });
-    tokio::select! {
-        served = web => served?,
-        () = async { node.stopped().await; tokio::time::sleep(TIMEOUT).await } => {}
-    }
-    match node.stopped().await {
-        Stopped::Left(handed_over) => Ok(handed_over?),
-        failed => Err(failed.into()),
-    }
+        .with_state(node)
 }
 
-/// The arguments are ports: this node's, and then those of the other nodes.
-#[tokio::main]
-async fn main() -> Result<(), BoxError> {
-    let mut ports = std::env::args().skip(1);
-    let port: u16 = ports.next().map_or(Ok(8201), |port| port.parse())?;
-    let listener = TcpListener::bind(("127.0.0.1", port)).await?;
-    let mut config = Config::new(format!("polls{port}"));
-    config.connect = ports.map(|port| format!("polls{port}")).collect();
-    let builder = match config.connect.is_empty() {
-        true => Node::builder(config).solo(),
-        false => Node::builder(config),
-    };
-    let node = builder.register(Poll).start().await?;
-    for kind in [SignalKind::terminate(), SignalKind::interrupt()] {
-        let (mut signal, node) = (signal(kind)?, node.clone());
-        tokio::spawn(async move {
-            signal.recv().await;
-            node.leave().await
-        });
-    }
-    serve(node, listener).await
+fn main() -> ExitCode {
+    app::main(async |options| Ok(App::new(options).register(Poll).routes(routes)))
 }
 
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
 
+    use statekeeper::Stopped;
+    use statekeeper::app::HttpServer;
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpListener, TcpStream};
     use tokio::task::JoinHandle;
 
     use super::*;
 
     type Res<T = ()> = Result<T, BoxError>;
 
-    async fn start() -> Res<(Node, SocketAddr, JoinHandle<Res>)> {
+    async fn start() -> Res<(Node, SocketAddr, JoinHandle<Stopped>)> {
         let node = Node::builder("test").register(Poll).solo().start().await?;
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         Ok((
             node.clone(),
             listener.local_addr()?,
-            tokio::spawn(serve(node, listener)),
+            tokio::spawn(HttpServer::new(listener).serve(routes(node.clone()), node.stopped())),
         ))
     }
 
@@ -230,8 +186,6 @@ mod tests {
     async fn a_vote_counts_once_and_each_problem_has_its_status() -> Res {
         let (_node, addr, _) = start().await?;
         for (request, id, status, body) in [
-            ("GET /healthz", 0, "200", ""),
-            ("GET /readyz", 0, "200", ""),
             ("POST /polls/tea/votes/yes", 1, "200", "1"),
             ("POST /polls/tea/votes/yes", 1, "200", "1"),
             ("POST /polls/tea/votes/yes", 2, "200", "2"),
@@ -270,9 +224,9 @@ mod tests {
         let _voter = send(addr, "POST /polls/tea/votes/no", 1).await?;
         while live.next_line().await?.ok_or("no vote")? != r#"data: {"no": 1}"# {}
         node.leave().await?;
-        assert_eq!(ready(State(node)).await, StatusCode::SERVICE_UNAVAILABLE);
         // The last chunk.
         while live.next_line().await?.ok_or("it was cut off")? != "0" {}
-        served.await?
+        assert_eq!(served.await?, Stopped::Left(Ok(())));
+        Ok(())
     }
 }

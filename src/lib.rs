@@ -62,11 +62,13 @@
 //!
 //! To read the source, begin with [`guide::source`], which describes the architecture.
 
-// The binary compiles `http` as a module of its own, so `http` refers to this crate as
+// The binary can compile `http` and `app` as modules of its own, so they refer to this crate as
 // `statekeeper`, as any user does.
 #[cfg(feature = "http")]
 extern crate self as statekeeper;
 
+#[cfg(feature = "app")]
+pub mod app;
 mod call;
 pub mod config;
 mod crash_file;
@@ -114,7 +116,7 @@ pub use error::{
 };
 pub use gen_server::handle::Server;
 pub use gen_server::timer::Timer;
-pub use gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
+pub use gen_server::{Answer, BoxError, CallFilter, Context, GenServer, ReplyTo};
 #[doc(hidden)]
 pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};

@@ -2,21 +2,20 @@
 //! of its own, or all on one, with the same code; they find each other through the cluster.
 //!
 //! ```text
-//! cargo run --example chat    # all in one, at once: http://localhost:8101
-//! cargo run --example chat -- --port 8101 --services rooms,log     # or some here,
-//! cargo run --example chat -- --port 8102 --services rooms,database
-//! cargo run --example chat -- --port 8103 --services reporting,analytics
+//! cargo run --example chat -- --cluster 3    # all services on each node: http://127.0.0.1:21580
 //! ```
-//! Every node serves HTTP. If a node is lost, another one that hosts the service takes over, and
-//! the lost node's browsers reconnect to another node by themselves.
+//! The page "Programs" of the guide divides the services among nodes that are named after their
+//! HTTP ports, such as `chat8101`. If a node is lost, another one that hosts the service takes
+//! over, and the lost node's browsers reconnect to another node by themselves.
 
 mod rooms;
 mod services;
 mod web;
 
+use std::process::ExitCode;
+
 use clap::{Parser, ValueEnum};
-use statekeeper::{BoxError, Node, NodeBuilder};
-use tokio::net::TcpListener;
+use statekeeper::app::{self, App, Options};
 
 use rooms::Room;
 use services::{Analytics, Database, Log, Reporting};
@@ -24,9 +23,8 @@ use services::{Analytics, Database, Log, Reporting};
 /// A chat.
 #[derive(Parser)]
 struct Args {
-    /// Serve HTTP on this port, as a node of a cluster: start at least two, each with its own port
-    #[arg(long)]
-    port: Option<u16>,
+    #[command(flatten)]
+    node: Options,
 
     /// The services that this node hosts
     #[arg(
@@ -48,40 +46,22 @@ enum Service {
 }
 
 impl Service {
-    fn register(self, builder: NodeBuilder) -> NodeBuilder {
+    fn register(self, app: App) -> App {
         match self {
-            Self::Rooms => builder.register(Room),
-            Self::Log => builder.register(Log),
-            Self::Database => builder.register(Database),
-            Self::Reporting => builder.register(Reporting),
-            Self::Analytics => builder.register(Analytics),
+            Self::Rooms => app.register(Room),
+            Self::Log => app.register(Log),
+            Self::Database => app.register(Database),
+            Self::Reporting => app.register(Reporting),
+            Self::Analytics => app.register(Analytics),
         }
     }
 }
 
-#[tokio::main]
-async fn main() -> Result<(), BoxError> {
-    let args = Args::parse();
-    let port = args.port.unwrap_or(8101);
-    let mut builder = Node::builder(format!("{}{port}", web::NAME));
-    if args.port.is_none() {
-        builder = builder.solo();
-    }
-    for service in args.services {
-        builder = service.register(builder);
-    }
-    let node = builder.start().await?;
-    for other in node.neighbours() {
-        if other.as_str().starts_with(web::NAME) && node.connect(other.as_str()).await.is_ok() {
-            break;
-        }
-    }
-    let listener = TcpListener::bind(("0.0.0.0", port)).await?;
-    println!("http://localhost:{port}");
-    tokio::select! {
-        served = axum::serve(listener, web::routes(node.clone())) => served?,
-        signal = tokio::signal::ctrl_c() => signal?,
-        stopped = node.stopped() => return Err(stopped.into()),
-    }
-    Ok(node.leave().await?)
+fn main() -> ExitCode {
+    app::main(async |Args { node, services }| {
+        let chat = App::new(node).routes(web::routes);
+        Ok(services
+            .into_iter()
+            .fold(chat, |chat, service| service.register(chat)))
+    })
 }

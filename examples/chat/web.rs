@@ -13,7 +13,7 @@ use statekeeper::{BoxError, CallError, Node, Version};
 use super::rooms::{Call, Room};
 use super::services::{Analytics, Database, Reporting, Stored, Talk};
 
-/// The prefix of all node names. The port follows.
+/// The prefix of a node name that ends with the node's HTTP port.
 pub(crate) const NAME: &str = "chat";
 
 const HEAD: &str = include_str!("../head.html");

@@ -6,7 +6,7 @@
 #
 # Other services of this file reach the nodes at http://game:21580, with the token.
 #
-# 'docker compose down' and 'up' lose nothing: the players are in the volume, which only
+# 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
 # 'down --volumes' deletes. So for a new release, 'up --detach --build' is enough, if a short
 # downtime is acceptable. For a rolling upgrade without downtime, add two new containers first:
 #
@@ -32,7 +32,10 @@
 services:
   game:
     image: statekeeper
-    build: {context: ../.., dockerfile: examples/deploy/Containerfile}
+    # PROGRAM names what runs: the players demo, an example such as 'bank', or your own binary.
+    build: {context: ../.., dockerfile: examples/deploy/Containerfile, args: {PROGRAM: statekeeper}}
+    # The node is its own init. Another one would end the guardian before it reports a crash.
+    init: false
     # Each container is a new node with a new name. So no list can name them, and the cluster
     # bootstraps when all 3 are there. With a smaller number, two clusters could form (split brain).
     # Change the number when you scale up or down for good.

@@ -5,7 +5,7 @@
 #
 # Clients get app-token, never the cookie, and connect to http://game-http:21580.
 #
-# For a full shutdown, scale to 0, and later back to the same number: the players are in the
+# For a full shutdown, scale to 0, and later back to the same number: the actors are in the
 # volumes. For the same reason the pods have no preStop hook with 'leave', which empties a volume.
 #
 # To scale down for good, remove one pod at a time. The others expect it back until you run
@@ -46,6 +46,7 @@ spec:
     metadata: {labels: {app: game}}
     spec:
       terminationGracePeriodSeconds: 30 # a node drains for 3 s, and then needs 9 s at most
+      shareProcessNamespace: false # as process 1, the node lets its guardian report a crash
       securityContext: {runAsNonRoot: true, fsGroup: 65532}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
@@ -58,7 +59,7 @@ spec:
           labelSelector: {matchLabels: {app: game}}
       containers:
         - name: node
-          image: statekeeper # the name in your registry
+          image: statekeeper # the name in your registry; Containerfile builds it from your program
           # The first three pods are enough as seed nodes, even with more replicas.
           args: ["app@$(POD).game", "--connect", "app@app-0.game,app@app-1.game,app@app-2.game", "--cookie-file", "/etc/statekeeper/cookie"]
           env:
@@ -102,7 +103,7 @@ spec:
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
-  # The store of each node. Request eight times the size of its players and backups: old versions
+  # The store of each node. Request eight times the size of its actors and backups: old versions
   # stay until the next compaction.
   volumeClaimTemplates:
     - metadata: {name: data}

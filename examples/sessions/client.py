@@ -6,6 +6,7 @@ As a script, `client.py URL...` runs a short demo.
 
 import http.client
 import json
+import os
 import pathlib
 import sys
 import time
@@ -73,7 +74,9 @@ class Sessions:
 
 
 if __name__ == "__main__":
-    sessions = Sessions(sys.argv[1:] or ["http://127.0.0.1:8301"], (pathlib.Path.home() / ".sessions-token").read_text().strip())
+    data = os.environ.get("STATEKEEPER_DATA") or pathlib.Path.home() / ".local/state/statekeeper"
+    token_file = os.environ.get("STATEKEEPER_HTTP_TOKEN_FILE") or pathlib.Path(data, "http-token")
+    sessions = Sessions(sys.argv[1:] or ["http://127.0.0.1:21580"], pathlib.Path(token_file).read_text().strip())
     sessions.set("ann/phone", {"basket": ["tea"]}, ttl_seconds=1800)
     sessions.set("ann/desk", {"basket": []}, ttl_seconds=1800)
     sessions.set("bob/phone", {}, ttl_seconds=0.1)

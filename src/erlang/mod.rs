@@ -65,7 +65,7 @@ use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::log::info;
 use crate::node::Node;
-use crate::untyped;
+use crate::untyped::{self, Privilege};
 
 pub use exception::Exception;
 pub use term::{Opaque, Term};
@@ -108,8 +108,8 @@ impl Erlang {
 
     /// Lets Erlang call the actors of that type, on whichever node they run. The type's
     /// [name](GenServer::NAME) is registered as a process that accepts `{Key, Call}` and
-    /// `{Key, Call, Id}`. Erlang can make every call of the type, including those that you meant
-    /// for timers and other actors.
+    /// `{Key, Call, Id}`. Erlang can make the type's [public calls](GenServer::PUBLIC_CALLS),
+    /// which by default are all of them.
     pub fn expose<G: GenServer>(self) -> Self {
         self.expose_with(call::<G>)
     }
@@ -321,8 +321,8 @@ impl fmt::Debug for Door {
 /// [`Erlang::expose`] does.
 ///
 /// # Errors
-/// The term is not a valid call of that actor type, or the call fails.
+/// The term is not a [public call](GenServer::PUBLIC_CALLS) of that actor type, or the call fails.
 pub async fn call<G: GenServer>(server: Server<G>, call: Term) -> Result<Term, Exception> {
-    let answer = untyped::call(&server, values::value_of(call)?).await;
+    let answer = untyped::call(&server, values::value_of(call)?, Privilege::Client).await;
     answer.map(values::answer_of).map_err(Exception::of)
 }

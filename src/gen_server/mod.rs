@@ -6,9 +6,11 @@
 //! | `handle.rs` | [`Server`](crate::Server), through which an actor is called |
 //! | `retry.rs` | the retries of a call, with backoff |
 //! | `follow.rs` | subscriptions to an actor's changes |
+//! | `filter.rs` | which calls clients outside the cluster may make |
 //! | `reply.rs` | what a handler returns |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
+mod filter;
 mod follow;
 pub(crate) mod handle;
 mod reply;
@@ -34,6 +36,7 @@ use crate::supervisor::Restart;
 use crate::util::clock;
 use crate::util::sync::lock;
 
+pub use filter::CallFilter;
 pub use reply::{Answer, BoxError, ReplyTo};
 
 /// An actor type. Each key names one actor of that type in the whole cluster.
@@ -115,6 +118,40 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// the keepers, as with [`Server::sure`](crate::Server::sure).
     #[doc(alias = "durable", alias = "fsync")]
     const SURE: bool = false;
+
+    /// The calls that clients may make over [HTTP](crate::guide::http) and from
+    /// [Erlang](crate::guide::erlang), if the type is exposed there. By default they may make all,
+    /// including those that are meant for timers and other actors.
+    ///
+    /// Any other call is refused like one that does not exist, and clients cannot delete the
+    /// actors. They can still read the state. Your own code and the admin shell may make every
+    /// call.
+    ///
+    /// ```
+    /// # use serde::{Deserialize, Serialize};
+    /// # use statekeeper::{Answer, BoxError, CallFilter, Context, GenServer, ReplyTo};
+    /// # struct Player;
+    /// #[derive(Serialize, Deserialize)]
+    /// enum Call {
+    ///     Spend(u64, ReplyTo<u64>),
+    ///     Gold(ReplyTo<u64>),
+    ///     /// Only a trade may send this.
+    ///     Settle(u64),
+    /// }
+    ///
+    /// impl GenServer for Player {
+    ///     const PUBLIC_CALLS: CallFilter<Call> =
+    ///         CallFilter::only(|call| matches!(call, Call::Spend(..) | Call::Gold(_)));
+    ///     // ...
+    /// #   const NAME: &'static str = "player";
+    /// #   type State = u64;
+    /// #   type Call = Call;
+    /// #   async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> { Ok(0) }
+    /// #   async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut u64)
+    /// #       -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+    /// }
+    /// ```
+    const PUBLIC_CALLS: CallFilter<Self::Call> = CallFilter::ALL;
 
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.

@@ -21,12 +21,13 @@
 //! 18. [Erlang](erlang): the node as an Erlang node, for `erl` and `iex`
 //! 19. [Monitoring](monitoring): health, metrics, alarms, the dashboard, and a drill
 //! 20. [Tracing](self::tracing): follow one request across the nodes
-//! 21. [Running](running): several machines
-//! 22. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
-//! 23. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the equivalent concepts here
-//! 24. [Design](design): a system in nine steps
-//! 25. [Programs](programs): a to-do service, a shop, a chat, a session store
-//! 26. [ractor actors](ractor) beside this crate's actors, across the nodes
+//! 21. [Production](production): a complete `main`, and a checklist
+//! 22. [Running](running): a node inside a `main` of your own
+//! 23. [Deploy](deploy): systemd, containers, Kubernetes, and the next release
+//! 24. [Coming from](coming_from) Erlang/OTP, Orleans, Akka or Horde: the equivalent concepts here
+//! 25. [Design](design): a system in nine steps
+//! 26. [Programs](programs): a to-do service, a shop, a chat, a session store
+//! 27. [ractor actors](ractor) beside this crate's actors, across the nodes
 //!
 //! About the binary and the internals: [a tour](tour), [operation], [guarantees], [how it
 //! works](how_it_works), [speed], [how it is checked](checks), [the source](source).
@@ -71,6 +72,7 @@ pages! {
     erlang,
     monitoring,
     tracing,
+    production,
     running,
     deploy,
     coming_from,

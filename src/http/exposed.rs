@@ -7,8 +7,7 @@ use std::marker::PhantomData;
 use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
-use serde::Serialize;
-use statekeeper::untyped;
+use statekeeper::untyped::{self, Privilege};
 use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
@@ -22,6 +21,14 @@ pub(super) struct Address<'a> {
     pub(super) node: &'a Node,
     pub(super) key: &'a str,
     pub(super) id: Option<CallId>,
+}
+
+/// What clients may do with an exposed type, besides reading.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Exposure {
+    ReadOnly,
+    Calls,
+    DurableCalls,
 }
 
 /// A type-erased actor type.
@@ -47,10 +54,10 @@ pub(super) trait Exposed: Send + Sync {
 pub(super) struct ExposedTypes(BTreeMap<&'static str, Box<dyn Exposed>>);
 
 impl ExposedTypes {
-    pub(super) fn add<G: GenServer>(&mut self, is_durable: bool) {
+    pub(super) fn add<G: GenServer>(&mut self, exposure: Exposure) {
         let of = PhantomData::<fn(G)>;
         self.0
-            .insert(G::NAME, Box::new(ExposedType { is_durable, of }));
+            .insert(G::NAME, Box::new(ExposedType { exposure, of }));
     }
 
     pub(super) fn names(&self) -> Vec<&'static str> {
@@ -67,7 +74,7 @@ impl ExposedTypes {
 }
 
 struct ExposedType<G> {
-    is_durable: bool,
+    exposure: Exposure,
     of: PhantomData<fn(G)>,
 }
 
@@ -77,11 +84,20 @@ impl<G: GenServer> ExposedType<G> {
         if let Some(id) = at.id {
             server = server.with_id(id);
         }
-        if self.is_durable {
-            server.sure()
-        } else {
-            server
+        match self.exposure {
+            Exposure::DurableCalls => server.sure(),
+            Exposure::Calls | Exposure::ReadOnly => server,
         }
+    }
+
+    /// The handle for a call or a deletion, unless the type is read-only.
+    fn for_change(&self, at: Address<'_>) -> Result<Server<G>, Problem> {
+        if self.exposure == Exposure::ReadOnly {
+            let name = G::NAME;
+            let detail = format!("the actors of '{name}' are read-only here; use GET");
+            return Err(Problem::forbidden(detail));
+        }
+        Ok(self.server(at))
     }
 }
 
@@ -91,7 +107,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
             let state = self.server(at).state().await?;
             state
                 .as_ref()
-                .map(shown)
+                .map(json::of_value)
                 .transpose()
                 .map_err(CallError::Codec)
         })
@@ -99,17 +115,27 @@ impl<G: GenServer> Exposed for ExposedType<G> {
 
     fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value> {
         Box::pin(async move {
-            let answer = untyped::call(&self.server(at), call).await?;
-            Ok(shown(&answer).map_err(CallError::Answer)?)
+            let answer = untyped::call(&self.for_change(at)?, call, Privilege::Client).await?;
+            Ok(json::of_value(&answer).map_err(CallError::Answer)?)
         })
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        Ok(self.server(at).cast(untyped::call_of::<G>(&mut call)?)?)
+        let server = self.for_change(at)?;
+        Ok(server.cast(untyped::call_of::<G>(&mut call, Privilege::Client)?)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
-        Box::pin(async move { Ok(self.server(at).delete().await?) })
+        Box::pin(async move {
+            let server = self.for_change(at)?;
+            if untyped::is_restricted::<G>() {
+                return Err(Problem::forbidden(format_args!(
+                    "clients may not delete the actors of '{}'; use one of its calls, or the admin shell",
+                    G::NAME
+                )));
+            }
+            Ok(server.delete().await?)
+        })
     }
 
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>> {
@@ -134,9 +160,4 @@ impl<G: GenServer> Exposed for ExposedType<G> {
             Ok(local.into_iter().map(|server| server.key).collect())
         })
     }
-}
-
-/// A state or a reply in the form that `export` gives it.
-fn shown(value: &impl Serialize) -> Result<Value, String> {
-    json::of_packed(&untyped::packed(value)?)
 }

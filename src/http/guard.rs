@@ -20,6 +20,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 
+use super::metrics;
 use super::problem::Problem;
 use super::token::Token;
 
@@ -38,15 +39,22 @@ pub struct Admitted;
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
     token: Token,
+    metrics_token: Option<Token>,
     takes_any_host: bool,
     rate: RateLimiter,
     permits: Semaphore,
 }
 
 impl Guard {
-    pub(super) fn new(token: Token, takes_any_host: bool, rate_max: u32) -> Self {
+    pub(super) fn new(
+        token: Token,
+        metrics_token: Option<Token>,
+        takes_any_host: bool,
+        rate_max: u32,
+    ) -> Self {
         Self {
             token,
+            metrics_token,
             takes_any_host,
             rate: RateLimiter::new(rate_max, Instant::now()),
             permits: Semaphore::new(REQUESTS_MAX),
@@ -70,7 +78,14 @@ impl Guard {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
-        if !presented_token(request).is_some_and(|shown| self.token.is(shown)) {
+        let has = |token: &Token| presented_token(request).is_some_and(|shown| token.is(shown));
+        // If both tokens are equal, the one with fewer rights applies.
+        if self.metrics_token.as_ref().is_some_and(has) {
+            if request.uri().path() != metrics::PATH {
+                let detail = "this token can only read /metrics; use the node's other token";
+                return Err(Problem::forbidden(detail));
+            }
+        } else if !has(&self.token) {
             let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
         }

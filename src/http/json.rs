@@ -12,7 +12,8 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use rmpv::Value;
-use statekeeper::VALUE_BYTES_MAX;
+use serde::Serialize;
+use statekeeper::{VALUE_BYTES_MAX, untyped};
 
 const BYTES: &str = "$bytes";
 const MAP: &str = "$map";
@@ -21,6 +22,11 @@ const PACKED: &str = "$msgpack";
 /// The limit on the nesting of arrays and objects. `serde_json` parses 127 levels, and a line of an
 /// export adds some of its own.
 const DEPTH_MAX: usize = 100;
+
+/// A state or a reply in the form that `export` gives it.
+pub fn of_value(value: &impl Serialize) -> Result<Value, String> {
+    of_packed(&untyped::packed(value)?)
+}
 
 /// Deserializes MessagePack into a value that JSON can represent.
 pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
@@ -84,8 +90,8 @@ fn base64(bytes: &[u8]) -> Value {
     BASE64_STANDARD.encode(bytes).into()
 }
 
-/// The inverse of [`plain`].
-pub(super) fn original(value: Value) -> Result<Value, String> {
+/// Restores the values that JSON represents as objects with one field.
+pub fn original(value: Value) -> Result<Value, String> {
     let mut fields = match value {
         Value::Array(items) => {
             return items

@@ -17,11 +17,13 @@ use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
 
 use super::own_metrics::OwnMetrics;
 
+pub(super) const PATH: &str = "/metrics";
+
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 pub(super) fn routes(node: &Node, own: OwnMetrics) -> Router {
     Router::new()
-        .route("/metrics", get(show))
+        .route(PATH, get(show))
         .with_state((node.clone(), Arc::new(own)))
 }
 

@@ -5,15 +5,19 @@
 //! no socket, and installs nothing global. The guide describes [the
 //! requests](statekeeper::guide::http), and [what to monitor](statekeeper::guide::monitoring).
 //!
+//! The [entry point](statekeeper::guide::production) sets all this up. With a `main` of your own,
+//! use a web server that limits its connections, such as `HttpServer` of the feature `app`:
+//!
 //! ```no_run
+//! use statekeeper::app::HttpServer;
 //! use statekeeper::http::{Http, Token};
 //! # use statekeeper::{BoxError, GenServer, Node};
 //!
 //! # async fn run<Session: GenServer>(node: Node) -> Result<(), BoxError> {
 //! let api = Http::new(&node, Token::read_or_create("http-token")?).expose::<Session>();
 //! let app = axum::Router::new().nest_service("/statekeeper", api.service());
-//! axum::serve(tokio::net::TcpListener::bind("127.0.0.1:8080").await?, app).await?;
-//! # Ok(())
+//! let listener = tokio::net::TcpListener::bind("127.0.0.1:8080").await?;
+//! HttpServer::new(listener).serve(app, node.leave_on_signal()).await
 //! # }
 //! ```
 
@@ -53,7 +57,7 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use statekeeper::{BoxError, GenServer, Node};
 
-use self::exposed::ExposedTypes;
+use self::exposed::{ExposedTypes, Exposure};
 use self::guard::Guard;
 use self::own_metrics::{OwnMetrics, Source};
 
@@ -71,11 +75,13 @@ pub const RATE_MAX: u32 = 50_000;
 pub struct Http {
     node: Node,
     token: Token,
+    metrics_token: Option<Token>,
     types: ExposedTypes,
     metrics: Vec<Source>,
     takes_any_host: bool,
     rate_max: u32,
     switches: Option<Arc<dyn Switches>>,
+    has_demo: bool,
 }
 
 impl Http {
@@ -86,20 +92,22 @@ impl Http {
         Self {
             node: node.clone(),
             token,
+            metrics_token: None,
             types: ExposedTypes::default(),
             metrics: Vec::new(),
             takes_any_host: false,
             rate_max: RATE_MAX,
             switches: None,
+            has_demo: false,
         }
     }
 
     /// Lets clients read, call, list and delete the actors of that type, whichever nodes host it.
-    /// Clients can make any of its calls, including those that you meant for timers and other
-    /// actors.
+    /// By default clients can make any of its calls, including those that you meant for timers and
+    /// other actors. [`GenServer::PUBLIC_CALLS`] restricts that.
     #[must_use]
     pub fn expose<G: GenServer>(mut self) -> Self {
-        self.types.add::<G>(false);
+        self.types.add::<G>(Exposure::Calls);
         self
     }
 
@@ -108,7 +116,23 @@ impl Http {
     #[doc(alias = "durable", alias = "fsync")]
     #[must_use]
     pub fn expose_sure<G: GenServer>(mut self) -> Self {
-        self.types.add::<G>(true);
+        self.types.add::<G>(Exposure::DurableCalls);
+        self
+    }
+
+    /// Lets clients read, list and follow the actors of that type. Calls, casts and deletions get
+    /// the status 403.
+    #[must_use]
+    pub fn expose_read_only<G: GenServer>(mut self) -> Self {
+        self.types.add::<G>(Exposure::ReadOnly);
+        self
+    }
+
+    /// Adds a second token, for monitoring. It can only read `/metrics`; other requests with it get
+    /// the status 403. The health checks need no token.
+    #[must_use]
+    pub fn metrics_token(mut self, token: Token) -> Self {
+        self.metrics_token = Some(token);
         self
     }
 
@@ -164,12 +188,25 @@ impl Http {
         self
     }
 
+    /// Gives the dashboard the switch that rewards the players of the demo.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn demo(mut self) -> Self {
+        self.has_demo = true;
+        self
+    }
+
     /// Builds the service. Like any handle, it keeps the node running.
     pub fn service(self) -> Service {
-        let guard = Guard::new(self.token, self.takes_any_host, self.rate_max);
+        let guard = Guard::new(
+            self.token,
+            self.metrics_token,
+            self.takes_any_host,
+            self.rate_max,
+        );
         let types = self.types.names();
         let guarded = Router::new()
-            .merge(dashboard::routes())
+            .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
             .merge(servers::routes(&self.node, self.types))

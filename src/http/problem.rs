@@ -39,6 +39,11 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", detail)
     }
 
+    /// A request that this token, or this exposure of a type, does not permit.
+    pub(super) fn forbidden(detail: impl Display) -> Self {
+        Self::new(StatusCode::FORBIDDEN, "forbidden", detail)
+    }
+
     /// Load shedding: the HTTP API has reached its limit of `what`.
     pub(super) fn busy(what: &str) -> Self {
         let detail = format!("this node has too many {what}; try again, or ask another node");

@@ -17,9 +17,20 @@ use statekeeper::BoxError;
 #[derive(Clone, Debug)]
 pub struct Service(Router);
 
-/// The body of a response of the [`Service`].
+/// The body of a response of the [`Service`], or of a request to the bounded HTTP server.
 #[derive(Debug)]
 pub struct Body(axum::body::Body);
+
+impl Body {
+    /// Boxes any body.
+    #[doc(hidden)]
+    pub fn new<B>(body: B) -> Self
+    where
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        Self(axum::body::Body::new(body))
+    }
+}
 
 impl Service {
     pub(super) fn of(routes: Router) -> Self {

@@ -4,6 +4,8 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
@@ -75,13 +77,19 @@ impl Node {
     /// commands on to this one.
     pub async fn answer(&self, question: Question) -> Answer {
         match question {
-            Question::Run { line, .. } => self.command(&words(&line)).await,
+            Question::Run { line, .. } => self.run_command(&words(&line)).await,
             Question::Complete { line } => {
                 let names = COMMANDS.map(|(usage, _)| usage.split(' ').next().unwrap_or(usage));
                 let matching = names.into_iter().filter(|name| name.starts_with(&line));
                 Ok(matching.map(str::to_owned).collect())
             }
         }
+    }
+
+    /// Executes a built-in command that is already split into words.
+    #[doc(hidden)]
+    pub fn run_command<'a>(&'a self, words: &'a [&str]) -> BoxFuture<'a, Answer> {
+        Box::pin(self.command(words))
     }
 
     async fn command(&self, words: &[&str]) -> Answer {

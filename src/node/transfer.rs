@@ -27,19 +27,21 @@ impl Node {
             TransferRequest::Export {
                 from,
                 allows_incomplete,
-            } => checked(self.export(from).await?, allows_incomplete),
+            } => checked(self.export_page(from).await?, allows_incomplete),
             TransferRequest::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
                 "got {} actors at once; expected at most {SERVERS_MAX}",
                 servers.len()
             )),
             TransferRequest::Import { servers, replaces } => {
-                let imports = servers.iter().map(|server| self.import(server, replaces));
+                let imports = servers
+                    .iter()
+                    .map(|server| self.import_actor(server, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
             }
         }
     }
 
-    async fn export(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
+    async fn export_page(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
         let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
         if shard >= SHARDS || from == u64::MAX {
             return Err("this export has ended already".to_owned());
@@ -97,7 +99,7 @@ impl Node {
         })
     }
 
-    async fn import(&self, saved: &Saved, replaces: bool) -> Imported {
+    async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
         if let Err(reason) = Key::check(&saved.key) {
             return Imported::Refused(CallError::Key(reason).to_string());
         }

@@ -1,5 +1,6 @@
-//! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API and
-//! the Erlang listener both call actors through this module. `lenient.rs` deserializes the call.
+//! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API, the
+//! Erlang listener and the shell call actors through this module. `lenient.rs` deserializes the
+//! call.
 
 mod lenient;
 
@@ -25,22 +26,47 @@ pub enum Unanswered {
     Call(CallError),
 }
 
-/// Deserializes a call of that actor type.
-pub fn call_of<G: GenServer>(call: &mut Value) -> Result<G::Call, Unanswered> {
-    let bad = |reason| {
-        Unanswered::BadCall(format!(
-            "this is not a valid call of '{}': {reason}",
-            G::NAME
-        ))
+/// Who makes a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Privilege {
+    /// A client outside the cluster, which may make only the [public](GenServer::PUBLIC_CALLS)
+    /// calls.
+    Client,
+    /// An operator at the admin shell, who may make every call.
+    Operator,
+}
+
+/// Whether some calls of that type are not public.
+pub const fn is_restricted<G: GenServer>() -> bool {
+    G::PUBLIC_CALLS.0.is_some()
+}
+
+/// Deserializes a call of that actor type. A call that is not allowed gets the same error as one
+/// that does not exist, and that error lists no variants.
+pub fn call_of<G: GenServer>(call: &mut Value, by: Privilege) -> Result<G::Call, Unanswered> {
+    let filter = G::PUBLIC_CALLS.0.filter(|_| by == Privilege::Client);
+    let reason = match (read(call), filter) {
+        (Ok(call), _) if filter.is_none_or(|is_public| is_public(&call)) => return Ok(call),
+        (Ok(_), _) | (Err(lenient::Error::NoVariant(_)), Some(_)) => {
+            "the call, or a variant in it, is unknown".to_owned()
+        }
+        (Err(error), _) => error.to_string(),
     };
-    read(call).map_err(bad)
+    Err(Unanswered::BadCall(format!(
+        "this is not a valid call of '{}': {reason}",
+        G::NAME
+    )))
 }
 
 /// Calls an actor, and returns its reply as an untyped value.
-pub async fn call<G: GenServer>(server: &Server<G>, mut call: Value) -> Result<Value, Unanswered> {
+pub async fn call<G: GenServer>(
+    server: &Server<G>,
+    mut call: Value,
+    by: Privilege,
+) -> Result<Value, Unanswered> {
     let mut resends = if server.has_id() { RESENDS_MAX } else { 0 };
     loop {
-        let typed = call_of::<G>(&mut call)?;
+        let typed = call_of::<G>(&mut call, by)?;
         match server.call(|_| typed).await {
             Err(CallError::Lost) if resends > 0 => resends -= 1,
             answer => return answer.map_err(Unanswered::Call),

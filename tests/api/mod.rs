@@ -13,4 +13,5 @@ mod memory;
 mod overload;
 mod placement;
 mod simulated;
+mod transfer;
 mod upgrade;

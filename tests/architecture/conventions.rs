@@ -168,13 +168,14 @@ fn unit_tests_end_their_file_or_are_the_tests_module_of_their_folder() {
 
 #[test]
 fn no_file_of_tests_is_much_longer_than_600_lines() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut files = sources(&root.join("src"));
-    files.retain(|path| {
-        path.strip_prefix(root)
-            .is_ok_and(|it| it.to_string_lossy().contains("tests"))
-    });
-    files.extend(sources(&root.join("tests")));
-    files.retain(|path| fs::read_to_string(path).expect("a file").lines().count() > 630);
-    assert!(files.is_empty(), "split by subject: {files:?}");
+    let is_long = |(path, text): &(PathBuf, String)| {
+        let tests = match path.to_string_lossy().contains("tests") {
+            true => text,
+            false => text.split_once("mod tests {").unwrap_or_default().1,
+        };
+        tests.lines().count() > 630
+    };
+    let long = all_sources().into_iter().filter(is_long);
+    let long = Vec::from_iter(long.map(|(path, _)| path));
+    assert!(long.is_empty(), "split by subject: {long:?}");
 }

@@ -12,7 +12,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 28] = [
+const LAYERS: [&str; 29] = [
     "util",
     "log",
     "protocol",
@@ -39,6 +39,7 @@ const LAYERS: [&str; 28] = [
     "erlang",
     "http",
     "testing",
+    "app",
     "guide",
     "lib",
 ];
@@ -211,9 +212,9 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
             }
         }
         // `pub(crate)` and `pub(super)` name nothing.
-        // The binary includes `http` by its path, and the benchmarks include `support`.
+        // The binary includes `app` by its path, and the benchmarks include `support`.
         path.peek()
-            .filter(|name| main == "lib" || !["http", "support"].contains(&name.as_str()))?;
+            .filter(|name| main == "lib" || !["app", "support"].contains(&name.as_str()))?;
         for name in path {
             let next = [&at[..], &[name]].concat();
             if !files.contains_key(&next) {
@@ -266,7 +267,7 @@ fn imports_have_no_cycle() {
 #[test]
 fn the_binary_and_the_examples_use_the_api_alone() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for path in ["src/bin", "src/http", "examples"]
+    for path in ["src/bin", "src/app", "src/http", "examples"]
         .iter()
         .flat_map(|dir| sources(&root.join(dir)))
     {
@@ -278,10 +279,10 @@ fn the_binary_and_the_examples_use_the_api_alone() {
 /// The trait impls of these crates break type inference in applications. The tests always have the
 /// feature `http`, so no compiler would notice.
 #[test]
-fn without_the_feature_http_the_library_uses_neither_serde_json_nor_axum() {
+fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axum() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for path in sources(&root) {
-        let is_exempt = ["bin", "http"].contains(&module_of(&root, &path).as_str());
+        let is_exempt = ["bin", "app", "http"].contains(&module_of(&root, &path).as_str());
         let uses =
             |(_, line): &(usize, String)| line.contains("serde_json") || line.contains("axum");
         assert!(
@@ -316,7 +317,7 @@ fn the_library_logs_through_its_own_macros() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut wrong = Vec::new();
     for path in sources(&root) {
-        if ["bin", "log", "trace"].contains(&module_of(&root, &path).as_str()) {
+        if ["bin", "app", "log", "trace"].contains(&module_of(&root, &path).as_str()) {
             continue;
         }
         let lines = code(&path).into_iter();

@@ -294,6 +294,7 @@ fn the_guide_shows_the_recipes_as_they_are_tested() {
         ("recipes/database", "databases"),
         ("recipes/traces", "tracing"),
         ("polls", "web"),
+        ("bank", "production"),
     ] {
         let read = |path: &str| fs::read_to_string(root.join(path)).expect("a file");
         let code = read(&format!("examples/{recipe}.rs"));

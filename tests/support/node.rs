@@ -19,6 +19,21 @@ use super::shell::{Reply, Shell};
 use super::{WAIT_TIMEOUT, lock, wait_for};
 use super::{memory, namespaces};
 
+/// The options of `unshare` for a PID namespace that ends with `unshare` itself.
+const OWN_PROCESSES: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
+
+/// Checks that this user may start a node [in a container](Spec::in_container).
+pub(crate) fn can_contain() -> Result<(), String> {
+    let tried = Command::new("unshare")
+        .args(OWN_PROCESSES)
+        .arg("true")
+        .output();
+    match tried.map_err(|error| error.to_string())? {
+        tried if tried.status.success() => Ok(()),
+        tried => Err(String::from_utf8_lossy(&tried.stderr).trim().to_owned()),
+    }
+}
+
 /// How a node is started, and restarted.
 #[derive(Clone, Debug)]
 pub(crate) struct Spec {
@@ -31,6 +46,8 @@ pub(crate) struct Spec {
     pub(crate) env: Vec<(String, String)>,
     /// The file of the node's network namespace.
     pub(crate) namespace: Option<String>,
+    /// Whether the program is process 1 of a PID namespace, as in a container. That needs root.
+    pub(crate) is_first_process: bool,
 }
 
 impl Spec {
@@ -42,6 +59,7 @@ impl Spec {
             options: Vec::new(),
             env: Vec::new(),
             namespace: None,
+            is_first_process: false,
         }
     }
 
@@ -71,6 +89,11 @@ impl Spec {
         self
     }
 
+    pub(crate) fn in_container(mut self) -> Self {
+        self.is_first_process = true;
+        self
+    }
+
     /// The name without the host.
     pub(crate) fn short(&self) -> &str {
         short(&self.name)
@@ -83,6 +106,11 @@ impl Spec {
     pub(crate) fn command(&self, sandbox: &Sandbox) -> Command {
         let mut command = match &self.namespace {
             Some(file) => sandbox.isolate(namespaces::enter(file, &self.program)),
+            None if self.is_first_process => {
+                let mut unshare = sandbox.command("unshare");
+                unshare.args(OWN_PROCESSES).arg(&self.program);
+                unshare
+            }
             None => sandbox.command(&self.program),
         };
         command
@@ -313,6 +341,21 @@ impl Node {
         };
         let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         Pid::from_raw(pids.find(is_guardian).expect("a guardian"))
+    }
+
+    /// For a node in a container: its process 1, and the child of that.
+    #[track_caller]
+    pub(crate) fn init_and_node(&self) -> [Pid; 2] {
+        let child = |pid: i32| -> i32 {
+            let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
+            children
+                .expect("it runs")
+                .trim()
+                .parse()
+                .expect("one child")
+        };
+        let init = child(self.pid.cast_signed());
+        [init, child(init)].map(Pid::from_raw)
     }
 
     /// Kills the process with SIGKILL, and waits for its exit.

@@ -1,7 +1,9 @@
 //! Tests of the HTTP API as an application mounts it. Each response is checked against the OpenAPI
 //! document.
 
+mod bounded;
 mod described;
+mod exposure;
 mod guard;
 mod servers;
 mod sessions;

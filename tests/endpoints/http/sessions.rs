@@ -23,8 +23,9 @@ fn a_program_in_python_keeps_its_sessions_although_its_first_node_is_lost() {
     let urls = [0, 1, 2].map(|node| format!("http://{}{MOUNT}", api(node).0));
     runtime.block_on(cluster.kill(0));
     let home = tempfile::tempdir().expect("a directory");
-    write_token(&home.path().join(".sessions-token"));
+    write_token(&home.path().join("token"));
     let mut client = Command::new("python3");
+    client.env("STATEKEEPER_HTTP_TOKEN_FILE", home.path().join("token"));
     client.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/examples/sessions/client.py"

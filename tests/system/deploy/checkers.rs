@@ -63,6 +63,27 @@ fn compose_knows_every_field_of_its_file() {
     check("the file for compose", &probe, &["python3", "-c", read]);
 }
 
+#[test]
+fn the_image_builds_a_binary_or_an_example_by_its_name() {
+    // As cargo does, the mock puts an example into a directory of its own.
+    let cargo = r#"cargo() { to=target/release; [ "$4" = --bin ] || to=$to/examples; mkdir -p $to; echo "$4 $5" >"$to/$5"; }"#;
+    for (program, kind) in [
+        ("statekeeper", "bin"),
+        ("bank", "example"),
+        ("todo", "example"),
+    ] {
+        let sandbox = Sandbox::new();
+        let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/examples");
+        std::os::unix::fs::symlink(examples, sandbox.path("examples")).expect("a link");
+        let mut build = sandbox.command("sh");
+        build.current_dir(sandbox.path(".")).env("PROGRAM", program);
+        build.args(["-c", &format!("{cargo}; {}", files::build_script())]);
+        assert_eq!(run(build, "").code, Some(0));
+        let built = fs::read_to_string(sandbox.path("out/statekeeper")).expect("the binary");
+        assert_eq!(built, format!("--{kind} {program}\n"));
+    }
+}
+
 /// Kubernetes runs a hook at each stop, including a full shutdown. With `leave` in the hook, the
 /// pods would empty their volumes.
 #[test]

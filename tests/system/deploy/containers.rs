@@ -46,6 +46,12 @@ impl Containers {
         }
     }
 
+    /// Simulates an image that was built with another `PROGRAM`.
+    pub(super) fn of_program(mut self, program: &'static Path) -> Self {
+        self.machines.program = program;
+        self
+    }
+
     /// Mounts the volume into the container with that root, and creates the volume if it is new.
     fn mount_volume(&self, root: &Path) {
         let volume = match self.share_a_volume {

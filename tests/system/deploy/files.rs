@@ -98,6 +98,12 @@ pub(super) fn as_user(user: u32) -> Vec<String> {
     line.split(' ').map(str::to_owned).collect()
 }
 
+/// The script with which the image builds its binary.
+pub(super) fn build_script() -> &'static str {
+    let (_, tail) = IMAGE.split_once("\nRUN ").expect("a build");
+    tail.split_once("\n\n").expect("its end").0
+}
+
 /// The health check command of the image.
 pub(super) fn health_check() -> Vec<String> {
     let (_, command) = IMAGE.split_once(" CMD ").expect("a health check");

@@ -28,6 +28,8 @@ pub(super) const COOKIE: &str = "a secret of thirty-two characters";
 /// The machines of one test.
 pub(super) struct Machines {
     pub(super) sandbox: Sandbox,
+    /// The binary that is installed on each machine.
+    pub(super) program: &'static Path,
     network: Namespaces,
     machines: Mutex<BTreeMap<String, Machine>>,
     /// Builds a machine's entry in the name service. None if the machines have a fixed hosts file.
@@ -55,6 +57,7 @@ impl Machines {
         let cables: Vec<&str> = cables.iter().map(String::as_str).collect();
         Ok(Self {
             sandbox: Sandbox::new(),
+            program: Path::new(PROGRAM),
             network: Namespaces::new(&cables)?,
             machines: Mutex::default(),
             entry: None,
@@ -92,7 +95,10 @@ impl Machines {
         parent.args(["--pdeathsig", "KILL", "unshare", "--kill-child", "--fork"]);
         parent.args(["--mount", "--uts", "--ipc", "--pid"]);
         parent.args(["sh", "-c", MACHINE, "machine.sh"]).arg(root);
-        parent.args([name, PROGRAM]).arg(self.sandbox.path("log"));
+        parent
+            .arg(name)
+            .arg(self.program)
+            .arg(self.sandbox.path("log"));
         parent.args(command).stdin(Stdio::null());
         parent.stdout(Stdio::null()).stderr(log);
         let parent = KillOnDrop::spawn(&mut parent);
@@ -136,6 +142,17 @@ impl Machines {
     pub(super) fn terminate(&self, name: &str) {
         let mut machine = self.take(name);
         machine.signal(Signal::SIGTERM);
+        wait_until(&format!("{name} ends"), || !machine.runs());
+        self.publish();
+    }
+
+    /// Kills the child of a container's first process, which is its node, and waits until the
+    /// container has ended.
+    pub(super) fn crash(&self, name: &str) {
+        let mut machine = self.take(name);
+        let node = fs::read_to_string(format!("/proc/{0}/task/{0}/children", machine.first));
+        let node = node.expect("it runs").trim().parse().expect("one child");
+        signal::kill(Pid::from_raw(node), Signal::SIGKILL).expect("a node to kill");
         wait_until(&format!("{name} ends"), || !machine.runs());
         self.publish();
     }

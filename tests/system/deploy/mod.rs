@@ -23,6 +23,7 @@ use std::thread;
 
 use self::clients::Clients;
 use self::machine::Machines;
+use crate::support::sandbox::bank;
 use crate::support::skipped::skipped;
 use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
@@ -258,6 +259,23 @@ fn when_most_containers_vanish_at_once_their_successors_recover_from_their_store
     names[1..].iter().for_each(|node| containers.lose(node));
     (0..2).for_each(|_| containers.start());
     all_serve(&containers);
+}
+
+#[test]
+fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
+    let containers = match containers::Containers::new() {
+        Ok(containers) => containers.of_program(bank()),
+        Err(reason) => return skipped("containers, which need root", &reason),
+    };
+    (0..3).for_each(|_| containers.start());
+    all_are_safe(&containers);
+    let names = containers.names();
+    let deposit = r#"call account ann {"Deposit": 5}"#;
+    assert_eq!(answer(&containers, &names[0], deposit), "5\n");
+    containers.machines().crash(&names[0]);
+    assert_eq!(answer(&containers, &names[1], deposit), "10\n");
+    let has_heard = |name: &String| containers.machines().sandbox.log(name).contains("guardian");
+    assert!(names[1..].iter().any(has_heard));
 }
 
 /// Nobody can know that the containers are gone for good: their successors have different names and

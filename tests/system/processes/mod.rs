@@ -4,6 +4,7 @@
 //! Every test has its own nodes in its own sandbox (see `support`), so tests run in parallel. A
 //! failed test prints the last exchanges of its shells, and the logs of its nodes.
 
+mod application;
 mod cluster;
 mod disks;
 mod endpoints;

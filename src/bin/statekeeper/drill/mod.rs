@@ -16,10 +16,9 @@ use statekeeper::{AlarmKind, Node, NodeName, Status, ViewInfo};
 use tokio::time::{Instant, timeout};
 
 use self::load::{DrillCounts, DrillLoad};
-use self::victim::{RestartMethod, Victim};
-use crate::http::Switches;
-use crate::language::render;
-use crate::{cluster, players};
+use self::victim::Victim;
+use crate::app::internal::{RestartMethod, Switches, child_control, render};
+use crate::players;
 
 /// The timeout for the cluster to be safe before the drill, and for a member to report its vitals.
 const READY_MAX: Duration = Duration::from_secs(5);
@@ -151,7 +150,7 @@ async fn wait_for_repair(node: &Node, epoch: u64, killed: Instant) -> Result<Str
 /// Restarts the victim, and describes the result.
 async fn restart_victim(node: &Node, victim: &Victim) -> String {
     let name = victim.name();
-    let started = match (&victim.restart, cluster::child_control()) {
+    let started = match (&victim.restart, child_control()) {
         _ if node.view().members.contains(name) => Ok(()),
         (RestartMethod::ByParent, Some(control)) => control.switch(name, true).await,
         (RestartMethod::ByService, _) => {

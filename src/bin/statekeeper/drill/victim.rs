@@ -7,43 +7,21 @@ use nix::sys::signal::{Signal, raise};
 use statekeeper::door::{Answer, Attached, Question};
 use statekeeper::{Node, NodeName};
 
-use crate::args::Args;
-use crate::args::usage;
-use crate::cluster;
-use crate::http::Switches;
-use crate::language::syntax::for_sh;
+use crate::app::internal::{RestartMethod, Switches, child_control, for_sh, program};
 
-/// The first word of a drill's commands.
-pub(crate) const COMMAND_PREFIX: &str = "statekeeper:drill";
+/// The shell command of this exchange.
+pub(crate) const COMMAND: &str = "statekeeper:drill";
 
 /// How this process's node is restarted.
 static RESTART: OnceLock<RestartMethod> = OnceLock::new();
 
-/// How a killed node is restarted.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum RestartMethod {
-    /// The node cannot be restarted: it is the first node of `--cluster`, and all others exit with
-    /// it.
-    Never,
-    /// By the first node of `--cluster`.
-    ByParent,
-    /// By systemd or a container runtime.
-    ByService,
-    ByHand,
-}
-
-impl RestartMethod {
-    const ALL: [Self; 4] = [Self::Never, Self::ByParent, Self::ByService, Self::ByHand];
-
-    fn word(self) -> &'static str {
-        match self {
-            Self::Never => "never",
-            Self::ByParent => "parent",
-            Self::ByService => "service",
-            Self::ByHand => "hand",
-        }
-    }
-}
+/// The word for each method in the exchange.
+const WORDS: [(RestartMethod, &str); 4] = [
+    (RestartMethod::Never, "never"),
+    (RestartMethod::ByParent, "parent"),
+    (RestartMethod::ByService, "service"),
+    (RestartMethod::ByHand, "hand"),
+];
 
 /// A member that may be killed.
 pub(super) struct Victim {
@@ -83,14 +61,14 @@ impl Victim {
             )
         };
         let answer = victim
-            .ask(COMMAND_PREFIX.to_owned())
+            .ask(COMMAND.to_owned())
             .await
             .map_err(|_| unknown())?;
         let [word, line] = <[String; 2]>::try_from(answer).map_err(|_| unknown())?;
-        let restart = RestartMethod::ALL.into_iter().find(|it| it.word() == word);
+        let restart = WORDS.iter().find(|it| it.1 == word).map(|it| it.0);
         (victim.restart, victim.line) = (restart.ok_or_else(unknown)?, line);
-        let is_ours = cluster::child_control()
-            .is_some_and(|control| control.nodes().iter().any(|(it, _)| it == name));
+        let is_ours =
+            child_control().is_some_and(|control| control.nodes().iter().any(|(it, _)| it == name));
         match victim.restart {
             RestartMethod::Never => Err(format!(
                 "the other nodes of --cluster end with {name}; run the drill there"
@@ -124,13 +102,13 @@ impl Victim {
     /// Kills the node if its view still has that epoch.
     pub(super) async fn kill(&self, epoch: u64) -> Result<(), String> {
         let expect_exit = |is_expected| {
-            if let Some(control) = cluster::child_control() {
+            if let Some(control) = child_control() {
                 control.expect_exit(self.name(), is_expected);
             }
         };
         expect_exit(true);
         // A killed node does not reply.
-        let Ok(refusal) = self.ask(format!("{COMMAND_PREFIX} {epoch}")).await else {
+        let Ok(refusal) = self.ask(format!("{COMMAND} {epoch}")).await else {
             return Ok(());
         };
         expect_exit(false);
@@ -153,32 +131,25 @@ impl Victim {
 }
 
 /// Records how this process's node was started.
-pub(crate) fn record_start(args: &Args) {
-    let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || std::process::id() == 1;
-    let _ = RESTART.set(match () {
-        () if args.cluster.is_some() => RestartMethod::Never,
-        () if args.tied => RestartMethod::ByParent,
-        () if is_service => RestartMethod::ByService,
-        () => RestartMethod::ByHand,
-    });
+pub(crate) fn record_start(restart: RestartMethod) {
+    let _ = RESTART.set(restart);
 }
 
-/// Handles what follows [`COMMAND_PREFIX`] in a line. Without an epoch, reports how this node is
-/// restarted. With an epoch, kills the process if that epoch is current.
-pub(crate) fn answer(node: &Node, epoch: &str) -> Answer {
-    if epoch.is_empty() {
-        let words = [usage::program()]
-            .into_iter()
-            .chain(std::env::args().skip(1));
+/// Executes [`COMMAND`]. Without an epoch, reports how this node is restarted. With an epoch, kills
+/// the process if that epoch is current.
+pub(crate) fn answer(node: &Node, epoch: Option<&str>) -> Answer {
+    let Some(epoch) = epoch else {
+        let words = [program()].into_iter().chain(std::env::args().skip(1));
         let line = Vec::from_iter(words.map(|word| for_sh(&word))).join(" ");
         let dir = std::env::current_dir().unwrap_or_default();
-        let restart = RESTART.get().map_or("", |it| it.word());
+        let restart = WORDS.iter().find(|it| Some(&it.0) == RESTART.get());
+        let restart = restart.map_or("", |it| it.1);
         return Ok(vec![
             restart.to_owned(),
             format!("cd {} && {line}", for_sh(&dir.to_string_lossy())),
         ]);
-    }
-    if epoch.trim().parse() != Ok(node.view().epoch.0) {
+    };
+    if epoch.parse() != Ok(node.view().epoch.0) {
         return Ok(vec!["the view has changed meanwhile; try again".to_owned()]);
     }
     if RESTART.get() != Some(&RestartMethod::ByParent) {

@@ -1,392 +1,84 @@
-//! The shell (REPL): reads commands, executes them on the node, and prints the results.
-//!
-//! ```text
-//!   terminal ── Editor (a thread) ──┐
-//!                                   ├─► run ── the node ──► standard output
-//!   anything else ── lines (thread)─┘                       (errors of scripts: standard error)
-//! ```
-//!
-//! | file | job |
-//! | --- | --- |
-//! | `editor.rs` | line editing in a terminal |
-//! | `input.rs` | reads a script from standard input |
-//! | `target.rs` | the node that gets the commands: this one, or with `--remsh` another |
-//! | `execute.rs` | executes a command, on the node's side |
-//! | `transfer/` | `export` and `import`, whose file is on the shell's side |
+//! The shell commands about players. `verbs.rs` defines them, this file executes them, and
+//! `render.rs` formats their results.
 
-pub(crate) mod editor;
-pub(crate) mod execute;
-mod input;
-pub(crate) mod target;
-pub(crate) mod transfer;
+mod render;
+#[cfg(test)]
+mod tests;
+mod verbs;
 
-use std::fs::{self, File};
-use std::io::{self, IsTerminal, Write};
-use std::os::fd::AsFd;
-use std::os::unix::fs::MetadataExt;
+use statekeeper::door::Answer;
+use statekeeper::{Node, NodeName};
 
-use anyhow::Result;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
-use statekeeper::door::{Answer, Question};
-use statekeeper::transfer::FOR_THE_SHELL;
+use crate::app::internal::render::error;
+use crate::app::internal::{AFTER, SHOWN_MAX, ShellCommand};
+use crate::drill::{self, victim};
+use crate::players;
 
-use crate::language::command::{Command, parse};
-use crate::language::pasted::is_blank;
-use crate::language::render;
-use crate::log::Log;
-use crate::process::job;
-use crate::process::signals::{Received, Signals};
-use crate::shell::editor::Editor;
-use crate::shell::input::{Input, lines};
-use crate::shell::target::ShellTarget;
+pub(crate) use verbs::VERBS;
 
-/// The text for a user who has stopped waiting for an answer.
-const GIVEN_UP: &str =
-    "no longer waited for: the outcome is unknown; 'whereis' and 'local_players' tell more";
-/// The concurrency limit of `--concurrent`.
-const IN_FLIGHT_MAX: usize = 64;
-
-/// How the shell ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ShellExit {
-    /// Whether a command asked for the exit, and expects a result.
-    pub(crate) asked: bool,
-    /// Whether the command was `leave`: this node will not be restarted.
-    pub(crate) for_good: bool,
-    /// Whether a line of a script failed, or an answer could not be written.
-    pub(crate) failed: bool,
-}
-
-impl ShellExit {
-    /// The input has ended, a signal arrived, the node has stopped, or the output is closed.
-    pub(crate) const SILENT: Self = Self {
-        asked: false,
-        for_good: false,
-        failed: false,
-    };
-
-    /// This result, for a shell that the command `last` ended.
-    const fn after(self, last: ExitCommand) -> Self {
-        Self {
-            asked: true,
-            for_good: matches!(last, ExitCommand::Leave),
-            failed: self.failed,
+/// Executes one of [`VERBS`].
+pub(crate) async fn execute(node: Node, command: ShellCommand, is_interactive: bool) -> Answer {
+    let (node, arguments) = (&node, command.arguments());
+    let first = arguments.first().copied();
+    let player = first.unwrap_or_default();
+    let call_error = |failure| render::call_error(&failure);
+    let line = match command.name {
+        "reward_player" => {
+            let (amount, id) = (&command.words[1].typed, command.id(is_interactive));
+            match players::reward_player(node, player, amount, id).await {
+                Ok(Ok(total)) => Ok(total.to_string()),
+                Ok(Err(refused)) => Err(error(&refused)),
+                Err(failure) => Err(render::reward_error(&failure, player, amount, id)),
+            }
         }
-    }
-}
-
-/// The result of a line.
-struct LineOutcome {
-    answer: Answer,
-    /// Set if the shell ends with this line.
-    last: Option<ExitCommand>,
-}
-
-/// Where a line comes from.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum LineSource {
-    ByPerson,
-    InScript,
-    AsArgument,
-}
-
-/// A command that ends the shell.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum ExitCommand {
-    Quit,
-    Leave,
-}
-
-/// Whether the process has no interactive input: standard input is /dev/null, which Rust also opens
-/// in place of a closed one, or the node was started in the background of a terminal. Such a node
-/// does not take the terminal when it is brought to the foreground either: the user then wants to
-/// watch it, or to stop it with Ctrl-C. `start.sh` has the same rules.
-pub(crate) fn is_unattended() -> bool {
-    if io::stdin().is_terminal() {
-        return job::is_in_background();
-    }
-    let input = io::stdin().as_fd().try_clone_to_owned().map(File::from);
-    let input = input.and_then(|input| input.metadata());
-    let null = fs::metadata("/dev/null");
-    matches!((input, null), (Ok(input), Ok(null)) if input.rdev() != 0 && input.rdev() == null.rdev())
-}
-
-/// Runs the shell until a command, a signal or the end of the input ends it, or the node stops by
-/// itself. Without a terminal, the input is a script, and `concurrent` runs its lines concurrently.
-///
-/// # Errors
-/// If the terminal cannot be used.
-pub(crate) async fn run(
-    target: &ShellTarget,
-    log: &Log,
-    signals: &mut Signals,
-    concurrent: bool,
-) -> Result<ShellExit> {
-    if !(io::stdin().is_terminal() && io::stdout().is_terminal()) {
-        let script = async {
-            if concurrent {
-                run_concurrently(target, signals).await
+        "points" => {
+            let points = players::points(node, player).await;
+            render::points(player, points.map_err(call_error)?)
+        }
+        "players" => {
+            let most = if is_interactive {
+                SHOWN_MAX
             } else {
-                run_lines(target, signals).await
-            }
-        };
-        return Ok(tokio::select! {
-            ended = script => ended,
-            () = target.stopped() => ShellExit::SILENT,
-        });
-    }
-    let mut editor = Editor::start(target, log)?;
-    if let ShellTarget::Remote(node) = target {
-        let name = node.name();
-        let about =
-            format!("attached to {name}: 'quit' or Ctrl-D detaches, and the node keeps running");
-        let _ = print(&[about]);
-    }
-    let ended = tokio::select! {
-        ended = run_editor(target, &mut editor, signals) => ended,
-        () = target.stopped() => ShellExit::SILENT,
-    };
-    if editor.close(log).await {
-        // This includes the signal that ended the editor.
-        signals.forget_interrupts()?;
-    }
-    Ok(ended)
-}
-
-/// Executes one line, as in a script. Returns whether it failed.
-pub(crate) async fn run_one(target: &ShellTarget, line: &str) -> bool {
-    // An export must remove its partial file. Any other command just ends with the process.
-    let is_export = matches!(parse(line), Ok(Some(Command::Export { .. })));
-    let signal = async {
-        match is_export.then(Signals::new) {
-            Some(Ok(mut signals)) => signals.any().await,
-            _ => std::future::pending().await,
-        }
-    };
-    let answer = tokio::select! {
-        biased;
-        signal = signal => std::process::exit(signal.code()),
-        outcome = outcome(target, line, LineSource::AsArgument) => outcome.answer,
-    };
-    let written = print_answer(&answer);
-    answer.is_err() || written.is_err_and(|error| is_failure(&error))
-}
-
-/// Prints lines, and flushes them. An error mostly means that the reader is gone, which ends the
-/// shell.
-pub(crate) fn print(lines: &[String]) -> io::Result<()> {
-    let mut out = io::stdout().lock();
-    for line in lines {
-        writeln!(out, "{line}")?;
-    }
-    out.flush()
-}
-
-/// Writes a result for a script: output to standard output, errors to standard error.
-pub(crate) fn print_answer(answer: &Answer) -> io::Result<()> {
-    match answer {
-        Ok(lines) => print(lines),
-        Err(line) => {
-            print_error(line);
-            Ok(())
-        }
-    }
-}
-
-/// Writes an error to standard error. If that fails, the exit code still signals the error.
-pub(crate) fn print_error(why: &str) {
-    let _ = writeln!(io::stderr(), "{why}");
-}
-
-/// Whether a write error is a failure of the shell, and if so reports it. A pipe closed by the
-/// reader, as by `head`, is not a failure.
-fn is_failure(error: &io::Error) -> bool {
-    let missed = error.kind() != io::ErrorKind::BrokenPipe;
-    if missed {
-        let why = format!("an answer could not be written: {error}");
-        let _ = print_answer(&Err(render::error(&why)));
-    }
-    missed
-}
-
-/// Executes the lines of a script sequentially. An error names the line that failed.
-async fn run_lines(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
-    let mut inputs = lines();
-    let mut ended = ShellExit::SILENT;
-    let mut number = 0;
-    loop {
-        let input = tokio::select! {
-            input = inputs.recv() => input.unwrap_or(Input::End),
-            _ = signals.any() => return ended,
-        };
-        number += 1;
-        let LineOutcome { answer, last } = match input {
-            Input::Line(line) => tokio::select! {
-                outcome = outcome(target, &line, LineSource::InScript) => outcome,
-                _ = signals.any() => return ended,
-            },
-            Input::Bad(why) => LineOutcome {
-                answer: Err(render::error(&why)),
-                last: None,
-            },
-            Input::Cancelled { .. } => continue,
-            Input::End => return ended,
-        };
-        // The number goes at the end, since scripts recognize errors by their prefix.
-        let answer = answer.map_err(|error| format!("{error} (line {number})"));
-        ended.failed |= answer.is_err();
-        if let Err(error) = print_answer(&answer) {
-            ended.failed |= is_failure(&error);
-            return ended;
-        }
-        if let Some(last) = last {
-            return ended.after(last);
-        }
-    }
-}
-
-/// Like [`run_lines`], but pipelined: a line does not wait for earlier lines, and errors are
-/// printed like results. At the end of the input, waits for the lines still in flight.
-async fn run_concurrently(target: &ShellTarget, signals: &mut Signals) -> ShellExit {
-    let mut inputs = lines();
-    let mut in_flight = FuturesUnordered::new();
-    let mut ending = None;
-    let mut number = 0;
-    loop {
-        if let (Some(ending), true) = (ending, in_flight.is_empty()) {
-            return ending;
-        }
-        let input = tokio::select! {
-            Some((number, LineOutcome { answer, last })) = in_flight.next() => {
-                if let Some(last) = last {
-                    ending = Some(ShellExit::SILENT.after(last));
-                } else if print(&render::numbered(number, &answer)).is_err() {
-                    return ShellExit::SILENT;
-                }
-                continue;
-            }
-            input = inputs.recv(), if ending.is_none() && in_flight.len() < IN_FLIGHT_MAX => input,
-            _ = signals.any() => return ShellExit::SILENT,
-        };
-        number += 1;
-        match input.unwrap_or(Input::End) {
-            Input::Line(line) => {
-                in_flight.push(async move {
-                    (number, outcome(target, &line, LineSource::InScript).await)
-                });
-            }
-            Input::Bad(why) => {
-                let answer = Err(render::error(&why));
-                if print(&render::numbered(number, &answer)).is_err() {
-                    return ShellExit::SILENT;
-                }
-            }
-            Input::Cancelled { .. } => {}
-            Input::End => ending = Some(ShellExit::SILENT),
-        }
-    }
-}
-
-async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Signals) -> ShellExit {
-    let mut number = 1_u64;
-    loop {
-        editor.ask(format!("({}){number}> ", target.name()));
-        let input = tokio::select! {
-            input = editor.answer() => input,
-            signal = signals.any() => match signal {
-                // This arrives only if the editor could not take over the terminal.
-                Received::Interrupt => Input::Cancelled { empty: true },
-                Received::Terminate | Received::Hangup => return ShellExit::SILENT,
-            },
-        };
-        let text = match input {
-            Input::Line(text) => text,
-            Input::Bad(why) => {
-                if print(&[render::error(&why)]).is_err() {
-                    return ShellExit::SILENT;
-                }
-                continue;
-            }
-            Input::Cancelled { empty } => {
-                let way_out = match target {
-                    ShellTarget::Local(_) => "(to leave: 'quit' or Ctrl-D)",
-                    ShellTarget::Remote(_) => "(to detach: 'quit' or Ctrl-D)",
-                };
-                if empty && print(&[way_out.to_owned()]).is_err() {
-                    return ShellExit::SILENT;
-                }
-                continue;
-            }
-            Input::End => return ShellExit::SILENT,
-        };
-        for line in text.lines().filter(|line| !line.trim().is_empty()) {
-            number += 1;
-            let outcome = tokio::select! {
-                outcome = outcome(target, line, LineSource::ByPerson) => outcome,
-                signal = signals.any() => match signal {
-                    // The lines that were pasted after this one are dropped, too.
-                    Received::Interrupt if given_up().is_ok() && signals.forget_interrupts().is_ok() => break,
-                    Received::Interrupt | Received::Terminate | Received::Hangup => return ShellExit::SILENT,
-                },
+                usize::MAX
             };
-            // In an interactive shell, results and errors both go to standard output.
-            let printed = print(&outcome.answer.unwrap_or_else(|error| vec![error]));
-            if let Some(last) = outcome.last {
-                return ShellExit::SILENT.after(last);
-            }
-            if printed.is_err() {
-                return ShellExit::SILENT;
+            let found = players::players(node, player, command.option(AFTER), most).await;
+            let found = found.map_err(call_error)?;
+            return render::listed(render::players(&found, player), found.missing.as_deref());
+        }
+        "local_players" => {
+            let players = players::local_players(node).await.map_err(call_error)?;
+            return Ok(render::local_players(&players, is_interactive));
+        }
+        "whereis" => {
+            let found = players::whereis(node, player).await.map_err(call_error)?;
+            render::whereis(player, found.as_ref()).map_err(|why| with_node_hint(node, player, why))
+        }
+        "kill" => {
+            let killed = players::kill(node, player).await.map_err(call_error)?;
+            render::killed(player, killed).map_err(|why| with_node_hint(node, player, why))
+        }
+        "delete_player" => {
+            let id = command.id(is_interactive);
+            match players::delete(node, player, id).await {
+                Ok(deleted) => render::deleted(player, deleted),
+                Err(failure) => Err(render::delete_error(&failure, player, id)),
             }
         }
-    }
+        "counters" => return node.run_command(&["counters"]).await.map(render::counters),
+        "drill" => return drill::run(node, first.map(str::to_owned)).await,
+        victim::COMMAND => return victim::answer(node, first),
+        other => unreachable!("'{other}' is not among the verbs"),
+    };
+    line.map(|line| vec![line])
 }
 
-/// Reports that the shell has stopped waiting for the result. Starts a new line first, since the
-/// terminal has printed `^C`.
-fn given_up() -> io::Result<()> {
-    print(&[String::new(), render::error(&GIVEN_UP)])
-}
-
-/// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process
-/// leaves after that.
-async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOutcome {
-    let person = typed == LineSource::ByPerson;
-    let command = parse(line);
-    let last = match command {
-        Ok(Some(Command::Quit)) => Some(ExitCommand::Quit),
-        Ok(Some(Command::Leave)) => Some(ExitCommand::Leave),
-        Ok(_) | Err(_) => None,
-    };
-    if last == Some(ExitCommand::Quit) || last.is_some() && matches!(target, ShellTarget::Local(_))
-    {
-        let answer = Ok(Vec::new());
-        return LineOutcome { answer, last };
+/// The error for a player that was not found, with a hint if the name is that of a node.
+fn with_node_hint(node: &Node, name: &str, why: String) -> String {
+    let is_it = |member: &NodeName| member.as_str() == name || member.short() == name;
+    if !node.view().members.iter().any(is_it) {
+        return why;
     }
-    // The node may belong to another application, whose parser does not skip a byte-order mark.
-    let line = line.trim_matches(is_blank).to_owned();
-    let answer = target.ask(Question::Run { line, person }).await;
-    // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to
-    // know the option.
-    let is_import = matches!(command, Ok(Some(Command::Import { .. })));
-    let is_for_shell = |error: &String| {
-        error == FOR_THE_SHELL || is_import && error.contains("usage: import FILE [--replace]")
-    };
-    if !answer.as_ref().is_err_and(is_for_shell) {
-        return LineOutcome { answer, last };
-    }
-    let answer = match command {
-        Ok(Some(Command::Export { file })) => transfer::export(target, &file).await,
-        Ok(Some(Command::Import {
-            file,
-            replaces,
-            allows_incomplete,
-        })) => {
-            let is_input_free = typed == LineSource::AsArgument;
-            transfer::import(target, &file, replaces, allows_incomplete, is_input_free).await
-        }
-        Err(failure) => Err(render::error(&failure)),
-        Ok(_) => answer,
-    };
-    LineOutcome { answer, last }
+    error(&format!(
+        "{name} is a node, not a player: 'view' shows its state; it ends with its process, or with 'leave' in its shell"
+    ))
 }

@@ -10,8 +10,9 @@ use statekeeper::guardian;
 use tokio::runtime::Runtime;
 
 use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
+use crate::support::node::{Spec, can_contain};
 use crate::support::sandbox::{Sandbox, is_running};
+use crate::support::skipped::skipped;
 use crate::support::{reexec, wait_until};
 
 fn is_alive(pid: Pid) -> bool {
@@ -43,6 +44,27 @@ fn after_a_witnessed_death_nobody_waits_for_the_lease() {
     cluster.restart(&a);
     cluster.wait_serving();
     assert_eq!(cluster.node("a").reward(&player, 1), "3");
+}
+
+#[test]
+fn in_a_container_a_crash_is_reported_too_and_a_signal_reaches_the_node() {
+    if let Err(reason) = can_contain() {
+        return skipped("a node as process 1, which needs root", &reason);
+    }
+    let cluster = Cluster::start_with(Sandbox::new(), 3, |spec| {
+        with_long_lease(spec).in_container()
+    });
+    let player = cluster.player_on("a", "b");
+    let a = cluster.take("a");
+    let [_, node] = a.init_and_node();
+    signal::kill(node, Signal::SIGKILL).expect("a node to kill");
+    assert_eq!(cluster.node("c").reward(&player, 1), "2");
+    assert_eq!(a.wait_for_end().code(), Some(128 + 9));
+
+    let b = cluster.take("b");
+    let [init, _] = b.init_and_node();
+    signal::kill(init, Signal::SIGTERM).expect("a container to stop");
+    assert_eq!(b.wait_for_end().code(), Some(0));
 }
 
 #[test]

@@ -1,0 +1,99 @@
+//! The actor types of an application, type-erased: what the shell does with them, and how they are
+//! hosted and replayed.
+
+use std::path::Path;
+
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use rmpv::Value;
+use statekeeper::untyped::{self, Privilege, Unanswered};
+use statekeeper::{BoxError, CallError, GenServer, Names, Node, NodeBuilder, testing};
+
+use crate::http::json;
+
+/// The actor that a shell command addresses, and how.
+pub(crate) struct ActorAddress<'a> {
+    pub(crate) node: &'a Node,
+    pub(crate) key: &'a str,
+    pub(crate) id: Option<u128>,
+    pub(crate) is_durable: bool,
+}
+
+type Reply<'a, T, E = CallError> = BoxFuture<'a, Result<T, E>>;
+
+/// The operations on the actors of one type, with JSON values.
+#[derive(Clone, Copy)]
+pub(crate) struct ActorType {
+    pub(crate) call: fn(ActorAddress<'_>, Value) -> Reply<'_, Value, Unanswered>,
+    pub(crate) state: fn(ActorAddress<'_>) -> Reply<'_, Option<Value>>,
+    pub(crate) delete: fn(ActorAddress<'_>) -> Reply<'_, bool>,
+    pub(crate) names: fn(&Node, &str) -> Names,
+    /// The keys of the actors that are active on that node.
+    pub(crate) local: fn(&Node) -> Reply<'_, Vec<String>>,
+}
+
+impl ActorType {
+    pub(crate) fn of<G: GenServer>() -> Self {
+        Self {
+            call: |at, call| {
+                Box::pin(async move {
+                    let reply = untyped::call(&at.server::<G>(), call, Privilege::Operator).await?;
+                    json::of_value(&reply).map_err(|why| Unanswered::Call(CallError::Answer(why)))
+                })
+            },
+            state: |at| {
+                Box::pin(async move {
+                    let state = at.node.server::<G>(at.key).state().await?;
+                    let state = state.as_ref().map(json::of_value);
+                    state.transpose().map_err(CallError::Codec)
+                })
+            },
+            delete: |at| Box::pin(async move { at.server::<G>().delete().await }),
+            names: Node::names::<G>,
+            local: |node| {
+                Box::pin(async move {
+                    let local = node.local::<G>().await?;
+                    Ok(local.into_iter().map(|actor| actor.key).collect())
+                })
+            },
+        }
+    }
+}
+
+impl ActorAddress<'_> {
+    /// The handle for a change.
+    fn server<G: GenServer>(&self) -> statekeeper::Server<G> {
+        let mut server = self.node.server(self.key);
+        if let Some(id) = self.id {
+            server = server.with_id(id);
+        }
+        if self.is_durable {
+            server.sure()
+        } else {
+            server
+        }
+    }
+}
+
+/// An actor type that the application has registered.
+pub(crate) trait HostedActors {
+    fn name(&self) -> &'static str;
+    fn host(self: Box<Self>, builder: NodeBuilder, is_shared: bool) -> NodeBuilder;
+    fn replay<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Result<(), BoxError>>;
+}
+
+impl<G: GenServer> HostedActors for G {
+    fn name(&self) -> &'static str {
+        G::NAME
+    }
+
+    fn host(self: Box<Self>, builder: NodeBuilder, is_shared: bool) -> NodeBuilder {
+        match is_shared {
+            true => builder.register_shared(*self),
+            false => builder.register(*self),
+        }
+    }
+
+    fn replay<'a>(&'a self, file: &'a Path) -> LocalBoxFuture<'a, Result<(), BoxError>> {
+        Box::pin(testing::replay(self, file))
+    }
+}

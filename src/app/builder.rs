@@ -1,0 +1,249 @@
+//! The description of an application: its actor types, routes, commands and tasks.
+
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use statekeeper::door::Answer;
+use statekeeper::erlang::Erlang;
+use statekeeper::{BoxError, GenServer, Node, NodeBuilder, NodeName};
+
+use crate::app::actor_type::{ActorType, HostedActors};
+use crate::app::http_server::handler::{self, HttpService, RequestHandler};
+use crate::app::language::command::ShellCommand;
+use crate::app::language::render;
+use crate::app::language::verb::Verb;
+use crate::app::options::Options;
+use crate::app::shell::execute::{Interpreter, OwnCommand};
+use crate::app::web::HttpAccess;
+use crate::http::Http;
+
+/// A step that configures a builder.
+pub(crate) type Configure<T> = Box<dyn FnOnce(T) -> T>;
+/// Makes something of the application from its started node.
+pub(crate) type FromNode<T> = Box<dyn FnOnce(Node) -> T>;
+
+/// An application: what [`main`](crate::app::main) runs as a node.
+#[must_use = "return it from the setup function of `app::main`"]
+pub struct App {
+    pub(crate) options: Options,
+    /// Each type, and whether its actors share ractor actors.
+    pub(crate) registered: Vec<(Box<dyn HostedActors>, bool)>,
+    pub(crate) exposed: Vec<&'static str>,
+    pub(crate) interpreter: Interpreter,
+    pub(crate) node: Vec<Configure<NodeBuilder>>,
+    pub(crate) http: Vec<Configure<Http>>,
+    /// Exposes the types to Erlang, unless there are `erlang` steps.
+    pub(crate) erlang_types: Vec<Configure<Erlang>>,
+    pub(crate) erlang: Vec<Configure<Erlang>>,
+    pub(crate) routes: Option<FromNode<RequestHandler>>,
+    pub(crate) tasks: Vec<FromNode<BoxFuture<'static, ()>>>,
+    pub(crate) demo: Option<Demo>,
+}
+
+/// The examples that the binary's log and dashboard show for its players.
+#[derive(Clone, Copy, Debug)]
+pub struct Demo {
+    /// A log line with a request to the HTTP API.
+    pub http_request: fn(&HttpAccess) -> String,
+    /// A call in Erlang's syntax.
+    pub erlang_call: fn(&NodeName) -> String,
+    /// The shell command that creates a player.
+    pub create_command: fn(&str) -> String,
+}
+
+impl App {
+    /// An application without actor types, which runs with these options.
+    pub fn new(options: Options) -> Self {
+        Self {
+            interpreter: Interpreter {
+                is_durable: options.is_durable(),
+                ..Interpreter::default()
+            },
+            options,
+            registered: Vec::new(),
+            exposed: Vec::new(),
+            node: Vec::new(),
+            http: Vec::new(),
+            erlang_types: Vec::new(),
+            erlang: Vec::new(),
+            routes: None,
+            tasks: Vec::new(),
+            demo: None,
+        }
+    }
+
+    /// Registers an actor type, as [`NodeBuilder::register`] does. The admin shell can call and
+    /// read its actors, and `replay` reproduces their crashes. A node with `--no-actors` hosts
+    /// none.
+    pub fn register<G: GenServer>(self, server: G) -> Self {
+        self.host(server, false)
+    }
+
+    /// Like [`register`](Self::register), but for very many actors: see
+    /// [`NodeBuilder::register_shared`]. `--share-actors` does this for all types.
+    pub fn register_shared<G: GenServer>(self, server: G) -> Self {
+        self.host(server, true)
+    }
+
+    /// Lets clients with the token read and call the actors of that type [as
+    /// JSON](statekeeper::guide::http), and with `--erlang` also [from
+    /// Erlang](statekeeper::guide::erlang). [`GenServer::PUBLIC_CALLS`] says which calls they may
+    /// make.
+    pub fn expose<G: GenServer>(mut self) -> Self {
+        let is_durable = self.options.is_durable();
+        self.erlang_types.push(Box::new(move |erlang| {
+            erlang.expose_with::<G, _>(move |server, call| {
+                statekeeper::erlang::call(if is_durable { server.sure() } else { server }, call)
+            })
+        }));
+        self.exposing::<G>(if is_durable {
+            Http::expose_sure::<G>
+        } else {
+            Http::expose::<G>
+        })
+    }
+
+    /// Lets clients with the token read, list and follow the actors of that type over HTTP, and
+    /// nothing else.
+    pub fn expose_read_only<G: GenServer>(self) -> Self {
+        self.exposing::<G>(Http::expose_read_only::<G>)
+    }
+
+    /// Serves your own routes, such as an `axum::Router`, at the address of `--http`. They need no
+    /// token, so authenticate your users yourself. A second call replaces the first.
+    ///
+    /// Your service gets every request except these, which go to the [HTTP
+    /// API](statekeeper::guide::http):
+    ///
+    /// - `/healthz`, `/readyz` and `/metrics`
+    /// - `/servers/TYPE`, `/counts/TYPE`, `/places/TYPE` and below, for each exposed type
+    /// - `/statekeeper/` and below: the dashboard, and the whole API again
+    pub fn routes<S: HttpService>(mut self, routes: impl FnOnce(Node) -> S + 'static) -> Self {
+        self.routes = Some(Box::new(|node| handler::erased(routes(node))));
+        self
+    }
+
+    /// Spawns a task when the node has started, which may be before it serves. The task ends with
+    /// the process.
+    pub fn spawn<F>(mut self, task: impl FnOnce(Node) -> F + 'static) -> Self
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.push(Box::new(|node| Box::pin(task(node))));
+        self
+    }
+
+    /// Adds a command to the admin shell. `usage` is its name and its arguments: `NAME`,
+    /// `[OPTIONAL]` or `SEVERAL...`. The shell checks their number, and `help` shows `about`.
+    ///
+    /// ```
+    /// # use statekeeper::app::App;
+    /// # fn add(app: App) -> App {
+    /// app.command("greet NAME", "says hello", async |node, words| {
+    ///     Ok(format!("hello {}, this is {}", words[0], node.name()))
+    /// })
+    /// # }
+    /// ```
+    pub fn command<F>(
+        self,
+        usage: &'static str,
+        about: &'static str,
+        run: impl Fn(Node, Vec<String>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<String, BoxError>> + Send + 'static,
+    {
+        let (name, arguments) = usage.split_once(' ').unwrap_or((usage, ""));
+        let verb = Verb {
+            name,
+            arguments,
+            about,
+            details: about,
+            ..Verb::EMPTY
+        };
+        self.commands(&[verb], move |node, command, _| {
+            let output = run(node, command.words.into_iter().map(|it| it.text).collect());
+            async {
+                let output = output.await.map_err(|why| render::error(&why))?;
+                Ok(render::lines(&output))
+            }
+        })
+    }
+
+    /// Changes the node's builder, after the options have been applied. The admin shell is not
+    /// affected by [`NodeBuilder::commands`]: use [`command`](Self::command).
+    pub fn configure_node(
+        mut self,
+        change: impl FnOnce(NodeBuilder) -> NodeBuilder + 'static,
+    ) -> Self {
+        self.node.push(Box::new(change));
+        self
+    }
+
+    /// Changes the builder of the HTTP API, for example to add [metrics](Http::metrics).
+    pub fn configure_http(mut self, change: impl FnOnce(Http) -> Http + 'static) -> Self {
+        self.http.push(Box::new(change));
+        self
+    }
+
+    /// Sets what Erlang can call with `--erlang`, in place of the [exposed](Self::expose) types.
+    pub fn configure_erlang(mut self, change: impl FnOnce(Erlang) -> Erlang + 'static) -> Self {
+        self.erlang.push(Box::new(change));
+        self
+    }
+
+    /// Adds shell commands with full definitions. The last argument of `execute` is whether the
+    /// shell is interactive.
+    #[doc(hidden)]
+    pub fn commands<F>(
+        mut self,
+        verbs: &[Verb],
+        execute: impl Fn(Node, ShellCommand, bool) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Answer> + Send + 'static,
+    {
+        let handler: OwnCommand = Arc::new(move |node, command, is_interactive| {
+            Box::pin(execute(node, command, is_interactive))
+        });
+        let own = verbs.iter().map(|verb| (*verb, Arc::clone(&handler)));
+        self.interpreter.own.extend(own);
+        self
+    }
+
+    /// Makes this application the players demo.
+    #[doc(hidden)]
+    pub fn demo(mut self, demo: Demo) -> Self {
+        self.demo = Some(demo);
+        self.configure_http(Http::demo)
+    }
+
+    fn host<G: GenServer>(mut self, server: G, is_shared: bool) -> Self {
+        self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
+        self.registered.push((Box::new(server), is_shared));
+        self
+    }
+
+    fn exposing<G: GenServer>(mut self, expose: fn(Http) -> Http) -> Self {
+        self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
+        self.exposed.push(G::NAME);
+        self.configure_http(expose)
+    }
+}
+
+impl fmt::Debug for App {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("App")
+            .field("types", &self.interpreter.types.keys())
+            .field("exposed", &self.exposed)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Applies the steps in their order.
+pub(crate) fn configured<T>(builder: T, steps: Vec<Configure<T>>) -> T {
+    steps
+        .into_iter()
+        .fold(builder, |builder, step| step(builder))
+}

@@ -1,0 +1,215 @@
+//! The entry point: parses the command line, and runs a node, an attached shell or a subcommand.
+
+use std::io::{self, IsTerminal};
+use std::process::ExitCode;
+
+use anyhow::{Result, anyhow};
+use clap::ArgMatches;
+use futures_util::future::LocalBoxFuture;
+use nix::sys::signal::Signal;
+use statekeeper::{BoxError, StartError};
+use tokio::runtime::Builder;
+
+use crate::app::builder::App;
+use crate::app::log::Log;
+use crate::app::options::node::GUARDIAN;
+use crate::app::options::parser::CommandLine;
+use crate::app::options::{Options, Task, usage};
+use crate::app::process::{init, job, limits};
+use crate::app::shell::{self, print_error};
+use crate::app::{lifecycle, subcommands};
+
+/// The application's setup function, type-erased. It fails with a `clap::Error` if a flag of the
+/// application is missing.
+type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, BoxError>> + 'a>;
+
+/// Runs this process as a node of your application, or as one of its tools. Call it as the whole
+/// `main`, without `#[tokio::main]`: it builds the runtime.
+///
+/// The argument of `setup` is [`Options`], or a clap parser of yours into which they are flattened:
+///
+/// ```no_run
+/// # use serde::{Deserialize, Serialize};
+/// # use statekeeper::{Answer, BoxError, Context, GenServer};
+/// # struct Account { bank: String }
+/// # impl GenServer for Account {
+/// #     const NAME: &'static str = "account";
+/// #     type State = ();
+/// #     type Call = ();
+/// #     async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> { Ok(()) }
+/// #     async fn handle_call(&self, _: &Context<Self>, (): (), _: &mut ())
+/// #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+/// # }
+/// use statekeeper::app::{self, App, Options};
+///
+/// /// The accounts of our game.
+/// #[derive(clap::Parser)]
+/// #[command(version)]
+/// struct Args {
+///     #[command(flatten)]
+///     node: Options,
+///     /// The URL of the bank
+///     #[arg(long, env = "BANK_URL")]
+///     bank: String,
+/// }
+///
+/// fn main() -> std::process::ExitCode {
+///     app::main(async |Args { node, bank }| Ok(App::new(node).register(Account { bank })))
+/// }
+/// ```
+///
+/// `setup` runs in the runtime, after the log has started and before the node starts, so it can
+/// connect to a database. It also runs for `replay` and `help COMMAND`. It does not run for
+/// `status`, `--remsh` and the other tools, and they work without your required flags.
+///
+/// The process starts copies of itself: the guardian, the other nodes of `--cluster`, and the node
+/// if the process is the first one of a container. So `main` should do nothing else before.
+///
+/// The exit code is 0 after a graceful shutdown, 65 for bad arguments, and 1 after any other error,
+/// including one of `setup`.
+///
+/// # Panics
+/// Within a tokio runtime, or if the argument of `setup` does not contain [`Options`].
+pub fn main<A: clap::Parser>(setup: impl AsyncFnOnce(A) -> Result<App, BoxError>) -> ExitCode {
+    if std::env::args_os().skip(1).eq([GUARDIAN]) {
+        statekeeper::guardian::watch();
+        return ExitCode::SUCCESS;
+    }
+    // The name of a closure begins with its crate, which is also the target of its log events.
+    let own_crate = std::any::type_name_of_val(&setup).split("::").next();
+    let line = CommandLine::new(A::command(), std::env::args_os());
+    let setup: Setup<'_> =
+        Box::new(|matches| Box::pin(async move { setup(A::from_arg_matches(&matches)?).await }));
+    run(&line, own_crate.unwrap_or_default(), setup)
+}
+
+fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
+    if io::stdin().is_terminal() && job::is_in_background() {
+        // `stty tostop` must not suspend a node that writes its log.
+        job::block(Signal::SIGTTOU);
+    }
+    let (options, matches) = match line.parse() {
+        Ok(parsed) => parsed,
+        Err(error) => return refuse(error),
+    };
+    if !options.export_stores.is_empty() {
+        return subcommands::export_stores(&options.export_stores);
+    }
+    let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();
+    let has_shell = !options.no_shell && !shell::is_unattended();
+    let log = Log::start(
+        own_crate,
+        options.log,
+        options.log_format,
+        has_shell,
+        !options.tied,
+    );
+    let mut runtime = Builder::new_current_thread();
+    if options.starts_node() && !is_init {
+        if let Err(limit) = limits::check(options.threads) {
+            return report(&anyhow!(limit), &log);
+        }
+        // tokio defaults to one worker per processor of the machine or its container.
+        runtime = Builder::new_multi_thread();
+        if let Some(threads) = options.threads {
+            runtime.worker_threads(threads);
+        }
+    }
+    let runtime = match runtime.enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return report(&anyhow!("cannot start a runtime: {error}"), &log),
+    };
+    let outcome = runtime.block_on(Box::pin(async {
+        if is_init {
+            let code = init::run().await;
+            return code
+                .map(ExitCode::from)
+                .map_err(|why| anyhow!("cannot start the node: {why}"));
+        }
+        let app = async { setup(matches).await.map_err(setup_error) };
+        dispatch(&options, app, line, &log, has_shell).await
+    }));
+    // The threads that read standard input end with the process.
+    runtime.shutdown_background();
+    outcome.unwrap_or_else(|error| match error.downcast() {
+        Ok(bad_arguments) => refuse(bad_arguments),
+        Err(error) => report(&error, &log),
+    })
+}
+
+/// Does what the options ask for. `app` is awaited only if that needs the application.
+async fn dispatch(
+    options: &Options,
+    app: impl Future<Output = Result<App>>,
+    line: &CommandLine,
+    log: &Log,
+    has_shell: bool,
+) -> Result<ExitCode> {
+    let data = options.node.data.as_deref();
+    let has_succeeded = match (&options.task, &options.remsh) {
+        (Some(Task::Help { command: None }), _) => return Ok(subcommands::help(line)),
+        (
+            Some(Task::Help {
+                command: Some(name),
+            }),
+            _,
+        ) => {
+            // Without its flags, the application's own commands are unknown.
+            return Ok(subcommands::help_on(name, app.await.ok()));
+        }
+        (Some(Task::Completions { shell }), _) => {
+            return Ok(subcommands::completions(*shell, line));
+        }
+        (Some(Task::Status { node }), _) => {
+            return Ok(subcommands::status(node.as_deref(), data).await);
+        }
+        (Some(Task::Replay { file }), _) => return Ok(subcommands::replay(file, app.await?).await),
+        (None, Some(name)) => subcommands::attach(name, options, log).await?,
+        (None, None) => lifecycle::run(app.await?, line, log, has_shell).await?,
+    };
+    Ok(ExitCode::from(u8::from(!has_succeeded)))
+}
+
+fn setup_error(error: BoxError) -> anyhow::Error {
+    match error.downcast::<clap::Error>() {
+        Ok(bad_arguments) => anyhow::Error::new(*bad_arguments),
+        Err(other) => anyhow::Error::from_boxed(other),
+    }
+}
+
+/// Prints an error of the command line, or the help that it has asked for.
+fn refuse(error: clap::Error) -> ExitCode {
+    if error.use_stderr() {
+        print_error(usage::error_text(error).trim_end());
+        return ExitCode::from(usage::BAD_ARGUMENTS);
+    }
+    // This fails if the reader closes the pipe early, as `head` does.
+    let _ = error.print();
+    ExitCode::SUCCESS
+}
+
+/// Reports the error with which the process ends, and returns its exit code.
+fn report(error: &anyhow::Error, log: &Log) -> ExitCode {
+    if !log.fatal_error(&format!("{error:#}")) {
+        print_error(&format!("error: {error:#}"));
+    }
+    match error.downcast_ref::<StartError>() {
+        Some(
+            StartError::Name { .. }
+            | StartError::Timings(_)
+            | StartError::Backups(_)
+            | StartError::Waiting(_),
+        ) => {
+            print_error(&format!("\nUsage: {}", usage::usage()));
+            ExitCode::from(usage::BAD_ARGUMENTS)
+        }
+        Some(
+            StartError::NameInUse { .. }
+            | StartError::Listen { .. }
+            | StartError::Cookie { .. }
+            | StartError::Registered(_)
+            | StartError::Other(_),
+        )
+        | None => ExitCode::FAILURE,
+    }
+}

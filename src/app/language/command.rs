@@ -1,0 +1,274 @@
+//! The shell's command parser: turns a line into a command. The functions are pure.
+//!
+//! There are two syntaxes, distinguished by a parenthesis after the first word:
+//!
+//! ```text
+//!   read account "ann b"            words; one in double quotes may hold anything
+//!   read(account, <<"ann b">>).     a call in the Erlang original's syntax
+//! ```
+
+use std::fmt;
+
+use serde::de::IgnoredAny;
+
+use super::builtin::ID;
+use super::pasted::is_typographic_quote;
+use super::syntax::{self, Word};
+use super::verb::Verb;
+use super::vocabulary::Vocabulary;
+
+/// A parsed command, whose arguments fit its usage line.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ShellCommand {
+    /// The name of its [`Verb`].
+    pub name: &'static str,
+    /// The positional arguments.
+    pub words: Vec<Word>,
+    /// Each option with its value, which is empty for a flag.
+    options: Vec<(&'static str, String)>,
+}
+
+impl ShellCommand {
+    /// The values of the positional arguments.
+    pub fn arguments(&self) -> Vec<&str> {
+        self.words.iter().map(|word| &*word.text).collect()
+    }
+
+    /// The value of an option, if it was given.
+    pub fn option(&self, name: &str) -> Option<&str> {
+        let given = self.options.iter().rfind(|(option, _)| *option == name);
+        given.map(|(_, value)| &**value)
+    }
+
+    /// The request id. It makes a retry idempotent: requests with the same id, on any node, are
+    /// executed only once. An interactive change always gets one, because a user cannot know in
+    /// advance that a retry will be needed.
+    pub fn id(&self, is_interactive: bool) -> Option<u128> {
+        let given = self.option(ID).and_then(|id| id.parse().ok());
+        given.or_else(|| is_interactive.then(|| rand::random::<u64>().into()))
+    }
+}
+
+/// Why a line is not a command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ParseError {
+    /// No command has that name.
+    Unknown {
+        /// The name.
+        name: String,
+        /// The command that was probably meant.
+        nearest: Option<&'static str>,
+    },
+    /// The command takes other arguments.
+    Usage(Box<Verb>),
+    /// The line mixes Erlang's notation for a name into the shell's own syntax, or has an unmatched
+    /// typographic quote.
+    Meant {
+        /// What is wrong.
+        why: &'static str,
+        /// The corrected line.
+        meant: String,
+    },
+    /// A quote or parenthesis is not closed, or the like.
+    Syntax(String),
+}
+
+impl fmt::Display for ParseError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unknown { name, nearest } => {
+                // A long text that was pasted by mistake is not repeated in full.
+                let name: String = name.chars().take(40).collect();
+                match nearest {
+                    None if matches!(&*name, "clear" | "cls") => {
+                        write!(f, "unknown command '{name}': Ctrl-L clears the screen")
+                    }
+                    None if name == "$" || name.contains('/') => {
+                        let why = "this shell knows no commands of the system: type them in another terminal";
+                        write!(f, "unknown command '{name}': {why}")
+                    }
+                    Some(nearest) => {
+                        write!(
+                            f,
+                            "unknown command '{name}': did you mean '{nearest}'? ('help' lists all)"
+                        )
+                    }
+                    None => write!(f, "unknown command '{name}': 'help' lists all"),
+                }
+            }
+            Self::Usage(verb) => match (verb.usage(), verb.arguments, verb.example) {
+                (usage, "", _) => write!(f, "usage: {usage}, and nothing after it"),
+                (usage, _, "") => write!(f, "usage: {usage}"),
+                (usage, _, example) => write!(f, "usage: {usage}, for example: {example}"),
+            },
+            Self::Meant { why, meant } => write!(f, "{why}: type {meant}"),
+            Self::Syntax(what) => write!(f, "{what}"),
+        }
+    }
+}
+
+impl Vocabulary {
+    /// Parses one line. None if it is empty or a comment.
+    pub fn parse(&self, line: &str) -> Result<Option<ShellCommand>, ParseError> {
+        let quoted = self.with_json_quoted(line);
+        let words = syntax::words(quoted.as_deref().unwrap_or(line)).map_err(ParseError::Syntax)?;
+        let Some((name, arguments)) = words.split_first() else {
+            return Ok(None);
+        };
+        let unknown = |name: &Word| ParseError::Unknown {
+            name: name.text.clone(),
+            nearest: self.guess(&name.text),
+        };
+        let Some(verb) = self.named(&name.text) else {
+            if arguments.first().is_some_and(|word| word.text == "=") {
+                let why = "there are no variables: write the value where it is needed";
+                return Err(ParseError::Syntax(why.to_owned()));
+            }
+            return Err(unknown(name));
+        };
+        match (verb.name, arguments) {
+            ("help", [topic]) if self.named(&topic.text).is_none() => return Err(unknown(topic)),
+            (_, [option]) if option.bare && option.text == "--help" => {
+                return self.parse(&format!("help {}", verb.name));
+            }
+            _ => {}
+        }
+        if arguments.iter().any(Word::is_half_erlang) {
+            return Err(self.half_erlang(verb, arguments));
+        }
+        if let Some(odd) = arguments.first().filter(|word| !word.whole) {
+            let why = format!("{} is no name: write a name as <<\"name\">>", odd.typed);
+            return Err(ParseError::Syntax(why));
+        }
+        let command = bind(verb, arguments);
+        command
+            .map(Some)
+            .ok_or_else(|| ParseError::Usage(Box::new(*verb)))
+    }
+
+    /// Quotes the JSON argument of a line, so that the tokenizer leaves it as it is. None if the
+    /// line has none. Malformed JSON extends to the end of the line, and the command reports it.
+    fn with_json_quoted(&self, line: &str) -> Option<String> {
+        let line = syntax::without_prompt(line.trim());
+        let mut words = syntax::spans(line).into_iter();
+        let verb = self.named(&line[words.next()?])?;
+        let (before, json) = line.split_at(words.nth(verb.signature().json_at?)?.start);
+        if !json.starts_with(['{', '[', '"']) {
+            return None;
+        }
+        let mut values = serde_json::Deserializer::from_str(json).into_iter::<IgnoredAny>();
+        let (json, after) = match values.next() {
+            Some(Ok(_)) => json.split_at(values.byte_offset()),
+            Some(Err(_)) | None => (json, ""),
+        };
+        Some(format!("{before}{} {after}", syntax::in_quotes(json)))
+    }
+
+    /// Suggests the line without Erlang's brackets, stray quotes and commas, if that parses as a
+    /// command.
+    fn half_erlang(&self, verb: &Verb, arguments: &[Word]) -> ParseError {
+        let bare = |word: &Word| {
+            let is_erlang = |c: char| matches!(c, '<' | '>' | '"' | '\'' | ',' | '.');
+            let text = word
+                .text
+                .trim_matches(|c| is_erlang(c) || is_typographic_quote(c));
+            syntax::quoted(text)
+        };
+        let line: Vec<String> = std::iter::once(verb.name.to_owned())
+            .chain(arguments.iter().map(bare))
+            .collect();
+        let meant = line.join(" ");
+        let why = match arguments.iter().any(Word::has_stray_quote) {
+            true => "one quote without the other",
+            false => "this is half Erlang, half a command",
+        };
+        match self.parse(&meant) {
+            Ok(Some(_)) if !line.contains(&syntax::quoted("")) => ParseError::Meant { why, meant },
+            _ => ParseError::Usage(Box::new(*verb)),
+        }
+    }
+}
+
+/// The command, if the arguments fit its usage line.
+fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
+    let signature = verb.signature();
+    let (mut words, mut options) = (Vec::new(), Vec::new());
+    let mut arguments = arguments.iter();
+    while let Some(word) = arguments.next() {
+        // In quotes, the name of an option is a value, if one is still expected.
+        let may_be_option = word.bare || words.len() >= signature.most;
+        let mut known = signature.options.iter();
+        match known.find(|(name, _)| may_be_option && *name == word.text) {
+            Some((name, None)) => options.push((*name, String::new())),
+            Some((name, Some(placeholder))) => {
+                let value = &arguments.next()?.text;
+                if *placeholder == "N" {
+                    value.parse::<u128>().ok()?;
+                }
+                options.push((*name, value.clone()));
+            }
+            // An unknown option in the place of the first name was meant as an option.
+            None if words.is_empty() && word.bare && word.text.starts_with("--") => return None,
+            None => words.push(word.clone()),
+        }
+    }
+    let fits = (signature.least..=signature.most).contains(&words.len());
+    fits.then_some(ShellCommand {
+        name: verb.name,
+        words,
+        options,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Option<ShellCommand>, ParseError> {
+        Vocabulary::new(&[]).parse(line)
+    }
+
+    #[test]
+    fn json_arrives_as_it_was_typed() {
+        for json in [
+            r#"{"Say": ["a, b.", "“c” # d", "\" \\"], "%": {}}"#,
+            r#"[ "say" , 5 ]"#,
+            r#""two words""#,
+            "Points",
+        ] {
+            for (before, after) in [("", ""), ("(a@h)1> ", " --id 7 # once")] {
+                let line = format!(r#"{before}call room "a \" b" {json}{after}"#);
+                let command = parse(&line).unwrap().unwrap();
+                assert_eq!(command.arguments(), ["room", "a \" b", json]);
+                assert_eq!(command.id(false), (!after.is_empty()).then_some(7));
+            }
+        }
+    }
+
+    #[test]
+    fn malformed_json_is_left_for_the_command_to_report() {
+        let command = parse(r#"call room a {"Say": "x"#).unwrap().unwrap();
+        assert_eq!(command.arguments()[2], r#"{"Say": "x"#);
+    }
+
+    #[test]
+    fn options_come_in_any_order() {
+        let command = parse("import --allow-incomplete f --replace")
+            .unwrap()
+            .unwrap();
+        assert_eq!(command.arguments(), ["f"]);
+        assert_eq!(command.option("--replace"), Some(""));
+        for line in ["import", "import f g", "import f --all", "export --all"] {
+            assert!(matches!(parse(line), Err(ParseError::Usage(_))), "{line}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_call_panics(line in "call [a\"] ?[k\"\\\\ ]* [\"{}\\[\\]:,5é\\\\ #]*") {
+            let _ = parse(&line);
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Runs a node process: it waits for its cluster, runs the shell or waits for a signal, and shuts
+//! down gracefully.
+
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures_util::FutureExt;
+use statekeeper::door::Attached;
+use statekeeper::{Failure, Node, NodeName, Status, Stopped};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::app::builder::App;
+use crate::app::cluster::{self, Children};
+use crate::app::erlang;
+use crate::app::language::render;
+use crate::app::log::Log;
+use crate::app::options::parser::CommandLine;
+use crate::app::options::{Options, usage};
+use crate::app::process::signals::Signals;
+use crate::app::process::systemd;
+use crate::app::shell::{self, ShellExit};
+use crate::app::start::{RunningApp, start};
+use crate::app::target::ShellTarget;
+
+/// How long the shell waits for the node to find its cluster.
+const FIND_MAX: Duration = Duration::from_secs(3);
+/// The timeout for the graceful shutdown after the shell ends, in which this node and the others of
+/// `--cluster` leave. The process then exits regardless. `docker stop` kills after 10 s, and the
+/// line editor may take half a second before this timeout starts.
+const SHUTDOWN_MAX: Duration = Duration::from_millis(8_400);
+const _: () = assert!(SHUTDOWN_MAX.as_millis() + shell::editor::CLOSE_MAX.as_millis() < 9_000);
+/// The timeout for a leave when all nodes that could take over are also shutting down.
+const LEAVE_TOGETHER_MAX: Duration = Duration::from_secs(2);
+/// How long HTTP responses in progress may delay the exit after the node has left.
+const RESPONSES_MAX: Duration = Duration::from_secs(1);
+
+/// How a node leaves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LeaveMode {
+    /// Until its restart: the other nodes expect it back.
+    ForNow,
+    /// For good.
+    ForGood,
+    /// For good, together with all other members: no node remains that needs the data.
+    Together,
+    /// A full shutdown: all members stop together, and their disks keep everything.
+    AllForNow,
+}
+
+/// Runs one node: startup, shell, graceful shutdown. Returns whether it succeeded.
+pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool) -> Result<bool> {
+    let options = &app.options.clone();
+    let mut signals = Signals::new().context("cannot install signal handlers")?;
+    let RunningApp {
+        node,
+        responder,
+        children,
+        erlang,
+        http,
+    } = tokio::select! {
+        started = Box::pin(start(app, line, log)) => started?,
+        // The select has dropped `start` by now, which killed the children.
+        signal = signals.any() => std::process::exit(signal.code()),
+    };
+    // If a signal arrives meanwhile, the node leaves as usual.
+    let found = tokio::select! {
+        () = find_cluster(&node, options, log, has_shell) => true,
+        _ = signals.any() => false,
+    };
+    if found {
+        systemd::ready(&node);
+    }
+    let mut together = false;
+    let ended = if !found {
+        ShellExit::SILENT
+    } else if !has_shell {
+        together = tokio::select! {
+            together = wait(options.tied, &mut signals) => together,
+            // An attached shell made the node leave, or the node failed internally.
+            _ = node.departed() => false,
+        };
+        ShellExit::SILENT
+    } else {
+        let here = ShellTarget::Local(node.clone(), responder);
+        shell::run(&here, log, &mut signals, options.concurrent).await?
+    };
+    systemd::stopping();
+    erlang::close(erlang, children.is_some() && options.keep).await;
+    if let Some(children) = &children {
+        together = children.are_all_of(&node.view().members, node.name());
+    }
+    let leave = match (together, ended.for_good || options.is_ephemeral()) {
+        (true, _) if options.keep => LeaveMode::AllForNow,
+        (true, _) => LeaveMode::Together,
+        (false, true) => LeaveMode::ForGood,
+        (false, false) => LeaveMode::ForNow,
+    };
+    let leave_timeout = match (options.tied, together, &children) {
+        _ if leave == LeaveMode::AllForNow => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
+        (true, _, _) => cluster::LEAVE_MAX,
+        (false, true, _) => LEAVE_TOGETHER_MAX,
+        (false, false, Some(_)) => SHUTDOWN_MAX - cluster::CHILD_END_MAX,
+        (false, false, None) => SHUTDOWN_MAX,
+    };
+    let shut_down = async {
+        let deadline = Instant::now() + options.drain() + SHUTDOWN_MAX;
+        let timeouts = (deadline, options.drain() + leave_timeout);
+        let left = shut_down(&node, children.as_ref(), leave, timeouts, ended).await;
+        if let Some(http) = http {
+            let _ = timeout_at(deadline.min(Instant::now() + RESPONSES_MAX), http.finish()).await;
+        }
+        left
+    };
+    tokio::select! {
+        left = shut_down => match node.departed().now_or_never() {
+            Some(failed @ Stopped::Failed(_)) => Err(failed.into()),
+            // None if the leave timed out, which `shut_down` has reported.
+            Some(Stopped::Left(_)) | None => Ok(left && !ended.failed),
+        },
+        signal = signals.forced_exit() => {
+            if let Some(children) = &children {
+                children.kill();
+            }
+            std::process::exit(signal.code())
+        }
+    }
+}
+
+/// Waits briefly for the node to find its cluster, so that the first command succeeds. If that
+/// takes longer, an interactive shell shows which nodes are missing. Otherwise the node's own log
+/// does.
+async fn find_cluster(node: &Node, options: &Options, log: &Log, has_shell: bool) {
+    if options.cluster.is_some() {
+        return;
+    }
+    if !has_shell {
+        log.line(&cluster::listening(node));
+        if io::stdin().is_terminal() {
+            log.line(&format!(
+                "this node runs without a shell; '{} --remsh {}' opens one",
+                usage::program(),
+                node.name()
+            ));
+        }
+    }
+    let found = node.wait_for(|view| view.status != Status::Joining);
+    let is_late = timeout(FIND_MAX, found).await.is_err();
+    if is_late && has_shell && io::stdin().is_terminal() && io::stdout().is_terminal() {
+        let lacking = Failure::Waits(node.view().waiting_for);
+        log.line(&format!("looking for a cluster: {lacking}"));
+    }
+    if !options.node.connect.is_empty() && node.view().status == Status::Alone {
+        log.line(&no_peer_running(node.name(), options));
+    }
+}
+
+/// The message for a node whose list names only nodes of this machine that are not running. A name
+/// may be misspelt.
+fn no_peer_running(name: &NodeName, options: &Options) -> String {
+    let running = Attached::all(options.node.data.as_deref()).unwrap_or_default();
+    let running = running.iter().map(Attached::name);
+    let others: Vec<&str> = running
+        .filter(|other| *other != name)
+        .map(NodeName::as_str)
+        .collect();
+    let list = options.node.connect.join(", ");
+    let others = match others[..] {
+        [] => String::new(),
+        _ => format!("; these do: {}", others.join(", ")),
+    };
+    format!(
+        "{name} waits: nobody else of its list ({list}) runs here yet, as this user and with this data directory{others}"
+    )
+}
+
+/// Waits until the process must shut down. Returns whether all other members shut down with it.
+async fn wait(tied: bool, signals: &mut Signals) -> bool {
+    let untied = async {
+        match tied {
+            true => cluster::untied().await.unwrap_or(false),
+            false => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        together = untied => together,
+        _ = signals.any() => false,
+    }
+}
+
+/// Graceful shutdown: hands over, leaves the cluster, and stops the children. Returns whether
+/// everything was handed over. Prints the result if a command asked for the shutdown or the
+/// handover failed.
+async fn shut_down(
+    node: &Node,
+    children: Option<&Children>,
+    leave: LeaveMode,
+    (deadline, leave_timeout): (Instant, Duration),
+    ended: ShellExit,
+) -> bool {
+    let together = matches!(leave, LeaveMode::Together | LeaveMode::AllForNow);
+    if let Some(children) = children.as_ref().filter(|_| together) {
+        children.mute();
+    }
+    let leaving = async {
+        match leave {
+            LeaveMode::ForNow => node.leave().await,
+            LeaveMode::AllForNow => {
+                // If a disk rejects writes, the nodes stop anyway. Its node has logged the failure.
+                let _ = node.stop_all().await;
+                node.leave().await
+            }
+            LeaveMode::ForGood | LeaveMode::Together => node.leave_for_good().await,
+        }
+    };
+    // Once the node has departed, no peer needs this process. Remaining tasks end with it.
+    let leaving = async {
+        tokio::select! {
+            result = leaving => result,
+            why = node.departed() => match why {
+                Stopped::Left(result) => result,
+                Stopped::Failed(_) => Err(Failure::NotHandedOver),
+            },
+        }
+    };
+    let left = match timeout(leave_timeout, leaving).await {
+        _ if leave == LeaveMode::Together => render::left(Ok(())),
+        Ok(result) => render::left(result),
+        Err(_) => Err(render::error(&format!(
+            "not handed over within {leave_timeout:?}; the node exits anyway"
+        ))),
+    };
+    // After a failure, its reason is printed later and is more specific.
+    let has_failed = matches!(node.departed().now_or_never(), Some(Stopped::Failed(_)));
+    if ended.asked || left.is_err() && !has_failed {
+        // This fails if the reader is gone.
+        let _ = shell::print_answer(&left.clone().map(|line| vec![line]));
+    }
+    if let Some(children) = children {
+        children.end(together, deadline).await;
+    }
+    left.is_ok()
+}

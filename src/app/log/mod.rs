@@ -1,0 +1,186 @@
+//! Logging setup. The log goes to stderr, or above the prompt while a line is being edited.
+//! `json.rs` formats it for `--log-format json`.
+
+mod json;
+
+use std::io::{self, IsTerminal, Write};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+
+use rustyline::ExternalPrinter;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+
+use crate::app::options::{Level, LogFormat};
+
+/// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
+/// blocks.
+const WAITING_MAX: usize = 1_000;
+
+/// The destination of log lines. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Log {
+    /// The line editor's printer, while there is one.
+    editor: Arc<Mutex<Option<SyncSender<String>>>>,
+    /// Whether the binary's own lines have a timestamp and a level, like all others. An interactive
+    /// user needs neither, and the output of a `--cluster` child is parsed by its parent.
+    has_times: bool,
+    /// Whether the binary's own lines are JSON.
+    is_json: bool,
+}
+
+impl Log {
+    /// Starts the log. An explicit `level` overrides RUST_LOG, and a non-empty RUST_LOG overrides
+    /// the default of warnings and errors. If the node is not a child of `--cluster`
+    /// (`is_standalone`) and has no interactive shell, the default also logs the nodes that join
+    /// and leave. `own` is the name of the application's crate.
+    ///
+    /// If the application has installed a subscriber already, that one stays.
+    pub(crate) fn start(
+        own: &str,
+        level: Option<Level>,
+        format: LogFormat,
+        has_shell: bool,
+        is_standalone: bool,
+    ) -> Self {
+        let log = Self {
+            has_times: is_standalone && !has_shell,
+            is_json: is_standalone && format == LogFormat::Json,
+            ..Self::default()
+        };
+        let filter = match level {
+            None => {
+                let shell = has_shell && io::stdin().is_terminal() && io::stdout().is_terminal();
+                let wanted = std::env::var_os("RUST_LOG").filter(|it| !it.is_empty());
+                wanted
+                    .and_then(|_| EnvFilter::try_from_default_env().ok())
+                    .unwrap_or_else(|| filter(own, Level::Warn, !shell, is_standalone && !shell))
+            }
+            Some(level) => filter(own, level, true, true),
+        };
+        let colours =
+            io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
+        let subscriber = tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_ansi(colours && format == LogFormat::Text)
+            // Such errors would go to stderr, but writing to stderr is what has failed.
+            .log_internal_errors(false)
+            .with_writer(log.clone());
+        let _ = match format {
+            LogFormat::Text => subscriber.try_init(),
+            LogFormat::Json => subscriber.event_format(json::Json).try_init(),
+        };
+        log
+    }
+
+    /// Writes one line, whatever the level.
+    pub(crate) fn line(&self, line: &str) {
+        if self.is_json {
+            return self.write(json::line(tracing::Level::INFO, line));
+        }
+        let mut text = String::new();
+        // A `String` takes everything.
+        if self.has_times && SystemTime.format_time(&mut Writer::new(&mut text)).is_ok() {
+            text.push_str("  INFO statekeeper: ");
+        }
+        self.write(format!("{text}{line}\n"));
+    }
+
+    /// Forwards a log line of another node.
+    pub(crate) fn forward(&self, node: &str, line: &str) {
+        match self.is_json && line.starts_with('{') {
+            true => self.write(format!("{line}\n")),
+            false => self.line(&format!("{node}: {line}")),
+        }
+    }
+
+    /// Logs a fatal error if the log is JSON. Otherwise returns false.
+    pub(crate) fn fatal_error(&self, error: &str) -> bool {
+        if self.is_json {
+            self.write(json::line(tracing::Level::ERROR, error));
+        }
+        self.is_json
+    }
+
+    /// Routes the log through the line editor, which prints above the line that is being edited.
+    pub(crate) fn print_through(&self, mut printer: impl ExternalPrinter + Send + 'static) {
+        let (sender, lines) = sync_channel::<String>(WAITING_MAX);
+        // Printing blocks until the editor reads, so it runs on a detached thread.
+        thread::spawn(move || {
+            for line in lines {
+                if printer.print(line).is_err() {
+                    return;
+                }
+            }
+        });
+        *self.editor.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+    }
+
+    /// Routes the log to stderr again.
+    pub(crate) fn print_directly(&self) {
+        *self.editor.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    }
+
+    fn write(&self, text: String) {
+        let editor = self.editor.lock().unwrap_or_else(PoisonError::into_inner);
+        match editor.as_ref() {
+            // A full queue drops the line: see `WAITING_MAX`.
+            Some(editor) => {
+                let _ = editor.try_send(text);
+            }
+            // There is nowhere to report that stderr is gone.
+            None => {
+                let _ = io::stderr().write_all(text.as_bytes());
+            }
+        }
+    }
+}
+
+/// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
+/// that closes. `crashes` is false if a shell shows crashes to its user anyway: the log then only
+/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave; the
+/// application's crate `own` then logs at the level info, too. A
+/// log that shows an alarm being raised also shows it being cleared.
+fn filter(own: &str, level: Level, crashes: bool, cluster_events: bool) -> EnvFilter {
+    EnvFilter::new(match level {
+        Level::Off | Level::Error => level.as_str().to_owned(),
+        Level::Warn | Level::Info | Level::Debug | Level::Trace => {
+            let cluster_events = if cluster_events && level == Level::Warn {
+                Level::Info.as_str()
+            } else {
+                level.as_str()
+            };
+            let level = level.as_str();
+            let crashes = if crashes {
+                level
+            } else {
+                "off,statekeeper::crash[{file}]=warn"
+            };
+            format!(
+                "warn,ractor=error,ractor_cluster=error,{own}={cluster_events},statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={cluster_events},statekeeper::alarm=info"
+            )
+        }
+    })
+}
+
+impl Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        Self::write(self, String::from_utf8_lossy(bytes).into_owned());
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<'a> MakeWriter<'a> for Log {
+    type Writer = Self;
+
+    fn make_writer(&'a self) -> Self {
+        self.clone()
+    }
+}

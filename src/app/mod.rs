@@ -1,0 +1,96 @@
+//! The entry point of a production node: one call gives your binary the flags, the signals, the
+//! guardian, the HTTP server, the admin shell and the tools of the binary `statekeeper`. It needs
+//! the feature `app`.
+//!
+//! ```no_run
+//! # use statekeeper::{Answer, BoxError, Context, GenServer};
+//! # struct Player;
+//! # impl GenServer for Player {
+//! #     const NAME: &'static str = "player";
+//! #     type State = ();
+//! #     type Call = ();
+//! #     async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> { Ok(()) }
+//! #     async fn handle_call(&self, _: &Context<Self>, (): (), _: &mut ())
+//! #         -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+//! # }
+//! use statekeeper::app::{self, App};
+//!
+//! fn main() -> std::process::ExitCode {
+//!     app::main(async |options| Ok(App::new(options).register(Player).expose::<Player>()))
+//! }
+//! ```
+//!
+//! The guide has [a complete program and a checklist](statekeeper::guide::production).
+//!
+//! A program with a `main` of its own can use the pieces: [`HttpServer`],
+//! [`Node::leave_on_signal`](statekeeper::Node::leave_on_signal),
+//! [`Node::export`](statekeeper::Node::export) and [`Node::import`](statekeeper::Node::import).
+
+// | file | job |
+// | --- | --- |
+// | `entry.rs` | `main`: decides what the process does |
+// | `builder.rs`, `actor_type.rs` | the description of an application, and its actor types |
+// | `options/` | the command line |
+// | `start.rs`, `lifecycle.rs` | starts a node; runs it and shuts it down |
+// | `subcommands.rs` | `status`, `replay`, `--remsh` and the like, which start no node |
+// | `cluster.rs` | `--cluster`: more nodes, as child processes |
+// | `shell/`, `target.rs` | reads and executes commands, on this node or on another |
+// | `language/` | parses commands, and formats their results |
+// | `transfer/` | export and import |
+// | `web.rs`, `http_server/` | the node's HTTP listener, and the bounded server |
+// | `erlang.rs` | the options of the Erlang listener |
+// | `process/` | signals, job control, resource limits, systemd and containers |
+// | `log/` | the log, as text or JSON |
+// | `node_functions.rs` | the pieces that are functions of `Node` |
+
+// Without the feature `app`, the binary compiles these files as a module of its own, as it does
+// with `http`. So they use only the public API of the library.
+
+mod actor_type;
+mod builder;
+mod cluster;
+mod entry;
+mod erlang;
+mod http_server;
+mod language;
+mod lifecycle;
+mod log;
+#[cfg(feature = "app")]
+mod node_functions;
+mod options;
+mod process;
+mod shell;
+mod start;
+mod subcommands;
+mod target;
+mod transfer;
+mod web;
+
+pub use builder::App;
+pub use entry::main;
+pub use http_server::HttpServer;
+pub use http_server::handler::HttpService;
+#[cfg(feature = "app")]
+pub use node_functions::{ImportCounts, TransferError};
+pub use options::Options;
+
+/// What the binary needs for its commands about players, and for its drill.
+#[doc(hidden)]
+pub mod internal {
+    pub use super::builder::Demo;
+    pub use super::cluster::{ChildControl, child_control};
+    pub use super::language::builtin::AFTER;
+    pub use super::language::command::{ParseError, ShellCommand};
+    pub use super::language::complete::Candidates;
+    pub use super::language::render;
+    pub use super::language::syntax::{Word, for_sh, quoted};
+    pub use super::language::verb::{Argument, Verb};
+    pub use super::language::vocabulary::Vocabulary;
+    pub use super::options::RestartMethod;
+    pub use super::options::usage::program;
+    pub use super::process::executable::file as executable;
+    pub use super::process::job::block as block_signal;
+    pub use super::shell::execute::SHOWN_MAX;
+    pub use super::web::HttpAccess;
+    pub use crate::http::Switches;
+}

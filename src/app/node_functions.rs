@@ -1,0 +1,173 @@
+//! The functions of [`Node`] for a program with a `main` of its own: export, import, and a graceful
+//! shutdown on signals.
+
+use std::sync::Arc;
+
+use statekeeper::{BoxError, Failure, Node, Stopped};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::app::language::render;
+use crate::app::process::signals::Signals;
+use crate::app::target::ShellTarget;
+use crate::app::transfer::{export, import};
+
+/// The result of [`Node::import`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ImportCounts {
+    /// How many actors were created.
+    pub created: u64,
+    /// How many actors existed already.
+    pub existed: u64,
+}
+
+/// Why an export or an import has failed. The text says how far it came, and what to do.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct TransferError(String);
+
+impl Node {
+    /// Writes all actors of the cluster as lines of JSON, while the cluster serves, and returns
+    /// their number. See [export and import](statekeeper::guide::export). Needs the feature `app`.
+    ///
+    /// Each actor is exported as it was at some moment during the export, so the export is not a
+    /// snapshot of all actors at one moment. The writer is flushed, but not fsynced.
+    ///
+    /// ```no_run
+    /// # async fn run(node: statekeeper::Node) -> Result<(), statekeeper::BoxError> {
+    /// let mut file = tokio::fs::File::create("all.jsonl").await?;
+    /// node.export(&mut file).await?;
+    /// file.sync_all().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The writer fails, or the cluster does not serve. Or nodes are missing: then the output has
+    /// the other actors, and is marked as incomplete.
+    #[doc(alias = "backup")]
+    pub async fn export(
+        &self,
+        mut to: impl AsyncWrite + Send + Unpin,
+    ) -> Result<u64, TransferError> {
+        let end = Box::pin(export::write_all(&self.as_target(), &mut to)).await;
+        let end = end.map_err(|why| {
+            TransferError(format!(
+                "the export is not whole: {why}; fix that, and export again"
+            ))
+        })?;
+        match end.missing.is_empty() {
+            true => Ok(end.count),
+            false => Err(TransferError(format!(
+                "exported {}, but the export is incomplete: these nodes are missing: {}; start them, and export again",
+                render::servers(end.count),
+                end.names()
+            ))),
+        }
+    }
+
+    /// Creates the actors of an [export](Self::export), and leaves those alone that exist. So an
+    /// interrupted import can be repeated. Needs the feature `app`.
+    ///
+    /// # Errors
+    /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
+    /// incomplete: then all valid lines have been imported.
+    #[doc(alias = "restore")]
+    pub async fn import(
+        &self,
+        mut from: impl AsyncRead + Send + Unpin,
+    ) -> Result<ImportCounts, TransferError> {
+        Box::pin(self.import_lines(&mut from, false)).await
+    }
+
+    /// Like [`import`](Self::import), but an actor that exists gets the state and the timers of the
+    /// export.
+    ///
+    /// # Errors
+    /// As for [`import`](Self::import).
+    pub async fn import_replacing(
+        &self,
+        mut from: impl AsyncRead + Send + Unpin,
+    ) -> Result<ImportCounts, TransferError> {
+        Box::pin(self.import_lines(&mut from, true)).await
+    }
+
+    /// Handles SIGTERM, SIGINT and SIGHUP from now on. The future waits for one of them, and then
+    /// makes the node [leave](Self::leave). It completes when the node has
+    /// [departed](Self::departed), for this reason or another, and the process may exit. Needs the
+    /// feature `app`.
+    ///
+    /// A second SIGTERM or SIGINT, at least a second later, ends the process at once. A SIGINT or
+    /// SIGHUP that the process ignores, as under `nohup`, stays ignored.
+    ///
+    /// ```no_run
+    /// # async fn run(node: statekeeper::Node) -> Result<(), statekeeper::BoxError> {
+    /// node.leave_on_signal().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// No signal handler can be installed, the node has failed, or it could not hand everything
+    /// over.
+    ///
+    /// # Panics
+    /// Outside of a tokio runtime.
+    #[doc(alias = "graceful shutdown", alias = "SIGTERM")]
+    pub fn leave_on_signal(&self) -> impl Future<Output = Result<(), BoxError>> + Send + use<> {
+        let (node, signals) = (self.clone(), Signals::new());
+        async move {
+            let mut signals = signals?;
+            let on_signal = async {
+                signals.any().await;
+                let left = async {
+                    // `departed` has the result.
+                    let _ = node.leave().await;
+                    std::future::pending().await
+                };
+                tokio::select! {
+                    never = left => never,
+                    signal = signals.forced_exit() => std::process::exit(signal.code()),
+                }
+            };
+            let stopped = tokio::select! {
+                biased;
+                stopped = node.departed() => stopped,
+                never = on_signal => never,
+            };
+            match stopped {
+                // A sole node has no peer to hand over to.
+                Stopped::Left(Ok(()) | Err(Failure::NotMember)) => Ok(()),
+                Stopped::Left(Err(failure)) => Err(format!("not handed over: {failure}").into()),
+                failed @ Stopped::Failed(_) => Err(failed.into()),
+            }
+        }
+    }
+
+    async fn import_lines(
+        &self,
+        from: &mut (dyn AsyncRead + Send + Unpin),
+        replaces: bool,
+    ) -> Result<ImportCounts, TransferError> {
+        let tally = import::read_all(&self.as_target(), from, replaces).await;
+        let tally = tally.map_err(TransferError)?;
+        let gap = tally.check.gap().map(|gap| {
+            format!("the input is incomplete: {gap}; import a complete export to get the rest")
+        });
+        let errors = Vec::from_iter(tally.refusals().into_iter().chain(gap));
+        let (created, existed) = (tally.new, tally.existed);
+        match errors.is_empty() {
+            true => Ok(ImportCounts { created, existed }),
+            false => Err(TransferError(format!(
+                "{created} actors were created, and {existed} existed; {}",
+                errors.join("; ")
+            ))),
+        }
+    }
+
+    fn as_target(&self) -> ShellTarget {
+        ShellTarget::Local(
+            self.clone(),
+            Arc::new(|node, question| Box::pin(async move { node.answer(question).await })),
+        )
+    }
+}

@@ -1,0 +1,288 @@
+//! The command line: flags, environment variables and subcommands. Doc comments on the fields of
+//! the clap types are the text of `--help`.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `node.rs`, `http.rs` | the options of the node, and of its HTTP server |
+//! | `values.rs` | the parsers of their values |
+//! | `parser.rs` | parses the command line, together with the application's own flags |
+//! | `usage.rs` | the usage lines and the examples of `--help` |
+
+pub(crate) mod http;
+pub(crate) mod node;
+pub(crate) mod parser;
+pub(crate) mod usage;
+mod values;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
+use statekeeper::NodeBuilder;
+
+use self::http::HttpOptions;
+use self::node::NodeOptions;
+use self::values::number;
+use crate::app::erlang::ErlangOptions;
+use crate::app::process::init;
+
+/// The flags, variables and subcommands of a node, as a clap struct. They are those of the binary
+/// `statekeeper`: `--help` lists them.
+///
+/// Use it as the argument of your setup function, or flatten it into a struct with flags of your
+/// own: see [`main`](crate::app::main).
+#[derive(Clone, Debug, Parser)]
+#[command(about = None, long_about = None, next_help_heading = "Process")]
+#[group(skip)]
+pub struct Options {
+    /// What to do instead of starting a node.
+    #[command(subcommand)]
+    pub(crate) task: Option<Task>,
+
+    /// The node's name: NAME or NAME@HOST; HOST defaults to this machine's short host name
+    #[arg(
+        id = "node-name",
+        help_heading = None::<&str>,
+        value_name = "NODE_NAME",
+        required_unless_present_any = ["cluster", "remsh", "eval", "export_stores"],
+        conflicts_with_all = ["cluster", "remsh"]
+    )]
+    pub(crate) name: Option<String>,
+
+    /// Attach a shell to a running node instead of starting one: to a node of yours on this
+    /// machine, or through that node to any other of its cluster. 'quit' detaches, and the node
+    /// keeps running
+    #[arg(long, value_name = "NODE_NAME", conflicts_with = "cluster")]
+    pub(crate) remsh: Option<String>,
+
+    /// With --remsh: run one command on that node, print its result, and exit; the exit code is 0
+    /// if it succeeded
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) eval: Option<String>,
+
+    /// Export the stores of stopped nodes to standard output, instead of starting a node. Each DIR
+    /// is a data directory, a NAME.disk in it, or one directory of records. No file is changed
+    #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["node-name", "cluster", "remsh", "eval"])]
+    pub(crate) export_stores: Vec<PathBuf>,
+
+    /// Start N nodes, app_node1 to app_nodeN, on this machine, join them, and run app_node1's
+    /// shell; leaving the shell stops them all
+    #[arg(long, value_name = "N", value_parser = |text: &str| number::<u8>(text, 2..=9))]
+    pub(crate) cluster: Option<u8>,
+
+    /// No shell: run until SIGTERM or SIGINT, then shut down gracefully. Implied if standard input
+    /// is closed or /dev/null, or if the node is started in the background of a terminal; --remsh
+    /// attaches a shell
+    #[arg(long, env = "STATEKEEPER_NO_SHELL", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_shell: bool,
+
+    /// If standard input is not a terminal, run its lines concurrently, up to 64 at once. Each line
+    /// of a result or an error starts with the number of its input line and '-', the last one with
+    /// the number and ':'. A failed command does not change the exit code
+    #[arg(long, env = "STATEKEEPER_CONCURRENT", hide_env_values = true, conflicts_with = "no_shell", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) concurrent: bool,
+
+    /// With --cluster: persist the actors for the next run, and restore those of the last run.
+    /// Without this flag, such a cluster starts empty and has no disks
+    #[arg(long, conflicts_with = "remsh")]
+    pub(crate) keep: bool,
+
+    /// Make the changes that come through the shell, the JSON API and Erlang durable: reply only
+    /// after an fsync on all disks, so that no power loss undoes them
+    #[arg(long, visible_alias = "durable", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) sure: bool,
+
+    /// Actors share a few ractor actors instead of having one each. This needs a fraction of the
+    /// memory, but an actor that computes for long may delay others. Nodes may differ in this flag
+    #[arg(long, env = "STATEKEEPER_SHARE_ACTORS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) share_actors: bool,
+
+    /// Host no actors: forward all requests to the nodes that do. This node keeps backups and
+    /// votes like any other
+    #[arg(long, visible_alias = "no-actors", env = "STATEKEEPER_NO_PLAYERS", hide_env_values = true, conflicts_with = "cluster", value_parser = clap::builder::FalseyValueParser::new())]
+    pub(crate) no_players: bool,
+
+    /// The number of worker threads [default: the number of processors of the machine or its
+    /// container]. If several equally loaded nodes share a machine, give each its share; but with
+    /// one thread, an actor that computes for long blocks the whole node
+    #[arg(long, value_name = "N", env = "STATEKEEPER_THREADS", hide_env_values = true,
+          value_parser = |text: &str| number::<usize>(text, 1..=1024))]
+    pub(crate) threads: Option<usize>,
+
+    /// The level of the log on stderr [default: warn, or RUST_LOG; a service also logs cluster
+    /// events]
+    #[arg(
+        long,
+        value_name = "LEVEL",
+        env = "STATEKEEPER_LOG",
+        hide_env_values = true
+    )]
+    pub(crate) log: Option<Level>,
+
+    /// The format of the log: text, or one JSON object per line
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "STATEKEEPER_LOG_FORMAT",
+        hide_env_values = true,
+        default_value = "text"
+    )]
+    pub(crate) log_format: LogFormat,
+
+    /// For the nodes of --cluster: exit when standard input closes, so that none outlives its
+    /// parent
+    #[arg(long, hide = true)]
+    pub(crate) tied: bool,
+
+    #[command(flatten)]
+    pub(crate) node: NodeOptions,
+
+    #[command(flatten)]
+    pub(crate) http: HttpOptions,
+
+    #[command(flatten)]
+    pub(crate) erlang: ErlangOptions,
+
+    #[command(flatten)]
+    _end: EndOfOptions,
+}
+
+// Resets the help heading, for the flags that an application declares after ours.
+#[derive(Clone, Debug, clap::Args)]
+#[command(next_help_heading = None::<&str>)]
+#[group(skip)]
+struct EndOfOptions {}
+
+// Subcommands that start no node. A doc comment would replace the description of the application.
+#[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
+pub(crate) enum Task {
+    /// Explain the options, or a command of the shell
+    Help {
+        /// A command of the shell
+        #[arg(value_name = "COMMAND")]
+        command: Option<String>,
+    },
+    /// Report in one line whether a node of yours on this machine serves; the exit code is 0 only
+    /// if it does. Without a name, report on all nodes that run here
+    Status {
+        /// The node's name
+        #[arg(value_name = "NODE_NAME")]
+        node: Option<String>,
+    },
+    /// Print a completion script for a shell; source it there
+    Completions {
+        /// The shell
+        #[arg(value_name = "SHELL")]
+        shell: Shell,
+    },
+    /// Reproduce the crash of an actor
+    Replay {
+        /// The crash file, as named in the log
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+/// The log level.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+pub(crate) enum Level {
+    /// Nothing
+    Off,
+    /// Broken invariants
+    Error,
+    /// Also refused and dropped requests or messages, and cluster events
+    Warn,
+    /// Also changes of views and of ownership
+    Info,
+    /// Also what each actor does
+    Debug,
+    /// Everything
+    Trace,
+}
+
+impl Level {
+    /// The level's name on the command line.
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Error => "error",
+            Self::Warn => "warn",
+            Self::Info => "info",
+            Self::Debug => "debug",
+            Self::Trace => "trace",
+        }
+    }
+}
+
+/// The log format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}
+
+/// How a killed node is restarted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestartMethod {
+    /// The node cannot be restarted: it is the first node of `--cluster`, and all others exit with
+    /// it.
+    Never,
+    /// By the first node of `--cluster`.
+    ByParent,
+    /// By systemd or a container runtime.
+    ByService,
+    /// By an operator.
+    ByHand,
+}
+
+impl Options {
+    /// Whether `--durable` was given. It applies to the shell, the JSON API and Erlang. Your own
+    /// routes decide for themselves, with [`Server::sure`](statekeeper::Server::sure).
+    pub const fn is_durable(&self) -> bool {
+        self.sure
+    }
+
+    /// How the node of this process is restarted.
+    #[doc(hidden)]
+    pub fn restart_method(&self) -> RestartMethod {
+        let is_service = std::env::var_os("NOTIFY_SOCKET").is_some() || init::is_container();
+        match () {
+            () if self.cluster.is_some() => RestartMethod::Never,
+            () if self.tied => RestartMethod::ByParent,
+            () if is_service => RestartMethod::ByService,
+            () => RestartMethod::ByHand,
+        }
+    }
+
+    /// Whether the process runs a node, and not a subcommand or an attached shell.
+    pub(crate) const fn starts_node(&self) -> bool {
+        self.name.is_some() || self.cluster.is_some()
+    }
+
+    /// A builder for the node called `name`, with these options applied.
+    pub(crate) fn builder(&self, name: &str, release: &str) -> NodeBuilder {
+        let builder = self.node.builder(name, release).drain(self.drain());
+        match (self.is_ephemeral(), self.has_disk()) {
+            (true, _) => builder.begin_anew(),
+            (false, true) => builder.disk(),
+            (false, false) => builder,
+        }
+    }
+
+    /// Whether the node belongs to `--cluster` without `--keep`. Such a node looks for no earlier
+    /// cluster, and no node waits for it after it has left.
+    pub(crate) const fn is_ephemeral(&self) -> bool {
+        (self.cluster.is_some() || self.tied) && !self.keep
+    }
+
+    /// How long the node keeps serving after it is asked to shut down.
+    pub(crate) fn drain(&self) -> Duration {
+        self.http.drain(self.cluster.is_some())
+    }
+
+    const fn has_disk(&self) -> bool {
+        !self.node.no_disk && !self.is_ephemeral()
+    }
+}

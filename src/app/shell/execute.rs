@@ -1,0 +1,207 @@
+//! Executes shell commands, on the node's side. Handles the lines of the node's own shell and of
+//! all attached shells.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use statekeeper::door::{Answer, Question};
+use statekeeper::untyped::Unanswered;
+use statekeeper::{Node, NodeName, Outcome, transfer};
+
+use crate::app::actor_type::{ActorAddress, ActorType};
+use crate::app::language::builtin::{AFTER, ID};
+use crate::app::language::command::ShellCommand;
+use crate::app::language::complete::{self, Candidates};
+use crate::app::language::render;
+use crate::app::language::syntax::quoted;
+use crate::app::language::verb::Verb;
+use crate::app::language::vocabulary::Vocabulary;
+use crate::http::json;
+
+/// The page size of a listing in an interactive shell.
+pub const SHOWN_MAX: usize = 100;
+
+/// Executes a command of the application. The last argument is whether the shell is interactive.
+pub(crate) type OwnCommand =
+    Arc<dyn Fn(Node, ShellCommand, bool) -> BoxFuture<'static, Answer> + Send + Sync>;
+
+/// The commands and the actor types of an application.
+#[derive(Default)]
+pub(crate) struct Interpreter {
+    pub(crate) own: Vec<(Verb, OwnCommand)>,
+    pub(crate) types: BTreeMap<&'static str, ActorType>,
+    /// Whether changes are durable calls.
+    pub(crate) is_durable: bool,
+}
+
+impl Interpreter {
+    pub(crate) fn vocabulary(&self) -> Vocabulary {
+        Vocabulary::new(&Vec::from_iter(self.own.iter().map(|(verb, _)| *verb)))
+    }
+
+    /// Handles a request from a shell.
+    pub(crate) async fn answer(self: Arc<Self>, node: Node, question: Question) -> Answer {
+        match question {
+            Question::Run { ref line, .. } if line.starts_with(transfer::REQUEST_PREFIX) => {
+                node.answer(question).await
+            }
+            Question::Run { line, person } => match self.vocabulary().parse(&line) {
+                Ok(Some(command)) => self.execute(node, command, person).await,
+                Ok(None) => Ok(Vec::new()),
+                Err(failure) => Err(render::error(&failure)),
+            },
+            Question::Complete { line } => Ok(complete::matching(
+                self.candidates(&node, &line).await,
+                &line,
+            )),
+        }
+    }
+
+    async fn candidates(&self, node: &Node, line: &str) -> Vec<String> {
+        match self.vocabulary().candidates(line) {
+            Candidates::Words(words) => words,
+            Candidates::Neighbours => {
+                let names = node.nodes().into_iter().chain(node.neighbours());
+                names.map(|name| name.to_string()).collect()
+            }
+            Candidates::Members => node
+                .view()
+                .members
+                .iter()
+                .map(NodeName::to_string)
+                .collect(),
+            Candidates::Types => self.types.keys().map(|name| quoted(name)).collect(),
+            Candidates::Keys(name) => {
+                let Some(actors) = self.types.get(name) else {
+                    return Vec::new();
+                };
+                // Without a list there are no completions. The command itself will show the error.
+                let keys = (actors.local)(node).await.unwrap_or_default();
+                keys.iter().map(|key| quoted(key)).collect()
+            }
+        }
+    }
+
+    async fn execute(&self, node: Node, command: ShellCommand, is_interactive: bool) -> Answer {
+        if let Some((_, handler)) = self.own.iter().find(|(verb, _)| verb.name == command.name) {
+            return handler(node, command, is_interactive).await;
+        }
+        let at = |key| ActorAddress {
+            node: &node,
+            key,
+            id: command.id(is_interactive),
+            is_durable: self.is_durable,
+        };
+        let call_error = |failure| render::call_error(&failure);
+        let missing = |name: &str, key: &str| render::error(&format!("there is no {name} '{key}'"));
+        let line = match (command.name, &command.arguments()[..]) {
+            ("call", [name, key, text]) => call(self.actors(name)?, at(key), text).await?,
+            ("read", [name, key]) => {
+                let state = (self.actors(name)?.state)(at(key))
+                    .await
+                    .map_err(call_error)?;
+                render::json(&state.ok_or_else(|| missing(name, key))?)
+            }
+            ("delete", [name, key]) => match (self.actors(name)?.delete)(at(key)).await {
+                Ok(true) => "deleted".to_owned(),
+                Ok(false) => return Err(missing(name, key)),
+                Err(failure) => return Err(call_error(failure)),
+            },
+            ("keys", [name, prefix @ ..]) => {
+                let (prefix, after) = (prefix.concat(), command.option(AFTER));
+                return self.keys(&node, name, &prefix, after, is_interactive).await;
+            }
+            ("connect", [peer]) => match node.connect(peer).await {
+                Ok(()) => "true".to_owned(),
+                Err(failure) => return Err(render::error(&failure)),
+            },
+            ("ping", [peer]) => node
+                .connect(peer)
+                .await
+                .map_or("pang", |()| "pong")
+                .to_owned(),
+            ("nodes", _) => return Ok(render::nodes(&node.view(), node.name())),
+            ("alarms", _) if is_interactive && node.alarms().is_empty() => "no alarms".to_owned(),
+            ("help", topic) => {
+                let vocabulary = self.vocabulary();
+                return Ok(
+                    match topic.first().and_then(|name| vocabulary.named(name)) {
+                        Some(verb) => render::help_on(verb),
+                        None => render::help(&vocabulary),
+                    },
+                );
+            }
+            ("leave", _) => render::left(node.leave_for_good().await)?,
+            // The shell handles this command itself.
+            ("quit", _) => return Ok(Vec::new()),
+            // The nodes of every application have the other commands.
+            (name, arguments) => {
+                let answer = node.run_command(&[&[name], arguments].concat()).await;
+                let lines = answer.map_err(|error| render::one_line(&error))?;
+                return Ok(lines.iter().map(|line| render::one_line(line)).collect());
+            }
+        };
+        Ok(vec![line])
+    }
+
+    async fn keys(
+        &self,
+        node: &Node,
+        name: &str,
+        prefix: &str,
+        after: Option<&str>,
+        is_interactive: bool,
+    ) -> Answer {
+        let most = if is_interactive {
+            SHOWN_MAX
+        } else {
+            u32::MAX as usize
+        };
+        let names = (self.actors(name)?.names)(node, prefix);
+        // Fetch one extra key to detect whether there is a next page.
+        let page = names
+            .page(after.unwrap_or_default(), most.saturating_add(1))
+            .await;
+        let keys = page.map_err(|failure| render::call_error(&failure))?;
+        let mut lines = render::names(&keys[..keys.len().min(most)]);
+        if keys.len() > most {
+            let [name, prefix, last] = [name, prefix, &keys[most - 1]].map(quoted);
+            lines.push(format!(
+                "(more: 'keys {name} {prefix} {AFTER} {last}' goes on)"
+            ));
+        }
+        Ok(lines)
+    }
+
+    fn actors(&self, name: &str) -> Result<&ActorType, String> {
+        self.types.get(name).ok_or_else(|| {
+            let known = Vec::from_iter(self.types.keys().copied()).join(", ");
+            render::error(&format!("no actor type '{name}'; there are: {known}"))
+        })
+    }
+}
+
+/// Makes a call that is given as JSON, and returns the reply as JSON. Any other word is the name of
+/// a call without values.
+async fn call(actors: &ActorType, at: ActorAddress<'_>, text: &str) -> Result<String, String> {
+    let call = match serde_json::from_str(text) {
+        Ok(value) => json::original(value).map_err(|why| render::error(&why))?,
+        Err(_) if text.starts_with(char::is_alphabetic) => text.into(),
+        Err(why) => {
+            let why = format!("nothing was done, the call is not JSON: {why}; see 'help call'");
+            return Err(render::error(&why));
+        }
+    };
+    let id = at.id;
+    match ((actors.call)(at, call).await, id) {
+        (Ok(reply), _) => Ok(render::json(&reply)),
+        (Err(Unanswered::BadCall(why)), _) => Err(render::error(&why)),
+        (Err(Unanswered::Call(failure)), Some(id)) if failure.outcome() == Outcome::Unknown => {
+            Err(render::error(&format!(
+                "{failure}; with {ID} {id}, a retry counts only once"
+            )))
+        }
+        (Err(Unanswered::Call(failure)), _) => Err(render::call_error(&failure)),
+    }
+}

@@ -1,0 +1,137 @@
+//! Starts the node of an application, with its listeners, and with `--cluster` the other nodes.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use statekeeper::Node;
+use statekeeper::erlang::{Door, Erlang};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::app::builder::{App, configured};
+use crate::app::cluster::{self, Children};
+use crate::app::erlang;
+use crate::app::http_server::{HttpServer, handler};
+use crate::app::log::Log;
+use crate::app::options::parser::CommandLine;
+use crate::app::target::Responder;
+use crate::app::web::{self, HttpListener};
+
+/// A started node, with everything that must be shut down with it.
+pub(crate) struct RunningApp {
+    pub(crate) node: Node,
+    /// Answers the node's own shell.
+    pub(crate) responder: Responder,
+    pub(crate) children: Option<Children>,
+    pub(crate) erlang: Option<Door>,
+    pub(crate) http: Option<HttpTask>,
+}
+
+/// A running HTTP server.
+pub(crate) struct HttpTask {
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
+}
+
+/// Dropping the future kills the other nodes of `--cluster`.
+pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<RunningApp> {
+    let options = &app.options;
+    let name = options
+        .name
+        .clone()
+        .or(options.cluster.map(|_| cluster::name(1)));
+    let name = name.context("give the node a name, or --cluster N; --help explains them")?;
+    options.erlang.check()?;
+    let listener = HttpListener::listen(&options.http, options.cluster.is_some()).await?;
+
+    let mut builder = options.builder(&name, line.release());
+    for (actors, is_shared) in app.registered.into_iter().filter(|_| !options.no_players) {
+        builder = actors.host(builder, is_shared || options.share_actors);
+    }
+    let interpreter = Arc::new(app.interpreter);
+    let responder: Responder =
+        Arc::new(move |node, question| Box::pin(Arc::clone(&interpreter).answer(node, question)));
+    let answer = Arc::clone(&responder);
+    let builder =
+        configured(builder, app.node).commands(move |node, question| answer(node, question));
+    let node = builder.start().await?;
+    // Count calls even without the HTTP API: another node's dashboard shows them, too.
+    node.count_calls();
+
+    let listeners = async {
+        let mut erlang = None;
+        if options.erlang.is_on {
+            let steps = if app.erlang.is_empty() {
+                app.erlang_types
+            } else {
+                app.erlang
+            };
+            erlang =
+                Some(erlang::open(&options.erlang, configured(Erlang::new(&node), steps)).await?);
+        }
+        let api = listener.as_ref().map(|it| it.api(&node)).transpose()?;
+        anyhow::Ok((erlang, api))
+    };
+    let (erlang, api) = match listeners.await {
+        Ok(listeners) => listeners,
+        Err(error) => {
+            // The listener's error is the one to report.
+            let _ = node.leave().await;
+            return Err(error);
+        }
+    };
+    let mut children = None;
+    if let Some(count) = options.cluster {
+        let create = app.demo.map(|demo| demo.create_command);
+        children = Some(Children::start(count, &node, line.arguments(), create, log).await?);
+    }
+
+    let mut http = None;
+    if let Some((listener, (mut api, access))) = listener.zip(api) {
+        if let Some(control) = cluster::child_control() {
+            api = api.switches(control);
+        }
+        let mut handler = handler::erased(configured(api, app.http).service());
+        let lines = access.lines(app.routes.is_some());
+        if let Some(routes) = app.routes {
+            handler = web::combine(handler, routes(node.clone()), app.exposed);
+        }
+        http = Some(HttpTask::spawn(listener.server, handler));
+        let example = app.demo.map(|demo| (demo.http_request)(&access));
+        lines.iter().chain(&example).for_each(|line| log.line(line));
+    } else if app.routes.is_some() && !options.http.is_off {
+        log.line("this node serves no HTTP; --http ADDR:PORT serves the routes of the application");
+    }
+    if erlang.is_some() && !options.tied {
+        let name = node.name();
+        let call = match app.demo {
+            Some(demo) => (demo.erlang_call)(name),
+            None => format!("gen_server:call({{TYPE, '{name}'}}, {{KEY, CALL}})"),
+        };
+        log.line(&erlang::connect_instructions(&options.erlang, name, &call));
+    }
+    for task in app.tasks {
+        tokio::spawn(task(node.clone()));
+    }
+    Ok(RunningApp {
+        node,
+        responder,
+        children,
+        erlang,
+        http,
+    })
+}
+
+impl HttpTask {
+    fn spawn(server: HttpServer, handler: handler::RequestHandler) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        let task = tokio::spawn(server.serve_erased(handler, async { drop(stopped.await) }));
+        Self { stop, task }
+    }
+
+    /// Closes the listener, and waits for the responses in progress.
+    pub(crate) async fn finish(self) {
+        drop(self.stop);
+        let _ = self.task.await;
+    }
+}

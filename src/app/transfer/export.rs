@@ -1,0 +1,65 @@
+//! Writes all actors of the cluster as lines of JSON. While nodes are missing, the export is still
+//! written, and its end mark names them.
+
+use std::collections::BTreeSet;
+use std::mem;
+
+use statekeeper::transfer::{TransferReply, TransferRequest};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+
+use super::client::{TransferClient, run_blocking, unexpected};
+use super::marks::EndMark;
+use super::output::Output;
+use crate::app::target::ShellTarget;
+
+/// Writes all actors, and returns the end mark. It flushes after each page.
+pub(crate) async fn write_all(
+    place: &ShellTarget,
+    to: &mut (dyn AsyncWrite + Send + Unpin),
+) -> Result<EndMark, String> {
+    let (mut client, mut output) = (TransferClient::new(place), Output::new(Vec::new()));
+    let (mut from, mut all_missing) = (None, BTreeSet::new());
+    loop {
+        let request = TransferRequest::Export {
+            from,
+            allows_incomplete: true,
+        };
+        let (servers, next) = match client.send(&request).await? {
+            TransferReply::Exported {
+                servers,
+                next,
+                missing,
+            } => {
+                all_missing.extend(missing);
+                (servers, next)
+            }
+            TransferReply::Later(reason) => {
+                client.pause(reason).await?;
+                continue;
+            }
+            TransferReply::Imported(_) => return Err(unexpected()),
+        };
+        client.record_progress();
+        output = run_blocking(move || {
+            let pushed = servers.into_iter().try_for_each(|it| output.push(it));
+            pushed.map(|()| output)
+        })
+        .await?;
+        from = next;
+        if from.is_none() {
+            let end = output.finish(all_missing)?;
+            return write(&mut output, to).await.map(|()| end);
+        }
+        write(&mut output, to).await?;
+    }
+}
+
+/// Moves the buffered lines to their destination.
+async fn write(
+    output: &mut Output<Vec<u8>>,
+    to: &mut (dyn AsyncWrite + Send + Unpin),
+) -> Result<(), String> {
+    let lines = mem::take(output.flush()?);
+    let written = async { to.write_all(&lines).await.and(to.flush().await) };
+    written.await.map_err(|error| error.to_string())
+}

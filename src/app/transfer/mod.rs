@@ -1,0 +1,20 @@
+//! Export and import, for backup and restore. They run where the file is: they fetch actors from a
+//! node, or send them, a page at a time. The shell's commands and the functions of `Node` both use
+//! this module. `--export-stores` needs no node.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `export.rs`, `import.rs` | the two directions, on any writer or reader |
+//! | `stores.rs` | `--export-stores`, the offline export |
+//! | `line.rs` | the format: one actor as one line of JSON |
+//! | `marks.rs` | the start and end marks that reveal an incomplete export |
+//! | `output.rs` | writes the lines with their marks |
+//! | `client.rs` | sends the requests to the node, with retries |
+
+mod client;
+pub(crate) mod export;
+pub(crate) mod import;
+mod line;
+pub(crate) mod marks;
+mod output;
+pub(crate) mod stores;

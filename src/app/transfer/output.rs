@@ -1,0 +1,62 @@
+//! Writes the lines of an export with their marks. It holds one actor back, since only the last
+//! line gets the end mark.
+
+use std::collections::BTreeSet;
+use std::io::{BufWriter, Write};
+
+use statekeeper::transfer::Saved;
+
+use super::line;
+use super::marks::{EndMark, Marks};
+
+/// An export that is being written. Without [`finish`](Self::finish) it has no end mark.
+pub(super) struct Output<W: Write> {
+    to: BufWriter<W>,
+    held: Option<Saved>,
+    /// This includes the held actor.
+    count: u64,
+}
+
+impl<W: Write> Output<W> {
+    pub(super) fn new(to: W) -> Self {
+        Self {
+            to: BufWriter::with_capacity(1 << 16, to),
+            held: None,
+            count: 0,
+        }
+    }
+
+    pub(super) fn push(&mut self, actor: Saved) -> Result<(), String> {
+        self.write_held(None)?;
+        self.held = Some(actor);
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Flushes the lines so far, and returns their destination.
+    pub(super) fn flush(&mut self) -> Result<&mut W, String> {
+        self.to.flush().map_err(|error| error.to_string())?;
+        Ok(self.to.get_mut())
+    }
+
+    /// Writes the last line, and returns its mark. An export without actors stays empty.
+    pub(super) fn finish(&mut self, missing: BTreeSet<String>) -> Result<EndMark, String> {
+        let count = self.count;
+        let end = EndMark { count, missing };
+        self.write_held(Some(end.clone()))?;
+        self.flush().map(|_| end)
+    }
+
+    fn write_held(&mut self, export_end: Option<EndMark>) -> Result<(), String> {
+        let Some(actor) = self.held.take() else {
+            return Ok(());
+        };
+        let marks = Marks {
+            export_start: self.count == 1,
+            export_end,
+        };
+        let mut text = Vec::new();
+        line::write(actor, marks, &mut text)?;
+        self.to.write_all(&text).map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,200 @@
+//! Starts the node's HTTP server from the options, and divides the requests between the HTTP API
+//! and the application's own routes.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use axum::http::Uri;
+use statekeeper::Node;
+use tokio::net::TcpListener;
+
+use crate::app::http_server::HttpServer;
+use crate::app::http_server::handler::RequestHandler;
+use crate::app::language::syntax::for_sh;
+use crate::app::options::http::HttpOptions;
+use crate::http::{Http, Token};
+
+/// The HTTP port of `--cluster`, if it is free.
+const CLUSTER_PORT: u16 = 21580;
+
+/// The token's file in the data directory.
+const TOKEN_FILE: &str = "http-token";
+
+/// Where the whole HTTP API is, with the dashboard, if the application has routes of its own.
+const MOUNT: &str = "/statekeeper";
+
+/// A listener that is bound but does not serve yet. Binding early makes a wrong option fail before
+/// the node joins a cluster.
+pub(crate) struct HttpListener {
+    options: HttpOptions,
+    pub(crate) server: HttpServer,
+    /// None if the token is that of the data directory.
+    token: Option<Token>,
+    metrics_token: Option<Token>,
+}
+
+/// How a client reaches the HTTP API, for the log.
+#[derive(Debug)]
+pub struct HttpAccess {
+    /// The scheme, the host and the port.
+    pub site: String,
+    /// The token, as a word for the system's shell.
+    pub token: String,
+    /// The token, for a URL.
+    token_in_url: String,
+}
+
+impl HttpListener {
+    /// Binds the listener. None if the options enable no HTTP.
+    pub(crate) async fn listen(options: &HttpOptions, is_cluster: bool) -> Result<Option<Self>> {
+        if options.is_off {
+            return Ok(None);
+        }
+        if options.addr.is_none() && !is_cluster {
+            ensure!(
+                options.cert.is_none(),
+                "--http-cert does not start the HTTP API by itself; add --http ADDR:PORT"
+            );
+            return Ok(None);
+        }
+        let token = options.token_file.as_ref().map(Token::read).transpose()?;
+        let metrics_token = options.metrics_token_file.as_ref();
+        let metrics_token = metrics_token.map(Token::read).transpose()?;
+        if let Some((token, metrics_token)) = token.as_ref().zip(metrics_token.as_ref()) {
+            ensure!(
+                token.as_str() != metrics_token.as_str(),
+                "--http-metrics-token-file has the same token as --http-token-file; make another one: openssl rand -hex 16"
+            );
+        }
+        let listener = match options.addr {
+            Some(addr)
+                if !addr.ip().to_canonical().is_loopback()
+                    && options.cert.is_none()
+                    && !options.has_proxy =>
+            {
+                bail!(
+                    "on {addr} the token would cross the network in the clear; give --http-cert and --http-key, or put a proxy that speaks TLS in front and say --http-proxy"
+                )
+            }
+            Some(addr) => TcpListener::bind(addr).await.map_err(|error| {
+                anyhow!(
+                    "cannot listen on {addr}: {error}; choose another address with --http ADDR:PORT"
+                )
+            })?,
+            None => {
+                let ports =
+                    [CLUSTER_PORT, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+                let bound = TcpListener::bind(&ports[..]).await;
+                bound.map_err(|error| {
+                    anyhow!("cannot listen for HTTP on loopback: {error}; say --no-http")
+                })?
+            }
+        };
+        let mut server = HttpServer::new(listener).connections_max(options.connections_max);
+        if let Some((cert, key)) = options.cert.as_ref().zip(options.key.as_ref()) {
+            server = server.tls(cert, key)?;
+        }
+        Ok(Some(Self {
+            options: options.clone(),
+            server,
+            token,
+            metrics_token,
+        }))
+    }
+
+    /// The HTTP API as the options configure it, without actor types.
+    pub(crate) fn api(&self, node: &Node) -> Result<(Http, HttpAccess)> {
+        let token = match &self.token {
+            Some(token) => token.clone(),
+            None => {
+                Token::read_or_create(node.data().context("no data directory")?.join(TOKEN_FILE))?
+            }
+        };
+        let has_tls = self.options.cert.is_some();
+        let scheme = if has_tls { "https" } else { "http" };
+        let site = format!("{scheme}://{}", reachable(self.server.local_addr()?, node));
+        // A cluster-wide token must not be logged, and the operator already has it.
+        let (in_url, in_line) = match &self.options.token_file {
+            Some(file) => (
+                "TOKEN".to_owned(),
+                format!("$(cat {})", for_sh(&file.to_string_lossy())),
+            ),
+            None => (token.as_str().to_owned(), token.as_str().to_owned()),
+        };
+        let mut api = Http::new(node, token).rate_max(self.options.rate_max);
+        if let Some(token) = &self.metrics_token {
+            api = api.metrics_token(token.clone());
+        }
+        if has_tls || self.options.has_proxy {
+            api = api.any_host();
+        }
+        let access = HttpAccess {
+            site,
+            token: in_line,
+            token_in_url: in_url,
+        };
+        Ok((api, access))
+    }
+}
+
+impl HttpAccess {
+    /// The log lines with the addresses of the application's routes and of the dashboard.
+    pub(crate) fn lines(&self, has_routes: bool) -> Vec<String> {
+        let (site, token) = (&self.site, &self.token_in_url);
+        let mount = if has_routes { MOUNT } else { "" };
+        let own = has_routes.then(|| format!("the application: {site}/"));
+        // Scripts read this line.
+        let dashboard = format!("the page: {site}{mount}/?token={token}");
+        own.into_iter().chain([dashboard]).collect()
+    }
+}
+
+/// Sends each request to the HTTP API or to the application's `own` routes. `types` are the exposed
+/// actor types.
+pub(crate) fn combine(
+    api: RequestHandler,
+    own: RequestHandler,
+    types: Vec<&'static str>,
+) -> RequestHandler {
+    Arc::new(move |mut request| {
+        if let Some(uri) = below_mount(request.uri()) {
+            *request.uri_mut() = uri;
+            return api(request);
+        }
+        match is_of_api(request.uri().path(), &types) {
+            true => api(request),
+            false => own(request),
+        }
+    })
+}
+
+/// The URI without [`MOUNT`]. None if it is elsewhere.
+fn below_mount(uri: &Uri) -> Option<Uri> {
+    let tail = uri.path_and_query()?.as_str().strip_prefix(MOUNT)?;
+    let tail = match tail.chars().next() {
+        Some('/') => tail.to_owned(),
+        None | Some('?') => format!("/{tail}"),
+        Some(_) => return None,
+    };
+    tail.parse().ok()
+}
+
+/// Whether the HTTP API keeps this path although the application has routes. So probes and clients
+/// need no other paths than with the binary, and no route is shadowed unless it names a type.
+fn is_of_api(path: &str, types: &[&str]) -> bool {
+    let mut segments = path.split('/').skip(1);
+    match (segments.next(), segments.next()) {
+        (Some("healthz" | "readyz" | "metrics"), None) => true,
+        (Some("servers" | "counts" | "places"), Some(name)) => types.contains(&name),
+        _ => false,
+    }
+}
+
+/// Host and port for a URL.
+fn reachable(addr: SocketAddr, node: &Node) -> String {
+    match node.name().as_str().split_once('@') {
+        Some((_, host)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),
+        Some(_) | None => addr.to_string(),
+    }
+}
