@@ -65,7 +65,7 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
     // An operator may make a call that is not public.
     b.ask("call account bob Interest");
     assert_eq!(b.ask("read account bob"), "202");
-    assert!(b.ask("timers account bob").starts_with("interest"));
+    assert!(b.ask("timers account bob").contains(" interest, every "));
     assert!(b.ask("whereis account bob").starts_with("node a@"));
     assert!(
         b.ask(r#"call account bob {"Deposit": "#)
