@@ -14,7 +14,7 @@ use statekeeper::{Answer, BoxError, CallFilter, Context, GenServer, Node, ReplyT
 
 /// A bank.
 #[derive(clap::Parser)]
-#[command(name = "bank", version)]
+#[command(name = "bank", version = "1.0.0")]
 struct Args {
     #[command(flatten)]
     node: Options,

@@ -13,6 +13,7 @@ use crate::app::http_server::handler::{self, HttpService, RequestHandler};
 use crate::app::language::command::ShellCommand;
 use crate::app::language::render;
 use crate::app::language::verb::Verb;
+use crate::app::language::vocabulary::Vocabulary;
 use crate::app::options::Options;
 use crate::app::shell::execute::{Interpreter, OwnCommand};
 use crate::app::web::HttpAccess;
@@ -29,12 +30,9 @@ pub struct App {
     pub(crate) options: Options,
     /// Each type, and whether its actors share ractor actors.
     pub(crate) registered: Vec<(Box<dyn HostedActors>, bool)>,
-    pub(crate) exposed: Vec<&'static str>,
     pub(crate) interpreter: Interpreter,
     pub(crate) node: Vec<Configure<NodeBuilder>>,
     pub(crate) http: Vec<Configure<Http>>,
-    /// Exposes the types to Erlang, unless there are `erlang` steps.
-    pub(crate) erlang_types: Vec<Configure<Erlang>>,
     pub(crate) erlang: Vec<Configure<Erlang>>,
     pub(crate) routes: Option<FromNode<RequestHandler>>,
     pub(crate) tasks: Vec<FromNode<BoxFuture<'static, ()>>>,
@@ -62,10 +60,8 @@ impl App {
             },
             options,
             registered: Vec::new(),
-            exposed: Vec::new(),
             node: Vec::new(),
             http: Vec::new(),
-            erlang_types: Vec::new(),
             erlang: Vec::new(),
             routes: None,
             tasks: Vec::new(),
@@ -92,7 +88,7 @@ impl App {
     /// make.
     pub fn expose<G: GenServer>(mut self) -> Self {
         let is_durable = self.options.is_durable();
-        self.erlang_types.push(Box::new(move |erlang| {
+        self.erlang.push(Box::new(move |erlang| {
             erlang.expose_with::<G, _>(move |server, call| {
                 statekeeper::erlang::call(if is_durable { server.sure() } else { server }, call)
             })
@@ -124,8 +120,8 @@ impl App {
         self
     }
 
-    /// Spawns a task when the node has started, which may be before it serves. The task ends with
-    /// the process.
+    /// Spawns a task on each node when that has started, which may be before it serves. The task
+    /// ends with the process. If it returns or panics earlier, the node continues without it.
     pub fn spawn<F>(mut self, task: impl FnOnce(Node) -> F + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,
@@ -145,6 +141,9 @@ impl App {
     /// })
     /// # }
     /// ```
+    ///
+    /// # Panics
+    /// If the name is that of a built-in command, or `usage` has an option such as `[--all]`.
     pub fn command<F>(
         self,
         usage: &'static str,
@@ -155,11 +154,21 @@ impl App {
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
         let (name, arguments) = usage.split_once(' ').unwrap_or((usage, ""));
+        let is_taken = Vocabulary::new(&[]).named(name).is_some();
+        assert!(
+            !is_taken,
+            "the shell has a command '{name}' already; choose another name"
+        );
+        assert!(
+            !arguments.contains("--"),
+            "'{usage}' has an option; use a word, such as [MODE]"
+        );
         let verb = Verb {
             name,
             arguments,
-            about,
+            about: if about.is_empty() { usage } else { about },
             details: about,
+            takes_any_word: true,
             ..Verb::EMPTY
         };
         self.commands(&[verb], move |node, command, _| {
@@ -187,7 +196,10 @@ impl App {
         self
     }
 
-    /// Sets what Erlang can call with `--erlang`, in place of the [exposed](Self::expose) types.
+    /// Changes the builder of the listener that `--erlang` starts, for example to add a
+    /// [module](Erlang::module). To expose a type there [in your own way](Erlang::expose_with), do
+    /// not also call [`expose`](Self::expose) for it; [`configure_http`](Self::configure_http)
+    /// exposes it over HTTP alone.
     pub fn configure_erlang(mut self, change: impl FnOnce(Erlang) -> Erlang + 'static) -> Self {
         self.erlang.push(Box::new(change));
         self
@@ -212,10 +224,11 @@ impl App {
         self
     }
 
-    /// Makes this application the players demo.
+    /// Makes this application the players demo. Erlang then gets only what is configured later.
     #[doc(hidden)]
     pub fn demo(mut self, demo: Demo) -> Self {
         self.demo = Some(demo);
+        self.erlang.clear();
         self.configure_http(Http::demo)
     }
 
@@ -227,7 +240,6 @@ impl App {
 
     fn exposing<G: GenServer>(mut self, expose: fn(Http) -> Http) -> Self {
         self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
-        self.exposed.push(G::NAME);
         self.configure_http(expose)
     }
 }
@@ -236,7 +248,6 @@ impl fmt::Debug for App {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("App")
             .field("types", &self.interpreter.types.keys())
-            .field("exposed", &self.exposed)
             .finish_non_exhaustive()
     }
 }

@@ -63,7 +63,11 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// `status`, `--remsh` and the other tools, and they work without your required flags.
 ///
 /// The process starts copies of itself: the guardian, the other nodes of `--cluster`, and the node
-/// if the process is the first one of a container. So `main` should do nothing else before.
+/// if the process is the first one of a container. So `main` should do nothing else before, except
+/// to install a `tracing` subscriber of your own.
+///
+/// Your parser must use clap 4. Later releases add flags and variables to [`Options`], so give
+/// yours names that are specific to your application.
 ///
 /// The exit code is 0 after a graceful shutdown, 65 for bad arguments, and 1 after any other error,
 /// including one of `setup`.
@@ -154,8 +158,7 @@ async fn dispatch(
             }),
             _,
         ) => {
-            // Without its flags, the application's own commands are unknown.
-            return Ok(subcommands::help_on(name, app.await.ok()));
+            return Ok(subcommands::help_on(name, app.await));
         }
         (Some(Task::Completions { shell }), _) => {
             return Ok(subcommands::completions(*shell, line));

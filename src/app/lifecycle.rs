@@ -86,6 +86,10 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
         shell::run(&here, log, &mut signals, options.concurrent).await?
     };
     systemd::stopping();
+    if !options.drain().is_zero() && node.is_ready() {
+        let ms = options.drain().as_millis();
+        tracing::info!(target: "statekeeper::journal", node = %node.name(), "this node drains for {ms} ms before it leaves");
+    }
     erlang::close(erlang, children.is_some() && options.keep).await;
     if let Some(children) = &children {
         together = children.are_all_of(&node.view().members, node.name());

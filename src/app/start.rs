@@ -61,13 +61,8 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
     let listeners = async {
         let mut erlang = None;
         if options.erlang.is_on {
-            let steps = if app.erlang.is_empty() {
-                app.erlang_types
-            } else {
-                app.erlang
-            };
-            erlang =
-                Some(erlang::open(&options.erlang, configured(Erlang::new(&node), steps)).await?);
+            let listener = configured(Erlang::new(&node), app.erlang);
+            erlang = Some(erlang::open(&options.erlang, listener).await?);
         }
         let api = listener.as_ref().map(|it| it.api(&node)).transpose()?;
         anyhow::Ok((erlang, api))
@@ -91,10 +86,11 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
         if let Some(control) = cluster::child_control() {
             api = api.switches(control);
         }
-        let mut handler = handler::erased(configured(api, app.http).service());
+        let api = configured(api, app.http);
+        let (exposed, mut handler) = (api.exposed_types(), handler::erased(api.service()));
         let lines = access.lines(app.routes.is_some());
         if let Some(routes) = app.routes {
-            handler = web::combine(handler, routes(node.clone()), app.exposed);
+            handler = web::combine(handler, routes(node.clone()), exposed);
         }
         http = Some(HttpTask::spawn(listener.server, handler));
         let example = app.demo.map(|demo| (demo.http_request)(&access));

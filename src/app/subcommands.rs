@@ -66,7 +66,8 @@ pub(crate) fn help(line: &CommandLine) -> ExitCode {
 }
 
 /// Explains a command of the shell.
-pub(crate) fn help_on(command: &str, app: Option<App>) -> ExitCode {
+pub(crate) fn help_on(command: &str, app: Result<App>) -> ExitCode {
+    let has_own_commands = app.is_ok();
     let vocabulary = app
         .map(|app| app.interpreter)
         .unwrap_or_default()
@@ -76,6 +77,11 @@ pub(crate) fn help_on(command: &str, app: Option<App>) -> ExitCode {
         print_error(&format!(
             "error: no command of the shell has that name; there are: {commands}"
         ));
+        if !has_own_commands {
+            print_error(
+                "the application could not be set up; 'help' in its shell also lists its own commands",
+            );
+        }
         return ExitCode::from(usage::BAD_ARGUMENTS);
     };
     // This fails if the reader closes the pipe early.

@@ -61,12 +61,6 @@ impl HttpListener {
         let token = options.token_file.as_ref().map(Token::read).transpose()?;
         let metrics_token = options.metrics_token_file.as_ref();
         let metrics_token = metrics_token.map(Token::read).transpose()?;
-        if let Some((token, metrics_token)) = token.as_ref().zip(metrics_token.as_ref()) {
-            ensure!(
-                token.as_str() != metrics_token.as_str(),
-                "--http-metrics-token-file has the same token as --http-token-file; make another one: openssl rand -hex 16"
-            );
-        }
         let listener = match options.addr {
             Some(addr)
                 if !addr.ip().to_canonical().is_loopback()
@@ -93,7 +87,9 @@ impl HttpListener {
         };
         let mut server = HttpServer::new(listener).connections_max(options.connections_max);
         if let Some((cert, key)) = options.cert.as_ref().zip(options.key.as_ref()) {
-            server = server.tls(cert, key)?;
+            server = server
+                .tls(cert, key)
+                .context("--http-cert and --http-key")?;
         }
         Ok(Some(Self {
             options: options.clone(),
@@ -111,6 +107,12 @@ impl HttpListener {
                 Token::read_or_create(node.data().context("no data directory")?.join(TOKEN_FILE))?
             }
         };
+        ensure!(
+            self.metrics_token
+                .as_ref()
+                .is_none_or(|it| it.as_str() != token.as_str()),
+            "--http-metrics-token-file has the node's main token; make another one: openssl rand -hex 16"
+        );
         let has_tls = self.options.cert.is_some();
         let scheme = if has_tls { "https" } else { "http" };
         let site = format!("{scheme}://{}", reachable(self.server.local_addr()?, node));

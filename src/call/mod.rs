@@ -24,8 +24,8 @@ mod version;
 pub(crate) use handler::Handler;
 pub use id::CallId;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, read_outcome,
-    refused,
+    CallFailure, NO_ANSWER, REASON_MAX, Transient, answered, failed, failure, is_refusal,
+    read_outcome, refused,
 };
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,

@@ -11,6 +11,9 @@ use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::types::NodeName;
 
+/// The reason in [`CallError::Answer`] for a handler that has returned no answer.
+pub(crate) const NO_ANSWER: &str = "the handler gave none";
+
 /// The first byte of an outcome: the answer follows.
 const ANSWERED: u8 = 0;
 /// The reason for the failure follows.
@@ -170,7 +173,7 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
             Ok(failure) => Err(error_of(failure)),
             Err(_) => Err(CallError::Answer("another release wrote it".to_owned())),
         },
-        Some(_) | None => Err(CallError::Answer("the handler gave none".to_owned())),
+        Some(_) | None => Err(CallError::Answer(NO_ANSWER.to_owned())),
     }
 }
 

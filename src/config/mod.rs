@@ -44,7 +44,7 @@ pub struct Config {
     /// Whether a crash writes a file with the call and the state before it: see
     /// [`testing::replay`](crate::testing::replay).
     pub crash_files: bool,
-    /// The release of your application, recorded in crash files.
+    /// The release of your application, for crash files, the first line of the log, and metrics.
     pub release: String,
     /// The command that runs this node's guardian: a program that calls
     /// [`guardian::watch`](crate::guardian::watch), and its arguments. Without a guardian, the

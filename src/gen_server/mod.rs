@@ -123,9 +123,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// [Erlang](crate::guide::erlang), if the type is exposed there. By default they may make all,
     /// including those that are meant for timers and other actors.
     ///
-    /// Any other call is refused like one that does not exist, and clients cannot delete the
-    /// actors. They can still read the state. Your own code and the admin shell may make every
-    /// call.
+    /// With a filter, a call that is not public, does not exist or has wrong values gets one and
+    /// the same refusal. Clients cannot delete the actors, but can still read their states. Your
+    /// own code and the admin shell may make every call.
     ///
     /// ```
     /// # use serde::{Deserialize, Serialize};

@@ -51,8 +51,12 @@ impl Collector for NodeCollector {
         let mut info =
             to.encode_descriptor("node_info", "Which node this is.", None, MetricType::Gauge)?;
         let (node, release) = (self.node.name().as_str(), env!("CARGO_PKG_VERSION"));
-        info.encode_family(&[("node", node), ("release", release)])?
-            .encode_gauge(&1_i64)?;
+        let mut labels = vec![("node", node), ("release", release)];
+        let application = self.node.application_release();
+        if !["", release].contains(&application) {
+            labels.push(("application_release", application));
+        }
+        info.encode_family(&labels)?.encode_gauge(&1_i64)?;
         if let Some(reason) = &self.own_failure {
             let help = "The metrics of the application are missing.";
             to.encode_descriptor("own_metrics_failed", help, None, MetricType::Gauge)?

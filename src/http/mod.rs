@@ -196,6 +196,12 @@ impl Http {
         self
     }
 
+    /// The names of the exposed types.
+    #[doc(hidden)]
+    pub fn exposed_types(&self) -> Vec<&'static str> {
+        self.types.names()
+    }
+
     /// Builds the service. Like any handle, it keeps the node running.
     pub fn service(self) -> Service {
         let guard = Guard::new(

@@ -321,10 +321,7 @@ fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
 }
 
 fn no_server(of: &ServerPath) -> Problem {
-    let detail = format!(
-        "there is no {} '{}'; a call creates one",
-        of.server_type, of.server_key
-    );
+    let detail = format!("there is no {} '{}' yet", of.server_type, of.server_key);
     Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
 }
 

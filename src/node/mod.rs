@@ -97,6 +97,13 @@ impl Node {
         self.addr
     }
 
+    /// The release of the application, as [`Config::release`](crate::config::Config::release) names
+    /// it.
+    #[doc(hidden)]
+    pub fn application_release(&self) -> &str {
+        &self.shared.config.release
+    }
+
     /// The data directory of this node: see [`Config::data`](crate::config::Config::data). None if
     /// it is [solo](crate::NodeBuilder::solo).
     pub fn data(&self) -> Option<&Path> {

@@ -28,13 +28,13 @@ use serde::forward_to_deserialize_any;
 const MAPS_MAX: usize = 8;
 
 /// Deserializes a call. `value` is modified temporarily, and restored before this returns.
-pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, Error> {
+pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
     let error = match T::deserialize(Loose(value)) {
         Ok(call) => return Ok(call),
         Err(error) => error,
     };
     let Error::Missing(field) = error else {
-        return Err(error);
+        return Err(error.to_string());
     };
     // A retry that gets past the missing `ReplyTo` may report the real error.
     let mut reason = error;
@@ -51,7 +51,7 @@ pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, Error> {
             Err(_) => {}
         }
     }
-    Err(reason)
+    Err(reason.to_string())
 }
 
 /// Returns the map with that index, in breadth-first order.
@@ -76,14 +76,10 @@ fn nth_map(value: &mut Value, mut number: usize) -> Option<&mut Vec<(Value, Valu
     }
 }
 
-/// Why a value is not one of that type.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+enum Error {
     #[error("missing field `{0}`")]
     Missing(&'static str),
-    /// The value names no variant of an enum. The text lists the variants.
-    #[error("{0}")]
-    NoVariant(String),
     #[error("{0}")]
     Other(String),
 }
@@ -95,10 +91,6 @@ impl de::Error for Error {
 
     fn missing_field(field: &'static str) -> Self {
         Self::Missing(field)
-    }
-
-    fn unknown_variant(variant: &str, expected: &'static [&'static str]) -> Self {
-        Self::NoVariant(de::value::Error::unknown_variant(variant, expected).to_string())
     }
 }
 
@@ -195,7 +187,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         };
         let Some(name) = name.as_str() else {
             let names = names.join(", ");
-            return Err(Error::NoVariant(format!(
+            return Err(Error::Other(format!(
                 "expected one of these names, alone or with its values: {names}"
             )));
         };
@@ -439,7 +431,7 @@ mod tests {
     fn call(text: &str) -> String {
         let mut value: Value = serde_json::from_str(text).expect("it is JSON");
         let before = value.clone();
-        let call = read::<Call>(&mut value).map_err(|error| error.to_string());
+        let call = read::<Call>(&mut value);
         assert_eq!(value, before);
         call.map_or_else(|reason| reason, |call| format!("{call:?}"))
     }

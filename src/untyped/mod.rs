@@ -7,6 +7,7 @@ mod lenient;
 use rmpv::Value;
 use serde::Serialize;
 
+use crate::call::NO_ANSWER;
 use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
@@ -41,16 +42,19 @@ pub const fn is_restricted<G: GenServer>() -> bool {
     G::PUBLIC_CALLS.0.is_some()
 }
 
-/// Deserializes a call of that actor type. A call that is not allowed gets the same error as one
-/// that does not exist, and that error lists no variants.
+/// Whether a call was carried out, and its handler has no answer for it.
+pub fn has_no_answer(error: &CallError) -> bool {
+    matches!(error, CallError::Answer(reason) if reason == NO_ANSWER)
+}
+
+/// Deserializes a call of that actor type. If its calls are restricted, all refusals have one text:
+/// a reason would reveal the names and the arguments of the calls that are not public.
 pub fn call_of<G: GenServer>(call: &mut Value, by: Privilege) -> Result<G::Call, Unanswered> {
     let filter = G::PUBLIC_CALLS.0.filter(|_| by == Privilege::Client);
     let reason = match (read(call), filter) {
         (Ok(call), _) if filter.is_none_or(|is_public| is_public(&call)) => return Ok(call),
-        (Ok(_), _) | (Err(lenient::Error::NoVariant(_)), Some(_)) => {
-            "the call, or a variant in it, is unknown".to_owned()
-        }
-        (Err(error), _) => error.to_string(),
+        (Err(reason), None) => reason,
+        _ => "the call is unknown, or its values do not fit".to_owned(),
     };
     Err(Unanswered::BadCall(format!(
         "this is not a valid call of '{}': {reason}",

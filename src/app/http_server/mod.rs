@@ -33,8 +33,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a shutdown waits for the responses in progress.
 const FINISH_MAX: Duration = Duration::from_secs(5);
 
-/// An HTTP/1 server in which no client can lock others out. Use it in place of `axum::serve`, which
-/// has no limits. [`main`](crate::app::main) runs one for you.
+/// An HTTP/1 server in which no client can keep the requests of others out with its connections.
+/// Use it in place of `axum::serve`, which has no limits. [`main`](crate::app::main) runs one for
+/// you.
 ///
 /// | limit | beyond it |
 /// | --- | --- |
@@ -43,8 +44,11 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// | 32 KiB in the head of a request | the status 431 |
 /// | 10 s for a TLS handshake, 75 s for a head, 30 s without reading | the connection is closed |
 ///
-/// The size of a body and the time of a handler are up to the service. Each request has the
-/// client's address in the extension `axum::extract::ConnectInfo<SocketAddr>`.
+/// The size of a body and the time of a handler are up to the service. So is a WebSocket: close
+/// idle ones, or they keep later ones out. An event stream on a route without the token can be
+/// closed at the limit, so its client must reconnect, as browsers do.
+///
+/// Each request has the client's address in the extension `axum::extract::ConnectInfo<SocketAddr>`.
 ///
 /// ```no_run
 /// use statekeeper::app::HttpServer;

@@ -36,7 +36,7 @@ impl ShellCommand {
 
     /// The value of an option, if it was given.
     pub fn option(&self, name: &str) -> Option<&str> {
-        let given = self.options.iter().rfind(|(option, _)| *option == name);
+        let given = self.options.iter().find(|(option, _)| *option == name);
         given.map(|(_, value)| &**value)
     }
 
@@ -133,7 +133,7 @@ impl Vocabulary {
             }
             _ => {}
         }
-        if arguments.iter().any(Word::is_half_erlang) {
+        if !verb.takes_any_word && arguments.iter().any(Word::is_half_erlang) {
             return Err(self.half_erlang(verb, arguments));
         }
         if let Some(odd) = arguments.first().filter(|word| !word.whole) {
@@ -152,7 +152,21 @@ impl Vocabulary {
         let line = syntax::without_prompt(line.trim());
         let mut words = syntax::spans(line).into_iter();
         let verb = self.named(&line[words.next()?])?;
-        let (before, json) = line.split_at(words.nth(verb.signature().json_at?)?.start);
+        let signature = verb.signature();
+        let mut before = signature.json_at?;
+        let start = loop {
+            let word = words.next()?;
+            match signature
+                .options
+                .iter()
+                .find(|(name, _)| *name == &line[word.clone()])
+            {
+                Some((_, value)) => before += usize::from(value.is_some()),
+                None if before == 0 => break word.start,
+                None => before -= 1,
+            }
+        };
+        let (before, json) = line.split_at(start);
         if !json.starts_with(['{', '[', '"']) {
             return None;
         }
@@ -204,6 +218,9 @@ fn bind(verb: &Verb, arguments: &[Word]) -> Option<ShellCommand> {
                 let value = &arguments.next()?.text;
                 if *placeholder == "N" {
                     value.parse::<u128>().ok()?;
+                }
+                if options.iter().any(|(given, _)| given == name) {
+                    return None;
                 }
                 options.push((*name, value.clone()));
             }
@@ -260,7 +277,20 @@ mod tests {
             .unwrap();
         assert_eq!(command.arguments(), ["f"]);
         assert_eq!(command.option("--replace"), Some(""));
-        for line in ["import", "import f g", "import f --all", "export --all"] {
+        let call = parse(r#"call room a --id 7 {"Say": "x"}"#)
+            .unwrap()
+            .unwrap();
+        assert_eq!(
+            (call.arguments()[2], call.id(false)),
+            (r#"{"Say": "x"}"#, Some(7))
+        );
+        for line in [
+            "call a b C --id 1 --id 2",
+            "import",
+            "import f g",
+            "import f --all",
+            "export --all",
+        ] {
             assert!(matches!(parse(line), Err(ParseError::Usage(_))), "{line}");
         }
     }

@@ -24,6 +24,9 @@ pub struct Verb {
     pub details: &'static str,
     /// Whether the command changes no actor, nor the cluster, nor the shell.
     pub is_read_only: bool,
+    /// Whether an argument may look like a piece of Erlang, such as `a.` or `<b>`. Otherwise that
+    /// is refused as a mistake.
+    pub takes_any_word: bool,
     /// Other words that users type for it.
     pub synonyms: &'static [&'static str],
     /// What completes its first arguments.
@@ -70,6 +73,7 @@ impl Verb {
         about: "",
         details: "",
         is_read_only: false,
+        takes_any_word: false,
         synonyms: &[],
         completes: &[],
     };

@@ -55,11 +55,13 @@ impl Log {
             None => {
                 let shell = has_shell && io::stdin().is_terminal() && io::stdout().is_terminal();
                 let wanted = std::env::var_os("RUST_LOG").filter(|it| !it.is_empty());
+                let is_service = is_standalone && !shell;
+                let own = (own, if is_service { Level::Info } else { Level::Warn });
                 wanted
                     .and_then(|_| EnvFilter::try_from_default_env().ok())
-                    .unwrap_or_else(|| filter(own, Level::Warn, !shell, is_standalone && !shell))
+                    .unwrap_or_else(|| filter(own, Level::Warn, !shell, is_service))
             }
-            Some(level) => filter(own, level, true, true),
+            Some(level) => filter((own, level), level, true, true),
         };
         let colours =
             io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty());
@@ -141,10 +143,15 @@ impl Log {
 
 /// The filter for a level. It passes only errors of ractor, since ractor warns of every connection
 /// that closes. `crashes` is false if a shell shows crashes to its user anyway: the log then only
-/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave; the
-/// application's crate `own` then logs at the level info, too. A
-/// log that shows an alarm being raised also shows it being cleared.
-fn filter(own: &str, level: Level, crashes: bool, cluster_events: bool) -> EnvFilter {
+/// names the crash file. `cluster_events` is true if no shell shows which nodes join and leave. A
+/// log that shows an alarm being raised also shows it being cleared. The application's crate `own`
+/// has a level of its own.
+fn filter(
+    (own, own_level): (&str, Level),
+    level: Level,
+    crashes: bool,
+    cluster_events: bool,
+) -> EnvFilter {
     EnvFilter::new(match level {
         Level::Off | Level::Error => level.as_str().to_owned(),
         Level::Warn | Level::Info | Level::Debug | Level::Trace => {
@@ -153,14 +160,14 @@ fn filter(own: &str, level: Level, crashes: bool, cluster_events: bool) -> EnvFi
             } else {
                 level.as_str()
             };
-            let level = level.as_str();
+            let (level, own_level) = (level.as_str(), own_level.as_str());
             let crashes = if crashes {
                 level
             } else {
                 "off,statekeeper::crash[{file}]=warn"
             };
             format!(
-                "warn,ractor=error,ractor_cluster=error,{own}={cluster_events},statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={cluster_events},statekeeper::alarm=info"
+                "warn,ractor=error,ractor_cluster=error,{own}={own_level},statekeeper={level},statekeeper::crash={crashes},statekeeper::journal={cluster_events},statekeeper::alarm=info"
             )
         }
     })

@@ -39,9 +39,10 @@ impl CommandLine {
         }
     }
 
-    /// The release of the application.
+    /// The release of the application. Empty if it names none.
     pub(crate) fn release(&self) -> &str {
-        self.definition.get_version().unwrap_or_default()
+        let version = self.definition.get_version();
+        version.filter(|it| *it != VERSION).unwrap_or_default()
     }
 
     /// The arguments, without the binary's name.
@@ -56,7 +57,15 @@ impl CommandLine {
     /// clap's error. A request for help is an error, too.
     pub(crate) fn parse(&self) -> Result<(Options, ArgMatches), clap::Error> {
         let relaxed = self.definition.clone().mut_args(|arg| arg.required(false));
-        let matches = relaxed.try_get_matches_from(&self.words)?;
+        let matches = relaxed.clone().try_get_matches_from(&self.words);
+        let matches = matches.or_else(|error| match &self.words[..] {
+            // `replay` needs the application's flags, which clap expects before a subcommand.
+            [program, task, file, flags @ ..] if task == "replay" && error.use_stderr() => {
+                let words = [program].into_iter().chain(flags).chain([task, file]);
+                relaxed.try_get_matches_from(words).or(Err(error))
+            }
+            _ => Err(error),
+        })?;
         let options = Options::from_arg_matches(&matches)?;
         if let Some((kind, why)) = contradiction(&options) {
             return Err(self.definition.clone().error(kind, why));
@@ -307,6 +316,10 @@ mod tests {
         }
         for line in ["status", "--remsh a --eval view", "--export-stores x"] {
             assert!(read::<Own>(line).is_ok(), "{line}");
+        }
+        for line in ["replay file --key k", "--key k replay file"] {
+            let own = Own::from_arg_matches(&read::<Own>(line).unwrap().1).unwrap();
+            assert!(own.key == "k" && own.node.task.is_some(), "{line}");
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use statekeeper::door::{Answer, Question};
-use statekeeper::untyped::Unanswered;
+use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{Node, NodeName, Outcome, transfer};
 
 use crate::app::actor_type::{ActorAddress, ActorType};
@@ -138,7 +138,10 @@ impl Interpreter {
             // The nodes of every application have the other commands.
             (name, arguments) => {
                 let answer = node.run_command(&[&[name], arguments].concat()).await;
-                let lines = answer.map_err(|error| render::one_line(&error))?;
+                let lines = answer.map_err(|error| match arguments {
+                    [name, key] if error.ends_with("no such server") => missing(name, key),
+                    _ => render::one_line(&error),
+                })?;
                 return Ok(lines.iter().map(|line| render::one_line(line)).collect());
             }
         };
@@ -196,6 +199,7 @@ async fn call(actors: &ActorType, at: ActorAddress<'_>, text: &str) -> Result<St
     let id = at.id;
     match ((actors.call)(at, call).await, id) {
         (Ok(reply), _) => Ok(render::json(&reply)),
+        (Err(Unanswered::Call(failure)), _) if untyped::has_no_answer(&failure) => Ok("ok".into()),
         (Err(Unanswered::BadCall(why)), _) => Err(render::error(&why)),
         (Err(Unanswered::Call(failure)), Some(id)) if failure.outcome() == Outcome::Unknown => {
             Err(render::error(&format!(

@@ -19,10 +19,14 @@ const RECLAIM: (&str, &str) = ("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
 
 /// Applies [`RECLAIM`]. The allocator reads its options from the environment before `main` runs, so
 /// the process re-executes itself with the same pid and arguments. If that fails, the node only
-/// uses more memory.
+/// uses more memory. Call this before any thread starts.
 pub(crate) fn reexec_with_reclaim() {
     let (name, value) = RECLAIM;
-    if env::var_os(name).is_some() {
+    // These need little memory, and scripts and probes wait for them.
+    let is_tool = env::args_os()
+        .nth(1)
+        .is_some_and(|word| word == "--remsh" || word == "status");
+    if is_tool || env::var_os(name).is_some() {
         return;
     }
     let mut words = env::args_os();

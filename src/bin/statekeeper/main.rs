@@ -66,16 +66,16 @@ const DEMO: Demo = Demo {
 };
 
 fn main() -> ExitCode {
+    allocator::reexec_with_reclaim();
     app::main(async |Args { options }| {
-        allocator::reexec_with_reclaim();
         players::set_durable(options.is_durable());
         drill::victim::record_start(options.restart_method());
         let app = App::new(options)
             .register(Player)
             .expose::<Player>()
+            .demo(DEMO)
             .configure_erlang(erlang::expose)
-            .commands(shell::VERBS, shell::execute)
-            .demo(DEMO);
+            .commands(shell::VERBS, shell::execute);
         #[cfg(debug_assertions)]
         let app = with_faults(app)?;
         Ok(app)

@@ -22,7 +22,9 @@ pub(super) fn log_start(shared: &Shared, platform: &Platform, claim: &NameClaim)
     let release = env!("CARGO_PKG_VERSION");
     let addr = shared.net().map(|net| net.local_addr().to_string());
     let (addr, options) = (addr.unwrap_or_default(), in_force(&shared.config, platform));
-    info!(target: TARGET, %node, "statekeeper {release} starts on {addr} with {options}");
+    let application_release =
+        Some(&*shared.config.release).filter(|it| !["", release].contains(it));
+    info!(target: TARGET, %node, application_release, "statekeeper {release} starts on {addr} with {options}");
     if claim.ended_uncleanly() {
         let pid = claim.before().map_or(0, |record| record.pid);
         warn!(target: TARGET, %node, "the last process of this node ({pid}) was killed, or crashed: it did not leave");

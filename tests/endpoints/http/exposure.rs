@@ -56,6 +56,7 @@ fn a_call_that_is_not_public_is_refused_like_an_unknown_one_and_so_is_deletion()
     for call in [
         r#"{"Settle": 5}"#,
         r#"["settle", 5]"#,
+        r#"{"Settle": "x"}"#,
         r#"{"Earn": 11}"#,
         "5",
     ] {

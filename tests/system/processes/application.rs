@@ -51,6 +51,11 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
         ("keys account --after b", "bob"),
         ("accounts", "2"),
         ("accounts b", "1"),
+        ("accounts b.", "0"),
+        (
+            "whereis account nobody",
+            "error: there is no account 'nobody'",
+        ),
         ("accounts a b", "error: usage: accounts [PREFIX]"),
         (r#"delete account "ann b""#, "deleted"),
         ("read account nobody", "error: there is no account 'nobody'"),
@@ -63,7 +68,7 @@ fn the_shell_calls_and_reads_any_type_as_json_and_has_the_commands_of_the_applic
     }
     let b = cluster.node("b");
     // An operator may make a call that is not public.
-    b.ask("call account bob Interest");
+    assert_eq!(b.ask("call account bob Interest"), "ok");
     assert_eq!(b.ask("read account bob"), "202");
     assert!(b.ask("timers account bob").contains(" interest, every "));
     assert!(b.ask("whereis account bob").starts_with("node a@"));
@@ -114,6 +119,10 @@ fn the_routes_of_the_application_and_the_http_api_share_one_port() {
         (Request::new("GET /statekeeper/servers/account/ann"), 200),
     ] {
         assert_eq!(ask(request.clone()).0, status, "{}", request.target);
+    }
+    let metrics = ask(Request::new("GET /metrics")).1;
+    for text in [metrics, cluster.sandbox.log("a")] {
+        assert!(text.contains(r#"application_release="1.0.0""#), "{text}");
     }
     let (status, dashboard) = ask(Request::new("GET /statekeeper"));
     assert!(status == 200 && dashboard.contains(r#"data-demo="false""#));
