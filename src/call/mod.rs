@@ -23,9 +23,11 @@ mod version;
 
 pub(crate) use handler::Handler;
 pub use id::CallId;
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+pub(crate) use outcome::NO_ANSWER;
 pub(crate) use outcome::{
-    CallFailure, NO_ANSWER, REASON_MAX, Transient, answered, failed, failure, is_refusal,
-    read_outcome, refused,
+    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, read_outcome,
+    refused,
 };
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,
