@@ -6,10 +6,13 @@
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that
 //! `cargo bench --bench scale --no-run` prints in a clone of that release. `--old-has-disks` gives
-//! that release disks too, so that the result is the difference between the releases.
+//! that release disks too, so that the result is the difference between the releases. `--start`
+//! measures the cold start instead of the pairs.
 //!
-//! `cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N] [--old
-//! PATH [--old-has-disks]] [--control] [--start]`
+//! ```text
+//!   cargo bench --bench disk [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N]
+//!     [--old PATH [--old-has-disks]] [--control] [--start]
+//! ```
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;

@@ -11,28 +11,24 @@
 //!
 //! # Where ractor spends the memory
 //!
-//! An actor of ractor 0.16.5 takes 11.0 KB, and 8.3 KB of that are two channels that it keeps for
-//! its whole lifetime. An unbounded tokio channel allocates a block of 32 slots when it is created,
-//! and always keeps one. A message slot has 112 bytes, since a message carries inline the
-//! serialized form that only remote actors use. A slot for supervision events has 80, although most
-//! actors never supervise.
+//! Most of a ractor actor is two channels that it keeps for its whole lifetime. An unbounded tokio
+//! channel allocates a block of 32 slots when it is created, and always keeps one. A message slot
+//! is large, since a message carries inline the serialized form that only remote actors use. The
+//! channel for supervision events exists although most actors never supervise.
 //!
 //! Two boxes in ractor would halve the size of an actor: `Option<Box<SerializedMessage>>` in
-//! `BoxedMessage` (a slot of 24 bytes), and `Box<SupervisionEvent>` in the channel (8 bytes). A
-//! message between local actors would cost nothing more; a remote one and a supervision event would
-//! cost one allocation. The rows with `boxed` show such channels. They take 1.4 and 0.8 KB instead
-//! of 4.7 and 3.6, which would give an actor of 5.0 KB, 55 % less. Creating the supervision channel
-//! lazily, with the first child, would save the remainder of that channel as well.
+//! `BoxedMessage`, and `Box<SupervisionEvent>` in the channel. A remote message and a supervision
+//! event would cost one more allocation. The rows with `boxed` measure such channels.
 //!
-//! # What the allocator retained
+//! # What the allocator retains
 //!
-//! After passivation, mimalloc retained more than half of the actors' memory indefinitely. Three
-//! nodes with a million passivated players had 587 MB, and with 300,000 they had 238 MB, still 50 s
-//! later (2026-12-01). mimalloc abandons a page when it is full. If its former thread frees a block
-//! in it, that thread reclaims the page. Blocks that other threads free then wait for that thread,
-//! which allocates no more blocks of that size. With `MIMALLOC_PAGE_RECLAIM_ON_FREE=-1`, which the
-//! binary sets, a page stays abandoned until all of it is free. That gave 439 MB and 140 MB, at the
-//! same throughput (15 paired measurements of five clusters each).
+//! By default, mimalloc retains much of the actors' memory after passivation. It abandons a page
+//! when it is full. If its former thread frees a block in it, that thread reclaims the page. Blocks
+//! that other threads free then wait for that thread, which allocates no more blocks of that size.
+//! With `MIMALLOC_PAGE_RECLAIM_ON_FREE=-1`, which the binary and this bench set, a page stays
+//! abandoned until all of it is free.
+//!
+//! # Usage
 //!
 //! `cargo bench --bench memory [-- --players N] [--rest N] [--awake N] [--json]`
 

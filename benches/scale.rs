@@ -27,44 +27,24 @@
 //!
 //! # What limits repair
 //!
-//! CPU time: both cores are busy, and clients keep about half of them
-//! (`src/protocol/shard/repair_pacing.rs`). The nodes share the cores, and each gets its share of
-//! threads, at least one. With a thread per core in each node (`--threads 2`), threads of different
-//! nodes preempt each other, and a node's work migrates between cores. The table shows the records
-//! that three nodes moved per second, and the share of the reward rate that remained:
+//! CPU time: repair is paced so that clients keep about half of it
+//! (`src/protocol/shard/repair_pacing.rs`). Its largest part is the sweep over all slots after the
+//! view change, which is bound by memory latency. A shard sweeps a few slots at a time, so that
+//! clients do not wait for all of it (`src/protocol/engine/slots/sweep.rs`).
 //!
-//! | change | threads per node | 10,000 players | 100,000 players | 1,000,000 players |
-//! | --- | --- | --- | --- | --- |
-//! | kill | 2 | 393,000 at 54 % | 451,000 at 46 % | 409,000 at 42 % |
-//! | kill | 1 | 579,000 at 66 % | 543,000 at 57 % | 572,000 at 68 % |
-//! | join | 2 | 264,000 at 53 % | 379,000 at 48 % | 402,000 at 48 % |
-//! | join | 1 | 316,000 at 54 % | 428,000 at 52 % | 413,000 at 52 % |
+//! The nodes share the cores, so each gets its share of threads, at least one. With more
+//! (`--threads`), threads of different nodes preempt each other, and a node's work migrates between
+//! cores. That slows repair.
 //!
-//! These are medians of four interleaved runs on two cores of a virtual AMD EPYC (2026-11-30). The
-//! rate before the change was the same. A frame then had 14 repair copies beside the messages that
-//! clients wait for; it now has 12.
+//! # Usage
 //!
-//! After a kill with a million players (perf, cpu-clock, three nodes, two threads each), 27 % of
-//! the time went to repair: 10 to sweeping all slots after the view change, 8 to receiving copies,
-//! 5 to their acknowledgements, and the remainder to sending them. The sweep is bound by memory
-//! latency: 64 slots are read at once, and each still takes 250 ns. The likely cause is TLB misses:
-//! each slot is in another 4 KiB page, and a virtual machine has nested page tables. (Huge pages
-//! take a third more memory: see `Cargo.toml`.)
+//! ```text
+//!   cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N]
+//!     [--seconds N] [--threads N] [--json] [--shared] [--plot FILE.svg]
+//! ```
 //!
-//! With two threads each, a fifth of both cores is then idle, whatever is sent, and also when all
-//! copies are in place. The two remaining nodes answer each other in turn. A scheduler trace shows
-//! both threads of a node on one core, waking each other, while the other core sleeps. Pinning each
-//! thread to its own core, however, cost three nodes a fifth of their rewards. Three other attempts
-//! did not move more records for the rewards that they cost: separate frames for repair copies, a
-//! budget of copies per reward, and frames of 4 KiB instead of 32 for several threads.
-//!
-//! A shard reconciles with a new view a few slots at a time (`src/protocol/engine/slots/sweep.rs`).
-//! Doing all at once doubles the longest client latency: 41 ms instead of 19 with 100,000 players.
-//!
-//! `cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N] [--seconds
-//! N] [--threads N] [--json] [--shared] [--plot
-//! FILE.svg]`. `--in-flight` and `--threads` are per node. With `--shared`, players share ractor
-//! actors, so that a million of them fit into one machine.
+//! `--in-flight` and `--threads` are per node. With `--shared`, players share ractor actors, so
+//! that a million of them fit into one machine.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;

@@ -1,9 +1,10 @@
 //! Measures startup time, from `start.sh NAME` to its first prompt in a terminal. Also measures a
 //! graceful shutdown while the other nodes call the leaving node's players.
 //!
-//! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N]
-//! [--json]`. `--in-flight` is per remaining node, and `--starts 0` skips the starts. A failed
-//! request fails the bench.
+//! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N] [--json]`
+//!
+//! `--in-flight` is per remaining node, and `--starts 0` skips the starts. A failed request fails
+//! the bench.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;

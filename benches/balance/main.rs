@@ -12,8 +12,11 @@
 //! start of the last node's process. In the end, the points of all actors must match what was
 //! acknowledged to the clients.
 //!
-//! `cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N] [--threads
-//! N] [--shared] [--after S] [--never] [--pause S] [--away S] [--seconds S] [--hold S]`
+//! ```text
+//!   cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N]
+//!     [--threads N] [--shared] [--after S] [--never] [--pause S] [--away S] [--seconds S]
+//!     [--hold S]
+//! ```
 //!
 //! `--in-flight` and `--threads` are per node. `--after` is `rebalance_after`, and `--never` is
 //! `never_rebalance`. `--pause` is the time before each restart, and `--away` the time for which n0

@@ -1,4 +1,4 @@
-//! Compares the memory of nodes with the sizing formula of the guide:
+//! Compares the memory of nodes with the sizing formula of the manual:
 //!
 //! ```text
 //!   BASE + BUFFERS × state

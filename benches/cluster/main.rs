@@ -24,29 +24,21 @@
 //! # What limits throughput
 //!
 //! Memory access: 10,000 players do not fit into the CPU caches, and a reward touches about a dozen
-//! cache lines of its player, three times. These optimizations paid off:
+//! cache lines of its player, three times. So a shard prefetches what its next steps will touch
+//! (`src/protocol/engine/slots/prefetch.rs`).
 //!
-//! | what | gain | where |
-//! | --- | --- | --- |
-//! | a shard prefetches what the next 64 steps will touch | a sixth more rewards | `src/protocol/engine/slots/prefetch.rs` |
-//! | the calling task runs the handler | rewards of idle players take a third of the time | `src/runtime/server/slot/mod.rs` |
-//! | one task runs all players that a round of their shard has calls for | 50 % more rewards when any node is called | `src/runtime/shard/runner.rs` |
-//! | the frames of all shards to one peer are coalesced | a third more rewards with 64 in flight, a sixth with 1,024 | `src/net/framing/coalesce.rs` |
-//! | the reader of a few frames runs the shards | a third more rewards with 64 in flight | `src/runtime/shard/runner.rs` |
-//! | a node reports which of its requests are complete | 90 bytes on the wire instead of 450 | `src/protocol/dedup/mod.rs` |
-//! | short calls, replies and states are stored inline | three fewer allocations | `src/protocol/blob.rs` |
+//! With few requests in flight, packets are small, and the cost per packet dominates. So the frames
+//! of all shards to one peer are coalesced (`src/net/framing/coalesce.rs`). Delaying a frame until
+//! more clients have sent their requests costs more than the larger packet saves.
 //!
-//! With 64 in flight, a packet carries 16 rewards, and costs its sender 24 us. Half of the time is
-//! spent in the client's node, in several hundred functions of which none takes more than 2 %. A
-//! node with one thread is not faster. Two attempts to batch small packets cost a tenth of the
-//! rate: the reader of replies runs the shards again after the clients have sent new requests, and
-//! a shard waits as long as more clients arrive.
+//! # Usage
 //!
-//! Two clusters of the same build differ by up to a tenth for their whole lifetime. So a comparison
-//! starts new ones several times, and measures old and new in turn.
+//! To compare two builds, start new clusters of both several times, and measure them in turn.
 //!
-//! `cargo bench --bench cluster [-- --json] [--seconds N] [--repeat N] [--in-flight N,N] [--paths
-//! NAME,NAME] [--allocations] [--plot FILE.svg]`
+//! ```text
+//!   cargo bench --bench cluster [-- --json] [--seconds N] [--repeat N] [--in-flight N,N]
+//!     [--paths NAME,NAME] [--allocations] [--plot FILE.svg]
+//! ```
 
 mod allocations;
 mod drive;

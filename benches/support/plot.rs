@@ -1,4 +1,4 @@
-//! Draws the plots of the README.
+//! Draws the charts of `--plot` as SVG files.
 
 use plotters::coord::Shift;
 use plotters::coord::combinators::BindKeyPoints;
