@@ -123,7 +123,7 @@ impl ClusterApi {
         let name = names.find(|name| name.as_str() == node || name.short() == node);
         self.switches.clone().zip(name).ok_or_else(|| {
             let detail =
-                format!("'{node}' has no switch; only the other nodes of --cluster have one");
+                format!("'{node}' is not a child process that this node started with --cluster");
             Problem::new(StatusCode::NOT_FOUND, "no_switch", detail)
         })
     }

@@ -20,24 +20,24 @@ const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
 /// The states of the nodes, as the dashboard shows them.
 const STATES: &str = "[...document.querySelectorAll('.node .state')].map(it => it.innerText)";
 
-/// The nodes in whose columns the markers (`.bead`) of a role are drawn, each once.
+/// The nodes in whose columns the markers of a role are drawn, each once.
 const COLUMNS_OF: &str = "(role => {
     const box = it => it.getBoundingClientRect(), middle = it => box(it).x + box(it).width / 2;
-    const beads = [...document.querySelectorAll('.bead.' + role)];
-    const hasBead = name => beads.some(bead => Math.abs(middle(bead) - middle(name)) < 2);
-    return [...document.querySelectorAll('.node .name')].filter(hasBead).map(it => it.innerText);
+    const markers = [...document.querySelectorAll('.marker.' + role)];
+    const hasMarker = name => markers.some(marker => Math.abs(middle(marker) - middle(name)) < 2);
+    return [...document.querySelectorAll('.node .name')].filter(hasMarker).map(it => it.innerText);
 })";
 
 #[test]
 fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
     if Command::new("chromium").arg("--version").output().is_err() {
-        return skipped("the page", "there is no 'chromium' on the PATH");
+        return skipped("the dashboard", "there is no 'chromium' on the PATH");
     }
     let sandbox = Sandbox::lenient();
     let (cluster, address) = start_cluster(&sandbox);
     let mut browser = Browser::open(&sandbox, &address);
     browser.wait(STATES, json!(["serving", "serving", "serving"]));
-    browser.wait_text("#empty", "no server yet");
+    browser.wait_text("#empty", "no actors of this type yet");
 
     lose_nodes_under_load(&mut browser, &sandbox);
     call_an_odd_player(&mut browser, &sandbox, &address);
@@ -46,7 +46,7 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
     assert_eq!(browser.complaints, [""; 0]);
 
     drop(cluster);
-    browser.wait_text("#trouble", "does not answer");
+    browser.wait_text("#error", "No response from app_node1");
 }
 
 /// Starts three nodes, and returns the address of their dashboard.
@@ -71,11 +71,11 @@ fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
     assert_eq!(sandbox.run(&reward, "").stdout, "5\n");
     browser.wait(&owners, json!(["app_node2"]));
 
-    browser.tab_to("#play");
+    browser.tab_to("#load");
     browser.press(Key::SPACE);
     browser.wait_text(
         "#totals",
-        "13 servers are awake, and other nodes keep 13 copies",
+        "13 actors are active, with 13 replicas on other nodes",
     );
     browser.wait(&owners, json!(["app_node1", "app_node2", "app_node3"]));
 
@@ -84,16 +84,16 @@ fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
     browser.wait(STATES, json!(["serving", "down", "serving"]));
     browser.wait(&owners, json!(["app_node1", "app_node3"]));
     browser.wait(&keepers, json!(["app_node1", "app_node3"]));
-    browser.wait_text("[data-key=ann] .place", "At rest");
-    browser.wait_text("#waits", "Around the loss of app_node2");
-    browser.wait_text("#waits", "none failed");
+    browser.wait_text("[data-key=ann] .place", "Passivated");
+    browser.wait_text("#load-report", "Around the loss of app_node2");
+    browser.wait_text("#load-report", "none failed");
 
     // The focus has stayed on the button through all updates.
     browser.wait("document.activeElement.ariaLabel", json!("Start app_node2"));
     browser.press(Key::ENTER);
     browser.wait(STATES, json!(["serving", "serving", "serving"]));
 
-    // Only the node that has come back can take the backups of the next one.
+    // Only the node that has come back can take the replicas of the next one.
     let safe = sandbox.run(&["--remsh", "app_node1", "--eval", "wait_safe"], "");
     assert_eq!(safe.code, Some(0), "{safe:?}");
     browser.tab_to("[aria-label='Kill app_node3']");
@@ -102,7 +102,7 @@ fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
     // possible poison message, which moves its player to the second node.
     browser.wait(&format!("{keepers}.includes('app_node2')"), json!(true));
 
-    browser.tab_to("#play");
+    browser.tab_to("#load");
     browser.press(Key::SPACE);
 }
 
@@ -112,10 +112,10 @@ fn call_an_odd_player(browser: &mut Browser, sandbox: &Sandbox, address: &str) {
     browser.fill("#body", r#"{"Reward": [9007199254740993]}"#);
     browser.tab_to("#send");
     browser.press(Key::ENTER);
-    browser.wait_text("#answer", "9007199254740993");
+    browser.wait_text("#reply", "9007199254740993");
     browser.wait_text("#state", r#""points": 9007199254740993"#);
-    browser.wait_text(".wire:has(:checked) .key", ODD_KEY);
-    browser.wait_text("#answer", ODD_KEY);
+    browser.wait_text(".actor:has(:checked) .key", ODD_KEY);
+    browser.wait_text("#reply", ODD_KEY);
     assert_eq!(browser.run("document.images.length"), 0);
 
     let (_, token) = address.split_once("?token=").expect("a token");
@@ -134,7 +134,7 @@ fn show_the_capacity(browser: &mut Browser) {
     let memory = ".usage[data-key=app_node2] [data-key=Memory]";
     browser.wait_text(memory, "MiB of 2 GiB");
     browser.wait_text(memory, "iB needed after a failover");
-    browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved away");
+    browser.wait_text(".usage[data-key=app_node2]", "busy · 0 moved to");
     browser.wait_text(".gauge[data-key=player]", " B of 4 MiB");
 
     // The next poll undoes this, so it is one expression.
