@@ -93,8 +93,8 @@ pub struct Options {
     #[arg(long, visible_alias = "durable", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 
-    /// Actors share a few ractor actors instead of having one each. This needs a fraction of the
-    /// memory, but an actor that computes for long may delay others. Nodes may differ in this flag
+    /// Actors share a few ractor actors instead of having one each. They need a fraction of the
+    /// memory, and ractor does not show them. Nodes may differ in this flag
     #[arg(long, env = "STATEKEEPER_SHARE_ACTORS", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) share_actors: bool,
 

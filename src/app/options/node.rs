@@ -212,9 +212,9 @@ pub(crate) struct NodeOptions {
     )]
     pub(crate) rebalance_after: Option<Delay>,
 
-    /// The limit on this node's actors, active or passivated, and backups together. Beyond it new
-    /// actors are refused, and existing ones keep working. In a container, the default uses at
-    /// most half of its memory
+    /// At this many actors and replicas, the node refuses new actors whose keys hash to it;
+    /// existing ones keep working. A node that gets all calls can hold several times as many, so
+    /// limit memory with --memory-max. In a container, the default is sized for half of its memory
     #[arg(long, visible_alias = "actors-max", value_name = "N", env = "STATEKEEPER_PLAYERS_MAX", hide_env_values = true,
           default_value_t = Config::new("").actors_max,
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]

@@ -64,7 +64,7 @@ const EXAMPLES: [(&str, &str); 11] = [
 ];
 
 const AFTER_HELP: &str = "\
-The shell's commands: type 'help' in it. RUST_LOG refines --log, for example RUST_LOG=statekeeper=debug.
+The shell's commands: type 'help' in it. Without --log, RUST_LOG filters the log, for example RUST_LOG=statekeeper=debug.
 A node that is named like one of the commands above needs its host: help@HOST.
 Exit codes: 0 done; 1 the node could not start or hand over, does not serve, or a command of a script failed; 65 bad arguments.";
 

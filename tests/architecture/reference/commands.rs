@@ -1,0 +1,95 @@
+//! `docs/commands.md` against the binary, the shell's commands and a node's admin socket.
+
+use statekeeper::Node;
+use statekeeper::door::Question;
+use syn::visit::Visit;
+use syn::{Expr, Lit, Member};
+
+use super::{Facts, Row, assert_same, help, names, parse, plain, rows_under, run};
+
+const PAGE: &str = "docs/commands.md";
+
+/// The commands that `help` lists, each with its arguments.
+#[derive(Default)]
+struct Verbs(Facts);
+
+impl Visit<'_> for Verbs {
+    fn visit_expr_struct(&mut self, verb: &syn::ExprStruct) {
+        let text = |wanted: &str| {
+            let mut fields = verb.fields.iter();
+            fields.find_map(|field| match (&field.member, &field.expr) {
+                (Member::Named(name), Expr::Lit(it)) if name == wanted => match &it.lit {
+                    Lit::Str(text) => Some(text.value()),
+                    _ => None,
+                },
+                _ => None,
+            })
+        };
+        if let Some((name, _)) = text("name").zip(text("about")) {
+            self.0.insert(name, text("arguments").unwrap_or_default());
+        }
+    }
+}
+
+/// The name and the arguments in the first column.
+fn usage(row: &Row) -> (String, String) {
+    let usage = plain(&row[0]);
+    let (name, arguments) = usage.split_once(' ').unwrap_or((&usage, ""));
+    (name.to_owned(), arguments.to_owned())
+}
+
+#[test]
+fn each_usage_in_the_help_of_the_binary_has_a_row() {
+    let help = help();
+    let (_, usages) = help.split_once("Usage: ").expect("the usages");
+    let usages = usages.lines().take_while(|line| !line.is_empty());
+    let table = rows_under(PAGE, "Command line");
+    let table = names(table.iter().map(|row| plain(&row[0])));
+    assert_same(PAGE, &table, &names(usages.map(str::trim)));
+}
+
+#[test]
+fn each_command_of_the_shell_has_a_row_with_its_arguments() {
+    let mut all = Vec::new();
+    for (heading, file) in [
+        ("The admin shell", "src/app/language/builtin.rs"),
+        ("Commands of the demo", "src/bin/statekeeper/shell/verbs.rs"),
+    ] {
+        let mut code = Verbs::default();
+        code.visit_file(&parse(file));
+        let table = rows_under(PAGE, heading).iter().map(usage).collect();
+        assert_same(PAGE, &table, &code.0);
+        all.extend(table.into_keys());
+    }
+    let error = String::from_utf8(run(&["help", "nothing"]).stderr).expect("text");
+    let (_, listed) = error.split_once("there are: ").expect("the commands");
+    assert_same(PAGE, &names(all), &names(listed.trim().split(", ")));
+}
+
+#[tokio::test]
+async fn the_commands_that_are_built_into_the_library_are_marked() {
+    let node = Node::builder("a").solo().start().await.expect("a node");
+    let (line, person) = ("help".to_owned(), false);
+    let help = node.answer(Question::Run { line, person }).await;
+    let help = help.expect("the commands");
+    let commands = help.iter().filter(|it| it.starts_with(char::is_lowercase));
+    let code = commands.filter_map(|line| line.split(' ').next());
+    let mut code: Facts = code.map(|name| (name.into(), "yes".into())).collect();
+    let table = rows_under(PAGE, "The admin shell");
+    let table = table.iter().map(|row| (usage(row).0, row[2].clone()));
+    let table: Facts = table.collect();
+    for name in table.keys() {
+        code.entry(name.clone()).or_insert_with(|| "no".into());
+    }
+    assert_same(PAGE, &table, &code);
+}
+
+#[test]
+fn each_exit_code_has_a_row() {
+    let codes = ["--version", "status", "--no-such-flag"].map(|it| run(&[it]).status.code());
+    let codes = codes.map(|code| code.expect("an exit code").to_string());
+    let table = rows_under(PAGE, "Exit codes");
+    let table = table.iter().map(|row| &row[0]);
+    let table = table.filter(|code| *code != "128 + N");
+    assert_same(PAGE, &names(table), &names(codes));
+}

@@ -1,0 +1,101 @@
+//! `docs/limits.md` against the constants that enforce the limits.
+
+use super::constants::value;
+use super::{Facts, assert_same, plain, read, rows};
+
+const PAGE: &str = "docs/limits.md";
+
+/// For each row: how it begins, a file below `src`, and an expression over that file's constants.
+const LIMITS: &str = "
+| row | file | expression |
+| --- | --- | --- |
+| Key length | protocol/types/key.rs | KEY_BYTES_MAX |
+| Size of a serialized state | protocol/blob.rs | VALUE_BYTES_MAX |
+| State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
+| Nesting of arrays | encoding.rs | DEPTH_MAX |
+| Mailbox | protocol/engine/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
+| Time for a call | config/mod.rs | call_timeout |
+| Named timers | protocol/shard/schedule.rs | TIMERS_MAX |
+| Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
+| Text of a failure | call/outcome.rs | REASON_MAX |
+| Age of an id | protocol/dedup/old_ids.rs | REMEMBERED_MS |
+| Ids of one actor | protocol/dedup/old_ids.rs | REMEMBERED_IDS |
+| Stored replies | protocol/dedup/mod.rs | DEDUP_WINDOW_LEN |
+| Size of the stored replies | protocol/dedup/mod.rs | DEDUP_BYTES_MAX |
+| Size of a stored reply | protocol/dedup/mod.rs | SHORT_REPLY_MAX |
+| Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
+| Queued requests | config/mod.rs | waiting_max |
+| Queued bytes | config/mod.rs | waiting_bytes_max |
+| Active actors | config/mod.rs | awake_max |
+| Actors and replicas | config/mod.rs | actors_max |
+| Memory in use | protocol/memory.rs | PASSIVATE |
+| Memory that passivation | protocol/memory.rs | GROW |
+| Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
+| Free space | storage/limit.rs | RESERVE_MAX |
+| Crash files | crash_file.rs | FILES_MAX |
+| Names of all actor types | protocol/types/member.rs | HOSTS_BYTES_MAX |
+| Length of NAME | host/names.rs | NAME_MAX |
+| Open files | app/process/limits.rs | FILES_MIN |
+| Line in the shell | app/shell/input.rs | LINE_MAX |
+| Replicas of an actor | config/mod.rs | BACKUPS_MAX |
+| Members | protocol/membership/validate.rs | VIEW_MAX |
+| Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
+| Length of a secret | net/auth/cookie.rs | SECRET_MIN |
+| Request body | http/servers.rs | BODY_MAX |
+| Time to send the body | http/servers.rs | BODY_TIME_MAX |
+| Requests a second | http/mod.rs | RATE_MAX |
+| Concurrent requests | http/guard.rs | REQUESTS_MAX |
+| Concurrent event streams | http/servers.rs | STREAMS_MAX |
+| Concurrent lists | http/servers.rs | LISTS_MAX |
+| Keys in a page | http/servers.rs | PAGE_MAX |
+| Keys in a request | http/servers.rs | PLACES_MAX |
+| Length of an Idempotency-Key | http/servers.rs | ID_MAX |
+| Length of a token | http/token.rs | CHARS_MIN |
+| Connections | app/http_server/mod.rs | CONNECTIONS_MAX |
+| Request head | app/http_server/connection.rs | HEAD_MAX |
+| Time for a TLS handshake | app/http_server/connection.rs | HANDSHAKE_MAX |
+| Time until the next request | app/http_server/connection.rs | HEAD_TIME_MAX |
+| Time in which a client | app/http_server/connection.rs | STALL_MAX |
+| Size of a request | erlang/session.rs | FRAME_MAX |
+| Nesting in a request | erlang/codec.rs | DEPTH_MAX |
+| Pending requests of one peer | erlang/session.rs | JOBS_MAX |
+| Size of those requests | erlang/session.rs | BYTES_MAX |
+| Peers | erlang/listener.rs | PEERS_MAX |
+| Concurrent handshakes | erlang/listener.rs | UNPROVEN_MAX |
+| Time for a handshake | erlang/listener.rs | HANDSHAKE_TIMEOUT |
+| Time in which a peer | erlang/connection.rs | WRITE_TIMEOUT |
+| Links and monitors | erlang/session.rs | WATCHERS_MAX |
+";
+
+/// The first quantity in a cell, with sizes in bytes and times in milliseconds.
+fn quantity(cell: &str) -> Option<u64> {
+    let cell = cell.replace(',', "");
+    let mut words = cell.split(' ');
+    let number: u64 = words.find_map(|word| word.parse().ok())?;
+    let unit = match words.next() {
+        Some("KiB") => 1 << 10,
+        Some("MiB") => 1 << 20,
+        Some("GiB") => 1 << 30,
+        Some("s") => 1_000,
+        Some("min") => 60_000,
+        _ => 1,
+    };
+    Some(number * unit)
+}
+
+#[test]
+fn each_limit_has_the_value_of_its_constant() {
+    let limits = rows(LIMITS);
+    let code = limits.iter();
+    let code = code.map(|it| (it[0].clone(), value(&it[1], &it[2]).to_string()));
+    let mut table = Facts::new();
+    for row in rows(&read(PAGE)) {
+        let name = plain(&row[0]);
+        let limit = limits.iter().find(|it| name.starts_with(&it[0]));
+        let limit = limit.unwrap_or_else(|| panic!("add the row '{name}' of {PAGE} to LIMITS"));
+        let has = quantity(&row[1]).map_or(row[1].clone(), |it| it.to_string());
+        let earlier = table.insert(limit[0].clone(), has);
+        assert!(earlier.is_none(), "add the row '{name}' to LIMITS");
+    }
+    assert_same(PAGE, &table, &code.collect());
+}
