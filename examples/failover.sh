@@ -1,6 +1,6 @@
 #!/bin/sh
 # Demonstrates a failover: kills the owner of a player, calls the player through another node, and
-# prints what happens. The README shows such a run.
+# prints what happens.
 # Usage: failover.sh [PROGRAM]; an installed binary is 'statekeeper'
 set -eu
 program=${1:-$(dirname "$0")/../start.sh}

@@ -58,7 +58,7 @@
 //! # }
 //! ```
 //!
-//! Continue with the [guide]. [`security`] describes the threat model.
+//! Continue with the [manual](guide). [`security`] describes the threat model.
 //!
 //! To read the source, begin with [`guide::source`], which describes the architecture.
 
@@ -105,8 +105,9 @@ mod util;
 mod vitals;
 mod wire;
 
-#[doc = "[http]: crate::guide::http\n[ractor]: crate::guide::ractor\n"]
-#[doc = include_str!("security.md")]
+#[cfg_attr(any(doc, doctest), doc = include_str!("guide/links.md"))]
+#[cfg_attr(any(doc, doctest), doc = include_str!("../docs/security.md"))]
+#[cfg_attr(not(doc), allow(missing_docs))]
 pub mod security {}
 
 pub use call::{CallId, Version};

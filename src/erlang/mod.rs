@@ -317,7 +317,7 @@ impl fmt::Debug for Door {
     }
 }
 
-/// Calls an actor [by the usual rules](crate::guide::erlang#calls-and-answers), as
+/// Calls an actor [by the usual rules](crate::guide::erlang#calls-and-replies), as
 /// [`Erlang::expose`] does.
 ///
 /// # Errors

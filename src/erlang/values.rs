@@ -17,7 +17,7 @@ const NOTHING: [&str; 3] = ["nil", "null", "undefined"];
 
 impl Term {
     /// Deserializes a value of your own type, [by the rules for
-    /// calls](crate::guide::erlang#calls-and-answers).
+    /// calls](crate::guide::erlang#calls-and-replies).
     ///
     /// # Errors
     /// The term does not match the type: a [bad call](Exception::bad_call).
@@ -26,7 +26,7 @@ impl Term {
     }
 
     /// Serializes a value as [the idiomatic Erlang
-    /// term](crate::guide::erlang#answers-in-your-own-form): `Err(RoomFull)` becomes
+    /// term](crate::guide::erlang#custom-replies-and-modules): `Err(RoomFull)` becomes
     /// `{error, room_full}`.
     ///
     /// # Errors

@@ -156,9 +156,11 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
-    /// All serde attributes work. A few values are indistinguishable once serialized, such as
-    /// `Some(None)` and `None`. Such a state is refused, and the call fails. Debug builds always
-    /// check this; release builds check the 1st, 2nd, 4th, 8th … state of the type.
+    /// All serde attributes work. But **some values do not survive a failover**, since they are
+    /// serialized alike: `Some(None)`, `Some(())` and `Some(serde_json::Value::Null)` come back as
+    /// `None`. A debug build fails each call that leaves such a state. A release build checks only
+    /// the 1st, 2nd, 4th, 8th … state of the type, and acknowledges the others. The manual lists
+    /// [the types to avoid](crate::guide::large_states#values-that-do-not-survive-a-failover).
     ///
     /// When an actor has ended, a dedicated thread drops its state. The actor may be active again
     /// by then.

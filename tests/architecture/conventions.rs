@@ -124,12 +124,10 @@ fn comments_wrap_at_100_columns() {
 fn the_files_that_comments_and_docs_name_exist() {
     let mut texts = all_sources();
     let files: Vec<PathBuf> = texts.iter().map(|(path, _)| path.clone()).collect();
-    for dir in ["docs", "src/guide"] {
-        for page in fs::read_dir(root().join(dir)).expect("the pages") {
-            let path = page.expect("a page").path();
-            if path.extension().is_some_and(|it| it == "md") {
-                texts.push((path.clone(), fs::read_to_string(path).expect("a page")));
-            }
+    for page in fs::read_dir(root().join("docs")).expect("the pages") {
+        let path = page.expect("a page").path();
+        if path.extension().is_some_and(|it| it == "md") {
+            texts.push((path.clone(), fs::read_to_string(path).expect("a page")));
         }
     }
     let mut missing = Vec::new();

@@ -2,6 +2,8 @@
 //! protocol stays pure, and rules and invariants are documented.
 
 mod conventions;
+mod manual;
+mod reference;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

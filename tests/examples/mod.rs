@@ -1,5 +1,6 @@
 //! The examples and recipes, while nodes are killed.
 
 mod chat;
+mod manual;
 mod recipes;
 mod shop;

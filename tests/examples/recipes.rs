@@ -302,7 +302,7 @@ fn the_guide_shows_the_recipes_as_they_are_tested() {
             .split_once("\n\n")
             .expect("a first line that says what it is");
         let code = code.split("\n#[cfg(test)]").next().unwrap_or(code);
-        let page = read(&format!("src/guide/{page}.md"));
+        let page = read(&format!("docs/{page}.md"));
         assert!(
             page.contains(code),
             "copy examples/{recipe}.rs into the page"

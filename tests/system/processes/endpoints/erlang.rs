@@ -14,7 +14,7 @@ use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
-const README: &str = include_str!("../../../../README.md");
+const MANUAL: &str = include_str!("../../../../docs/erlang.md");
 
 fn with_listener(epmd: &Epmd, spec: Spec) -> Spec {
     spec.flag("--erlang")
@@ -47,13 +47,13 @@ fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDro
 }
 
 #[test]
-fn the_erlang_session_of_the_readme_holds_line_by_line() {
+fn the_erlang_session_of_the_manual_holds_line_by_line() {
     let Some(epmd) = Epmd::start() else { return };
     let sandbox = Sandbox::lenient();
     // There is no cookie yet: the shell creates it.
     let (_cluster, line) = start_cluster(&epmd, &sandbox, &[]);
     let host = line.split(['@', '\'']).nth(2).expect("a host");
-    let (_, session) = README
+    let (_, session) = MANUAL
         .split_once("$ erl -sname shell\n")
         .expect("a session");
     let (session, _) = session.split_once("```").expect("its end");

@@ -1,4 +1,4 @@
-//! The session that the README shows, as a user types it: one node per terminal.
+//! A first session with the demo, as a user types it: one node per terminal.
 
 use std::sync::Arc;
 use std::thread;

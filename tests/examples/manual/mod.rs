@@ -1,0 +1,6 @@
+//! The samples of which the manual shows excerpts.
+
+mod calls;
+mod disks;
+mod testing;
+mod upgrades;
