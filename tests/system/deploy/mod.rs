@@ -274,8 +274,11 @@ fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
     assert_eq!(answer(&containers, &names[0], deposit), "5\n");
     containers.machines().crash(&names[0]);
     assert_eq!(answer(&containers, &names[1], deposit), "10\n");
-    let has_heard = |name: &String| containers.machines().sandbox.log(name).contains("guardian");
-    assert!(names[1..].iter().any(has_heard));
+    // Without a death notice, the reason would be that the node was not heard any more.
+    let log = || containers.machines().sandbox.log(&names[1]);
+    wait_until("the crash is reported", || {
+        log().contains("was lost: its process ended")
+    });
 }
 
 /// Nobody can know that the containers are gone for good: their successors have different names and
