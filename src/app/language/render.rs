@@ -103,7 +103,7 @@ pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
         .collect()
 }
 
-/// All commands, one line each. The built-in ones fit into a terminal of [`WIDTH`].
+/// All commands, one line each. The built-in ones fit into a terminal of `WIDTH`.
 pub fn help(vocabulary: &Vocabulary) -> Vec<String> {
     let widths = vocabulary.listed().map(|verb| verb.usage().len());
     let width = widths.max().unwrap_or(0);
