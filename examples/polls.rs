@@ -1,5 +1,5 @@
-//! Polls over HTTP: errors as status codes, idempotent retries and live results. The page "Web
-//! servers" of the guide has more.
+//! Polls over HTTP: errors as status codes, idempotent retries and live results. `docs/web.md` has
+//! more.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

@@ -4,9 +4,9 @@
 //! ```text
 //! cargo run --example chat -- --cluster 3    # all services on each node: http://127.0.0.1:21580
 //! ```
-//! `docs/programs.md` divides the services among nodes that are named after their
-//! HTTP ports, such as `chat8101`. If a node is lost, another one that hosts the service takes
-//! over, and the lost node's browsers reconnect to another node by themselves.
+//! `docs/programs.md` divides the services among nodes that are named after their HTTP ports, such
+//! as `chat8101`. If a node is lost, another one that hosts the service takes over, and the lost
+//! node's browsers reconnect to another node by themselves.
 
 mod rooms;
 mod services;

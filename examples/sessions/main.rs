@@ -1,5 +1,5 @@
-//! A session store for web servers in any language. `client.py` uses it, and the page "Programs" of
-//! the guide shows how.
+//! A session store for web servers in any language. `client.py` uses it, and `docs/programs.md`
+//! shows how.
 
 mod store;
 

@@ -42,7 +42,7 @@ fn check(test: &str, expected: &str) {
 #[test]
 fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
     if env::var_os(NAME).is_some() {
-        // The dependency line of the manual.
+        // The line that the manual gives.
         let _ = ring::default_provider().install_default();
     }
     if !is_node() {
