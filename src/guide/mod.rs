@@ -1,5 +1,5 @@
-// Shows the pages of `docs/` in rustdoc, and runs their samples as doctests. Other builds do not
-// read them.
+// Shows the pages of `docs/` in rustdoc, and makes doctests of their samples, except the `ignore`
+// excerpts. Other builds do not read them.
 //
 // A page defines its links at its end, as file names for a code host. `links.md` comes before each
 // page and defines them as items, and the first of two definitions wins.
