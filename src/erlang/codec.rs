@@ -50,8 +50,14 @@ impl<'a> TermReader<'a> {
     /// Reads the header of a top-level small tuple. Returns how many [elements](Self::element)
     /// follow.
     pub(super) fn whole_tuple(&mut self) -> Option<u8> {
+        self.byte().filter(|byte| *byte == VERSION)?;
+        self.tuple()
+    }
+
+    /// Like [`whole_tuple`](Self::whole_tuple), for a tuple inside another term.
+    pub(super) fn tuple(&mut self) -> Option<u8> {
         match self.array()? {
-            [VERSION, SMALL_TUPLE, count] => Some(count),
+            [SMALL_TUPLE, count] => Some(count),
             _ => None,
         }
     }
@@ -260,6 +266,14 @@ pub(super) fn pid(node: &str, numbers: PidNumbers) -> Term {
     bytes.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
     let (kind, bytes) = (OpaqueKind::Pid, bytes.into());
     Term::Opaque(Opaque { kind, bytes })
+}
+
+/// Creates a list of bytes that C programs recognise as a string. None if it is too long for that.
+pub(super) fn string(text: &[u8]) -> Option<Term> {
+    let length = u16::try_from(text.len()).ok()?.to_be_bytes();
+    let bytes = [&[STRING], &length[..], text].concat().into();
+    let kind = OpaqueKind::String;
+    Some(Term::Opaque(Opaque { kind, bytes }))
 }
 
 /// Returns the numbers of a pid. None if the term is not a pid.

@@ -26,6 +26,7 @@
 // | `connection.rs` | the I/O loop of one connection |
 // | `session.rs` | emulates the processes that the peer talks to, and orders its requests |
 // | `names.rs` | routes a request to its actor type or module |
+// | `rex.rs` | the RPC server, which `erl_call` and C nodes call |
 // | `signal.rs` | the frames of the distribution protocol |
 // | `term.rs`, `codec.rs` | Erlang terms, and their external format |
 // | `values.rs`, `writer.rs` | convert terms to Rust values, and back |
@@ -39,6 +40,7 @@ mod exception;
 mod handshake;
 mod listener;
 mod names;
+mod rex;
 mod session;
 mod signal;
 mod term;

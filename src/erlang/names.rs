@@ -5,6 +5,7 @@
 //!   gen_server:call({TYPE, Node}, {Key, Call})             an actor; {Key, Call, Id} with an id
 //!   gen_server:call({MODULE, Node}, {Function, A, B})      a function
 //!   rpc:call(Node, MODULE, Function, [A, B])               the same function
+//!   rpc:call(Node, gen_server, call, [TYPE, {Key, Call}])  an actor, as `erl_call` reaches it
 //! ```
 
 use std::panic::AssertUnwindSafe;
@@ -15,6 +16,7 @@ use futures_util::future::{BoxFuture, FutureExt, ready};
 use super::codec;
 use super::exception::{Cause, Exception};
 use super::handshake::Identity;
+use super::rex;
 use super::term::Term;
 use crate::call::CallId;
 use crate::error::Outcome;
@@ -36,10 +38,12 @@ type TypeHandler = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sy
 /// The handler of a module. It receives the function's name and arguments.
 type ModuleHandler = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
-/// The actor type or the module behind a registered name.
+/// What is behind a registered name.
 pub(super) enum Named {
     Type(Arc<TypeHandler>),
     Module(Arc<ModuleHandler>),
+    /// The RPC server, which calls the functions of any module.
+    Rex,
 }
 
 /// The index of a registered name, which is also the id in its pid.
@@ -60,6 +64,9 @@ impl RegisteredNames {
             ready(yes.ok_or_else(Exception::undefined)).boxed()
         };
         list.push((BUILT_IN[0].to_owned(), Named::Module(Arc::new(ping))));
+        if list.iter().all(|(name, _)| name != rex::NAME) {
+            list.push((rex::NAME.to_owned(), Named::Rex));
+        }
         Self { node, us, list }
     }
 
@@ -70,6 +77,10 @@ impl RegisteredNames {
             _ => self.list.iter().position(|it| process.is_atom(&it.0))?,
         };
         (at < self.list.len()).then_some(NameId(at))
+    }
+
+    pub(super) fn is_rex(&self, NameId(at): NameId) -> bool {
+        matches!(self.list[at].1, Named::Rex)
     }
 
     pub(super) fn pid(&self, NameId(at): NameId) -> Term {
@@ -83,14 +94,24 @@ impl RegisteredNames {
     /// is for an actor.
     pub(super) fn request(&self, NameId(at): NameId, request: Term) -> (Option<String>, Work) {
         let (name, named) = &self.list[at];
-        let Named::Type(server) = named else {
-            let mut elements = match request {
-                Term::Tuple(elements) if !elements.is_empty() => elements,
-                function => vec![function],
-            };
-            let function = elements.remove(0);
-            let work = self.apply(Term::atom(name), function, elements);
-            return (None, work.map(|end| end.map_err(Failed::into_exit)).boxed());
+        let apply = |(module, function, arguments)| {
+            let work = self.apply(module, function, arguments);
+            work.map(|end| end.map_err(Failed::into_exit)).boxed()
+        };
+        let server = match named {
+            Named::Type(server) => server,
+            Named::Module(_) => {
+                let mut elements = match request {
+                    Term::Tuple(elements) if !elements.is_empty() => elements,
+                    function => vec![function],
+                };
+                let function = elements.remove(0);
+                return (None, apply((Term::atom(name), function, elements)));
+            }
+            Named::Rex => {
+                let refuse = |wrong| ready(Err(wrong)).boxed();
+                return (None, rex::parse(request).map_or_else(refuse, apply));
+            }
         };
         match address(name, request) {
             Ok((key, id, call)) => {
@@ -121,6 +142,9 @@ impl RegisteredNames {
             (_, Term::Atom(function)) if module.is_atom("erlang") => {
                 ready(self.built_in(function, &arguments)).boxed()
             }
+            _ if module.is_atom("gen_server") && function.is_atom("call") => {
+                self.call_actor(&arguments)
+            }
             _ => ready(Err(Exception::undefined())).boxed(),
         };
         let failed = |exception: Exception| match exception.0 {
@@ -136,6 +160,18 @@ impl RegisteredNames {
             Cause::Exit(_) | Cause::Unknown => Failed::With(exception),
         };
         work.map(|answer| answer.map_err(failed)).boxed()
+    }
+
+    /// Implements `gen_server:call/2` for the actor types, since `erl_call` calls only functions.
+    fn call_actor(&self, arguments: &[Term]) -> Work {
+        let [name, request] = arguments else {
+            return ready(Err(Exception::undefined())).boxed();
+        };
+        let is_type = |NameId(at): &NameId| matches!(self.list[*at].1, Named::Type(_));
+        match self.find(name).filter(is_type) {
+            Some(name) => self.request(name, request.clone()).1,
+            None => ready(Err(Exception::exit(Term::atom("noproc")))).boxed(),
+        }
     }
 
     /// Implements the functions of the module `erlang` that a peer uses to find our processes.

@@ -17,6 +17,7 @@ use super::codec::{self, DEPTH_MAX};
 use super::exception::{Cause, Exception};
 use super::handshake::Flags;
 use super::names::{Failed, NameId, RegisteredNames, TermResult};
+use super::rex;
 use super::signal::{ErlangCaller, Incoming, OutgoingSignals, Spawn, Watcher};
 use super::term::Term;
 use crate::error::Outcome;
@@ -116,6 +117,9 @@ impl Session {
                     self.answer(name, to, Some(caller), Err(refusal));
                 }
             }
+            Incoming::Forward { from, name } => {
+                self.outgoing.not_forwarded(&self.names.us.name, from, name);
+            }
             Incoming::Spawn(spawn) => self.spawn(spawn, bytes),
             Incoming::Watch { of, watcher } => self.watch(of, watcher, bytes),
             // From now on the peer ignores an exit over that link, so we need not remove the link.
@@ -195,6 +199,10 @@ impl Session {
     fn answer(&mut self, name: NameId, to: Term, caller: Option<ErlangCaller>, answer: TermResult) {
         match (caller, answer) {
             (Some(caller), Ok(answer)) => self.outgoing.reply(self.names.pid(name), caller, answer),
+            (Some(caller), Err(exception)) if self.names.is_rex(name) => {
+                let reply = rex::badrpc(exception, caller.is_plain());
+                self.outgoing.reply(self.names.pid(name), caller, reply);
+            }
             (Some(caller), Err(exception)) => {
                 let reason = exception.into_reason();
                 self.outgoing.fail(to, self.names.pid(name), caller, reason);

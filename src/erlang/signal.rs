@@ -4,6 +4,7 @@
 
 use super::codec::{self, TermReader};
 use super::handshake::Flags;
+use super::rex;
 use super::term::{OpaqueKind, Term};
 
 /// The first byte of a frame without an atom cache.
@@ -35,7 +36,8 @@ const TO_ALIAS: i128 = 4;
 #[derive(PartialEq, Debug)]
 pub(super) enum Incoming {
     Tick,
-    /// `gen_server:call`, or with no caller `gen_server:cast`. The receiver is a name or a pid.
+    /// `gen_server:call` or a plain message to `rex`, or with no caller `gen_server:cast`. The
+    /// receiver is a name or a pid.
     Request {
         from: Term,
         to: Term,
@@ -46,6 +48,11 @@ pub(super) enum Incoming {
     System {
         to: Term,
         caller: ErlangCaller,
+    },
+    /// `rpc:sbcast`, which asks `rex` to forward a plain message to a name.
+    Forward {
+        from: Term,
+        name: Term,
     },
     Spawn(Spawn),
     /// A monitor or a link, for a name or a pid.
@@ -58,11 +65,11 @@ pub(super) enum Incoming {
         from: Term,
         to: Term,
     },
-    /// Plain messages, exits, demonitors, and signals that later releases add.
+    /// Other plain messages, exits, demonitors, and signals that later releases add.
     Ignored,
 }
 
-/// A process that waits in `gen_server:call`.
+/// A process that waits for `{Tag, Reply}`, in `gen_server:call` or after a message to `rex`.
 #[derive(PartialEq, Debug)]
 pub(super) struct ErlangCaller {
     pid: Term,
@@ -104,7 +111,9 @@ pub(super) fn read(frame: &[u8]) -> Option<Incoming> {
     Some(match (*number, fields) {
         (SEND | TRACED_SEND | SEND_FROM | TRACED_SEND_FROM, [from, to, ..])
         | (SEND_TO_NAME | TRACED_SEND_TO_NAME, [from, _, to, ..]) => {
-            read_request(from, to, reader).unwrap_or(Incoming::Ignored)
+            let request = read_request(from, to, TermReader(reader.0));
+            let request = request.or_else(|| read_for_rex(from, to, reader.0));
+            request.unwrap_or(Incoming::Ignored)
         }
         (SPAWN | TRACED_SPAWN, fields) => Incoming::Spawn(read_spawn(fields, reader)?),
         (LINK, [pid, of]) => watch(pid, of, None),
@@ -144,6 +153,38 @@ fn read_request(from: &Term, to: &Term, mut reader: TermReader<'_>) -> Option<In
     })
 }
 
+/// Parses a plain message to `rex`, which should be `{Pid, Request}`. The sender of any other
+/// message gets the error as its reply.
+fn read_for_rex(from: &Term, to: &Term, message: &[u8]) -> Option<Incoming> {
+    if !to.is_atom(rex::NAME) {
+        return None;
+    }
+    let mut reader = TermReader(message);
+    let first = reader.whole_tuple().filter(|count| *count == 2);
+    let first = first.and_then(|_| reader.element());
+    let (pid, request) = match first.filter(|it| it.is(OpaqueKind::Pid)) {
+        Some(pid) => match forwarded_to(TermReader(reader.0)) {
+            Some(name) => return Some(Incoming::Forward { from: pid, name }),
+            None => (pid, reader.element()),
+        },
+        None if from.is(OpaqueKind::Pid) => (from.clone(), TermReader(message).whole()),
+        None => return None,
+    };
+    let tag = Term::atom(rex::NAME);
+    Some(Incoming::Request {
+        from: from.clone(),
+        to: to.clone(),
+        caller: Some(ErlangCaller { pid, tag }),
+        request,
+    })
+}
+
+/// The name in `{sbcast, Name, Message}` or `{send, Name, Message}`.
+fn forwarded_to(mut reader: TermReader<'_>) -> Option<Term> {
+    let (count, label) = (reader.tuple()?, reader.element()?);
+    (count == 3 && (label.is_atom("sbcast") || label.is_atom("send"))).then(|| reader.element())?
+}
+
 fn read_spawn(fields: &[Term], mut reader: TermReader<'_>) -> Option<Spawn> {
     let [id, parent, _leader, Term::Tuple(code), options, ..] = fields else {
         return None;
@@ -178,6 +219,11 @@ fn watch(pid: &Term, of: &Term, monitor: Option<&Term>) -> Incoming {
 }
 
 impl ErlangCaller {
+    /// Whether it has sent a plain message to `rex`, as C programs do.
+    pub(super) fn is_plain(&self) -> bool {
+        self.tag.is_atom(rex::NAME)
+    }
+
     /// The monitor in `Monitor` or `[_ | Monitor]`. The tag of `multi_call` in OTP 25 has none.
     fn monitor(&self) -> Option<Term> {
         let end =
@@ -248,6 +294,13 @@ impl OutgoingSignals {
             Some(monitor) => self.frame(DOWN, [called, caller.pid, monitor, reason], None),
             None => self.reply(server, caller, Term::tuple([Term::atom("error"), reason])),
         }
+    }
+
+    /// Answers a [`Incoming::Forward`]: no process of this node takes plain messages.
+    pub(super) fn not_forwarded(&mut self, node: &str, to: Term, name: Term) {
+        let reason = Term::tuple([Term::atom("nonexisting_name"), name]);
+        let reply = Term::tuple([Term::atom(rex::NAME), Term::atom(node), reason]);
+        self.frame(SEND, [Term::atom(""), to], Some(reply));
     }
 
     /// Sends the parent the pid of its new process, or an atom with the reason why the spawn

@@ -57,6 +57,8 @@ pub(super) enum OpaqueKind {
     Bits,
     ImproperList,
     Integer,
+    /// A list of bytes in its compact encoding. It is only sent: a received one is a list.
+    String,
 }
 
 impl Term {

@@ -3,6 +3,7 @@
 mod calls;
 mod guard;
 mod lifecycle;
+mod rex;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
