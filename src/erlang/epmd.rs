@@ -65,8 +65,17 @@ impl Registration {
         this
     }
 
-    /// Keeps the name registered, and reconnects when epmd restarts. Never returns.
-    pub(super) async fn keep(mut self) {
+    /// Withdraws the registration if the listener's port has changed. [`keep`](Self::keep) then
+    /// registers the new one.
+    pub(super) fn set_port(&mut self, listener_port: u16) {
+        if listener_port != self.listener_port {
+            (self.listener_port, self.state) = (listener_port, RegistrationState::NoEpmd);
+        }
+    }
+
+    /// Keeps the name registered, and reconnects when epmd restarts. Never returns. This is cancel
+    /// safe.
+    pub(super) async fn keep(&mut self) {
         loop {
             if let RegistrationState::Registered(stream) = &mut self.state {
                 // epmd sends nothing more, so this waits for the connection to close.

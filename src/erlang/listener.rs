@@ -2,12 +2,12 @@
 //! cookie in time, up to a connection limit.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Shared};
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -64,20 +64,6 @@ impl From<io::Error> for AdmitError {
     }
 }
 
-/// Binds to the address that Erlang will resolve for that host. On Debian, the machine's own name
-/// is 127.0.1.1, not 127.0.0.1.
-pub(super) async fn bind(host: &str) -> Result<TcpListener, String> {
-    let mut found = lookup_host((host, 0)).await.into_iter().flatten();
-    // Erlang also falls back to loopback if its own host name does not resolve.
-    let addr = found
-        .find(SocketAddr::is_ipv4)
-        .unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
-    TcpListener::bind(addr).await.map_err(|error| {
-        let ip = addr.ip();
-        format!("Erlang would look for the host {host} at {ip}, and this node cannot listen there: {error}; give the node a host of this machine, as in NAME@localhost")
-    })
-}
-
 /// Reads the cookie on a blocking thread, since the disk may be slow.
 pub(super) async fn read_cookie(
     file: &CookieFile,
@@ -106,7 +92,8 @@ impl Listener {
         }
     }
 
-    /// Accepts connections, and never returns. The connections end at once when `closed` completes.
+    /// Accepts connections, and never returns. The connections outlive this future, and end at once
+    /// when `closed` completes.
     pub(super) async fn accept(self: Arc<Self>, socket: TcpListener, closed: Closed) {
         let unproven = Unproven::new(UNPROVEN_MAX);
         loop {

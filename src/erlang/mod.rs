@@ -20,6 +20,7 @@
 
 // | file | job |
 // | --- | --- |
+// | `address.rs` | binds to the host in the node's name, once DNS has it |
 // | `epmd.rs` | registers our port with Erlang's name server |
 // | `listener.rs` | the accept loop |
 // | `handshake.rs`, `cookie.rs` | authentication |
@@ -32,6 +33,7 @@
 // | `values.rs`, `writer.rs` | convert terms to Rust values, and back |
 // | `exception.rs` | the exit reason of a failed call |
 
+mod address;
 mod codec;
 mod connection;
 mod cookie;
@@ -55,18 +57,21 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use tokio::sync::oneshot;
+use tokio::net::TcpListener;
+use tokio::sync::{oneshot, watch};
 
+use self::address::PendingHost;
 use self::cookie::CookieFile;
 use self::epmd::Registration;
 use self::handshake::Identity;
-use self::listener::Listener;
+use self::listener::{Closed, Listener};
 use self::names::{BUILT_IN, Named, RegisteredNames};
 use crate::call::CallId;
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
 use crate::log::info;
 use crate::node::Node;
+use crate::protocol::types::NodeName;
 use crate::untyped::{self, Privilege};
 
 pub use exception::Exception;
@@ -86,7 +91,7 @@ pub struct Erlang {
 #[doc(alias = "listener")]
 #[must_use = "the Erlang listener closes when this is dropped"]
 pub struct Door {
-    addr: SocketAddr,
+    addr: watch::Receiver<SocketAddr>,
     listener: Arc<Listener>,
     _closes: oneshot::Sender<()>,
 }
@@ -224,11 +229,12 @@ impl Erlang {
     }
 
     /// Starts to listen, and registers with epmd. If epmd is not running yet, or the name is taken
-    /// there, registration is retried in the background.
+    /// there, registration is retried in the background. So is the lookup of the host in the node's
+    /// name, while it does not resolve to this machine.
     ///
     /// # Errors
     /// The cookie file is unusable, or contains the cluster's cookie. The host in the node's name
-    /// is not this machine. Two exposed names are equal.
+    /// is an IPv4 address of another machine. Two exposed names are equal.
     pub async fn open(self) -> Result<Door, OpenError> {
         self.try_to_open().await.map_err(OpenError)
     }
@@ -238,15 +244,14 @@ impl Erlang {
         let epmd_port = self.epmd_port.map_or_else(epmd::usual_port, Ok)?;
         listener::read_cookie(&self.cookie, &self.node).await?;
         let name = self.node.name().clone();
-        let (_, host) = name.as_str().split_once('@').expect("a node has a host");
-        let socket = listener::bind(host).await?;
+        let (socket, pending) = address::bind(&name).await?;
         let addr = socket.local_addr().map_err(|error| error.to_string())?;
         info!(node = %name, "the Erlang listener is open on {addr}");
         let us = Identity {
             name: name.to_string(),
             creation: handshake::creation(),
         };
-        let registration = Registration::begin(name, epmd_port, addr.port()).await;
+        let registration = Registration::begin(name.clone(), epmd_port, addr.port()).await;
         let ((_closes, dropped), stopped) = (oneshot::channel(), self.node.stopped());
         let closed = async {
             tokio::select! {
@@ -259,14 +264,15 @@ impl Erlang {
             RegisteredNames::new(self.node, us, self.names),
         );
         let listener = Arc::new(Listener::new(names, self.cookie));
-        let accepting = Arc::clone(&listener).accept(socket, closed.clone());
-        tokio::spawn(async move {
-            tokio::select! {
-                () = accepting => {}
-                () = registration.keep() => {}
-                () = closed => {}
-            }
-        });
+        let (bound, addr) = watch::channel(addr);
+        let task = ListenerTask {
+            node: name,
+            listener: Arc::clone(&listener),
+            registration,
+            bound,
+            closed,
+        };
+        tokio::spawn(task.run(socket, pending));
         Ok(Door {
             addr,
             listener,
@@ -298,9 +304,10 @@ impl fmt::Debug for Erlang {
 }
 
 impl Door {
-    /// The listening address. Erlang learns the port from epmd.
+    /// The listening address. It is on loopback until the node's host resolves to this machine.
+    /// Erlang learns the port from epmd.
     pub fn addr(&self) -> SocketAddr {
-        self.addr
+        *self.addr.borrow()
     }
 
     /// Shuts down gracefully: stops reading from Erlang, finishes the calls and casts already read,
@@ -314,7 +321,7 @@ impl Door {
 impl fmt::Debug for Door {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Door")
-            .field("addr", &self.addr)
+            .field("addr", &self.addr())
             .finish_non_exhaustive()
     }
 }
@@ -327,4 +334,34 @@ impl fmt::Debug for Door {
 pub async fn call<G: GenServer>(server: Server<G>, call: Term) -> Result<Term, Exception> {
     let answer = untyped::call(&server, values::value_of(call)?, Privilege::Client).await;
     answer.map(values::answer_of).map_err(Exception::of)
+}
+
+/// The background task of an open listener.
+struct ListenerTask {
+    node: NodeName,
+    listener: Arc<Listener>,
+    registration: Registration,
+    bound: watch::Sender<SocketAddr>,
+    closed: Closed,
+}
+
+impl ListenerTask {
+    /// Accepts connections and stays registered until the listener closes. Moves to the address of
+    /// a `pending` host once that can be bound.
+    async fn run(mut self, mut socket: TcpListener, mut pending: Option<PendingHost>) {
+        loop {
+            let (host, port) = (pending.take(), self.bound.borrow().port());
+            socket = tokio::select! {
+                Some(moved) = async { Some(host?.bind_later(port).await) } => moved,
+                () = Arc::clone(&self.listener).accept(socket, self.closed.clone()) => return,
+                () = self.registration.keep() => return,
+                () = self.closed.clone() => return,
+            };
+            if let Ok(addr) = socket.local_addr() {
+                self.registration.set_port(addr.port());
+                self.bound.send_replace(addr);
+                info!(node = %self.node, "the Erlang listener has moved to {addr}");
+            }
+        }
+    }
 }

@@ -4,6 +4,7 @@
 //! | file | job |
 //! | --- | --- |
 //! | `names.rs` | parses and matches node names |
+//! | `dns.rs` | resolves host names |
 //! | `registry.rs` | this user's nodes on this machine, each with a locked file |
 //! | `record.rs` | the format of that file |
 //! | `boot.rs` | identifies the machine and its current boot |
@@ -11,6 +12,7 @@
 //! | `permissions.rs` | checks who can access secrets and the data directory |
 
 pub(crate) mod boot;
+pub(crate) mod dns;
 pub(crate) mod names;
 pub(crate) mod permissions;
 mod record;

@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::net::lookup_host;
 use tokio::time::{sleep, timeout};
 
 use super::Net;
 use super::connect::dial::DialError;
 use super::connect::resolve::DialTarget;
 use super::link::hub::Hub;
+use crate::host::dns;
 use crate::log::unlinked::{self, Why};
 use crate::log::{debug, warn};
 use crate::protocol::types::{Member, NodeName};
@@ -37,9 +37,9 @@ impl Net {
         name: &NodeName,
         target: &DialTarget,
     ) -> Result<Vec<Member>, DialError> {
-        let found = timeout(self.hub.config.dial_timeout, lookup_host(&target.addr)).await;
+        let found = timeout(self.hub.config.dial_timeout, dns::lookup(&target.addr)).await;
         let addrs: BTreeSet<SocketAddr> = match found {
-            Ok(Ok(addrs)) => addrs.take(ADDRESSES_MAX).collect(),
+            Ok(Ok(addrs)) => addrs.into_iter().take(ADDRESSES_MAX).collect(),
             // The dial reports why the lookup fails.
             Ok(Err(_)) | Err(_) => BTreeSet::new(),
         };

@@ -73,7 +73,14 @@ impl Epmd {
 
     /// Whether a node of that short name is registered.
     pub(crate) fn knows(&self, name: &str) -> bool {
-        names(self.port).is_some_and(|names| names.contains(&format!("name {name} at")))
+        self.port_of(name).is_some()
+    }
+
+    /// The port that the node of that short name has registered.
+    pub(crate) fn port_of(&self, name: &str) -> Option<u16> {
+        let names = names(self.port)?;
+        let (_, tail) = names.split_once(&format!("name {name} at port "))?;
+        tail.lines().next()?.parse().ok()
     }
 
     /// A command for an Erlang program that sees only this epmd and that sandbox, and listens on

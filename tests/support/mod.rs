@@ -10,6 +10,7 @@
 pub(crate) mod cluster;
 pub(crate) mod depth;
 pub(crate) mod erlang;
+pub(crate) mod hosts;
 pub(crate) mod http;
 pub(crate) mod load;
 pub(crate) mod memory;

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use crate::host::dns;
 use crate::log::unlinked::Why;
 use crate::net::link::hub::Hub;
 use crate::net::link::probe::is_self_connection;
@@ -42,13 +43,9 @@ pub(super) async fn reach(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
 /// Connects to whichever address of the host answers first. Whoever answers really has this
 /// address, and does not merely advertise it.
 pub(super) async fn reach_there(hub: &Hub, addr: &str) -> Result<TcpStream, Why> {
-    let found = lookup_host(addr).await;
-    let found = found.map_err(|error| Why::NoHost(error.to_string()))?;
-    race(
-        hub,
-        &interleave_families(found.take(ADDRESSES_MAX).collect()),
-    )
-    .await
+    let mut found = dns::lookup(addr).await.map_err(Why::NoHost)?;
+    found.truncate(ADDRESSES_MAX);
+    race(hub, &interleave_families(found)).await
 }
 
 /// Interleaves the two address families, beginning with that of the first address.

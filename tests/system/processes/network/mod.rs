@@ -2,6 +2,7 @@
 
 mod addresses;
 mod clocks;
+mod dns;
 pub(crate) mod own_tls;
 mod rejected_peers;
 mod service_names;

@@ -3,14 +3,13 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use tempfile::{NamedTempFile, TempPath};
 
 use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
-use crate::support::{wait_for, wait_until};
+use crate::support::sandbox::{PROGRAM, Sandbox};
+use crate::support::{hosts, wait_for, wait_until};
 
 /// Each replica resolves the addresses of the service in a different order.
 const ORDERS: [[usize; 4]; 4] = [[1, 0, 2, 3], [0, 1, 2, 3], [3, 2, 1, 0], [2, 3, 0, 1]];
@@ -38,26 +37,12 @@ impl Replica {
 
     fn set_addresses(&self, addresses: &[String]) {
         let lines = addresses.iter().map(|ip| format!("{ip} tasks\n"));
-        fs::write(self.machine.path("hosts"), String::from_iter(lines)).expect("a file");
-    }
-
-    /// A command that uses only the hosts file, and no DNS server.
-    fn command(&self) -> Command {
-        let (hosts, names) = (self.machine.path("hosts"), self.machine.path("names"));
-        fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
-        let mount = format!(
-            "mount --bind '{}' /etc/hosts && mount --bind '{}' /etc/nsswitch.conf && exec \"$0\" \"$@\"",
-            hosts.display(),
-            names.display()
-        );
-        let mut command = self.machine.isolate(Command::new("unshare"));
-        command.args(["-m", "sh", "-c", &mount]);
-        command
+        hosts::write(&self.machine, &String::from_iter(lines));
     }
 
     fn start(&mut self, cookie: &Path, options: &[&str]) {
         let log = File::create(self.machine.log_file("app")).expect("a log");
-        let mut command = self.command();
+        let mut command = hosts::command(&self.machine);
         command
             .args([PROGRAM, &self.name, "--no-shell", "--log", "info"])
             .args(["--connect", "app@tasks"])
@@ -91,11 +76,7 @@ impl Replica {
 /// The secret that all replicas share. None if they cannot have their own hosts files.
 fn cookie(replica: &Replica) -> Option<TempPath> {
     replica.set_addresses(&[]);
-    let mut trial = replica.command();
-    trial.arg("true");
-    let tried = run(trial, "");
-    if tried.code != Some(0) {
-        skipped("names of one's own, which need root", &tried.stderr);
+    if !hosts::is_permitted(&replica.machine) {
         return None;
     }
     let cookie = NamedTempFile::new().expect("a file for the owner alone");
