@@ -68,6 +68,7 @@ impl PeerSpec {
     /// Whether this entry of a shared list means the node called `name`.
     pub(crate) fn is(&self, name: &NodeName) -> bool {
         let host = name.as_str().split('@').nth(1).unwrap_or_default();
+        let host = host.trim_matches(['[', ']']);
         let same_host = match self.host.as_deref() {
             None => true,
             // The list may have a host's fully qualified name while the host uses only its first
@@ -78,12 +79,23 @@ impl PeerSpec {
                     begin.eq_ignore_ascii_case(short) && remainder.starts_with('.')
                 };
                 ours.eq_ignore_ascii_case(host)
-                    || is_loopback(ours)
+                    || is_loopback(ours) && !self.is_other_loopback(host.parse().ok())
                     || begins(ours, host)
                     || begins(host, ours)
             }
         };
         self.name == name.short() && same_host
+    }
+
+    /// Whether the host and `ip` are two different loopback addresses. Each can have a node of the
+    /// same name, as if it were another machine.
+    pub(crate) fn is_other_loopback(&self, ip: Option<IpAddr>) -> bool {
+        let ours = self
+            .host
+            .as_deref()
+            .and_then(|it| it.parse::<IpAddr>().ok());
+        let both = ours.zip(ip);
+        both.is_some_and(|(ours, ip)| ours.is_loopback() && ip.is_loopback() && ours != ip)
     }
 
     /// Whether the host is this machine.

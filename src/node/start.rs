@@ -89,7 +89,7 @@ impl Node {
             partitions,
             ..NetConfig::new(cookie)
         };
-        let address_book = AddressBook::new(name.clone(), registry.clone(), list);
+        let address_book = AddressBook::new(name.clone(), config.listen, registry.clone(), list);
         let former = match begins_anew {
             true => MembershipRecord::default(),
             false => claim.memory().clone(),

@@ -29,6 +29,11 @@ impl SeenAddresses {
     /// listens there on its advertised port. `own` is the address at which it reached us. Two nodes
     /// of one machine can advertise the same port, so a result equal to `own` is ignored.
     pub(crate) fn record_from(&self, addr: &str, from: IpAddr, own: Option<SocketAddr>) {
+        // A connection to any loopback address comes from 127.0.0.1, where another node may listen.
+        let is_loopback = |it: SocketAddr| it.ip().is_loopback();
+        if from.to_canonical().is_loopback() && addr.parse().is_ok_and(is_loopback) {
+            return;
+        }
         let port = addr.rsplit(':').next().and_then(|port| port.parse().ok());
         let at = port.map(|port| SocketAddr::new(from.to_canonical(), port));
         let own = own.map(|own| SocketAddr::new(own.ip().to_canonical(), own.port()));

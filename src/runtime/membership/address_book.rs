@@ -2,7 +2,9 @@
 //! machine's registry.
 
 use std::collections::HashMap;
+use std::net::SocketAddr;
 
+use crate::config::PORTS;
 use crate::host::names::PeerSpec;
 use crate::host::registry::{ProcessState, Registry, RegistryEntry};
 use crate::log::info;
@@ -29,9 +31,24 @@ const LEARNT_MAX: usize = 1_024;
 
 impl AddressBook {
     /// Reads the peer list of the node `me`. The list may contain the node's own name, so that all
-    /// nodes can share one list.
-    pub(crate) fn new(me: NodeName, registry: Registry, list: Vec<PeerSpec>) -> Self {
-        let others = list.into_iter().filter(|spec| !spec.is(&me));
+    /// nodes can share one list. `listen` is its configured address.
+    pub(crate) fn new(
+        me: NodeName,
+        listen: Option<SocketAddr>,
+        registry: Registry,
+        list: Vec<PeerSpec>,
+    ) -> Self {
+        let others = list.into_iter().filter_map(|mut spec| {
+            // A node of our name at another loopback address stands in for another machine. It has
+            // its own registry, so it is expected at the default port if we listen there.
+            let is_namesake = spec.name == me.short()
+                && spec.node_name() != me
+                && spec.is_other_loopback(listen.map(|it| it.ip()));
+            if is_namesake && spec.port.is_none() {
+                spec.port = listen.map(|it| it.port()).filter(|it| it == PORTS.start());
+            }
+            (is_namesake && spec.port.is_some() || !spec.is(&me)).then_some(spec)
+        });
         let (local, remote): (Vec<_>, Vec<_>) = others.partition(PeerSpec::is_registered);
         for reason in local
             .iter()

@@ -568,7 +568,7 @@ mod tests {
             shared: Arc::clone(&shared),
             claim: Arc::new(registry.claim(&shared.name).unwrap()),
         };
-        let address_book = AddressBook::new(shared.name.clone(), registry, Vec::new());
+        let address_book = AddressBook::new(shared.name.clone(), None, registry, Vec::new());
         let (actor, _) = Actor::spawn(None, actor, (machine, address_book))
             .await
             .unwrap();

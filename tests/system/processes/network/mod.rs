@@ -3,6 +3,7 @@
 mod addresses;
 mod clocks;
 mod dns;
+mod loopback;
 pub(crate) mod own_tls;
 mod rejected_peers;
 mod service_names;
