@@ -1,10 +1,10 @@
 //! The information that a node reports about its cluster and its actors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use crate::log::{one_line, unlinked};
+use crate::log::{missing_links, one_line, unlinked};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -169,6 +169,11 @@ impl fmt::Display for ViewInfo {
         let others = self.waiting_for.iter();
         let others = others.filter(|name| !self.other_cookie.contains(name));
         for line in unlinked::lines(others.map(NodeName::as_str)) {
+            write!(f, "\n{line}")?;
+        }
+        let known = self.members.iter().chain(&self.waiting_for);
+        let known = BTreeSet::from_iter(known.map(NodeName::as_str));
+        for line in missing_links::lines(known) {
             write!(f, "\n{line}")?;
         }
         if !self.other_cookie.is_empty() {

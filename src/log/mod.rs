@@ -9,9 +9,11 @@
 //! | `throttle.rs` | a rate limit for lines that others can trigger |
 //! | `repeats.rs` | deduplicates the lines about a lasting condition |
 //! | `unlinked.rs` | why this node has no link to a peer |
+//! | `missing_links.rs` | the links that a newcomer lacks to be admitted |
 //! | `blocked.rs` | a watchdog for stalled threads |
 
 pub(crate) mod blocked;
+pub(crate) mod missing_links;
 pub(crate) mod repeats;
 pub(crate) mod throttle;
 pub(crate) mod unlinked;

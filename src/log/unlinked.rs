@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Mutex;
 
+use super::missing_links::{self, MissingLink};
 use crate::util::sync::lock;
 
 /// How many peers can have a reason. At this limit all reasons are dropped, and the next dials
@@ -192,6 +193,11 @@ impl Why {
         }
     }
 
+    /// Whether the node may be running, at another address than the one that was dialled.
+    fn may_be_elsewhere(&self) -> bool {
+        self.may_be_gone() && !self.is_linked() && *self != Self::StoreNeeded
+    }
+
     /// Whether the node is linked, so that the problem is its store.
     fn is_linked(&self) -> bool {
         matches!(
@@ -286,19 +292,20 @@ pub(crate) fn clear(node: &str, peer: &str) {
 /// Clears all reasons of a node that has stopped.
 pub(crate) fn forget(node: &str) {
     record_brief_wait(node, Vec::new());
+    missing_links::record(node, Vec::new());
     lock(&REASONS).retain(|_, of_peer| {
         of_peer.remove(node);
         !of_peer.is_empty()
     });
 }
 
-/// Whether `node` has recorded a reason for each of these peers.
+/// Whether `node` has recorded a reason or a missing link for each of these peers.
 pub(crate) fn are_known<'a>(node: &str, peers: impl IntoIterator<Item = &'a str>) -> bool {
     let reasons = lock(&REASONS);
     let is_known = |of_peer: &BTreeMap<_, _>| of_peer.contains_key(node);
     peers
         .into_iter()
-        .all(|peer| reasons.get(peer).is_some_and(is_known))
+        .all(|peer| reasons.get(peer).is_some_and(is_known) || missing_links::of(peer).is_some())
 }
 
 /// Whether `peer` is running with a different cookie than `node`.
@@ -346,6 +353,8 @@ pub(crate) fn waits_for<'a>(names: impl IntoIterator<Item = &'a str>) -> String 
 struct Group<'a> {
     /// None if no dial to them has failed yet.
     why: Option<Why>,
+    /// Set for a member that a newcomer cannot reach. Each such member is a group of its own.
+    missing_link: Option<MissingLink>,
     names: Vec<&'a str>,
     addrs: Vec<String>,
 }
@@ -357,12 +366,21 @@ impl Group<'_> {
             1 => ("it", "it runs", "it is"),
             _ => ("them", "they run", "they are"),
         };
-        let (what, may_be_gone) = match &self.why {
-            Some(why) => {
-                let fact = why.fact(&self.addrs.join(", "));
+        let at = self.addrs.join(", ");
+        let (what, may_be_gone) = match (&self.why, &self.missing_link) {
+            (Some(why), None) => {
+                let fact = why.fact(&at);
                 (format!("{fact}; {}", why.advice(it)), why.may_be_gone())
             }
-            None => (format!("see whether {runs} and can be reached"), true),
+            (Some(why), Some(link)) => {
+                let fact = why.fact(&at);
+                (
+                    format!("{fact}; {link}; if the member is down, start it"),
+                    true,
+                )
+            }
+            (None, Some(link)) => (link.to_string(), false),
+            (None, None) => (format!("see whether {runs} and can be reached"), true),
         };
         if !may_be_gone {
             return format!("{names}: {what}");
@@ -398,10 +416,15 @@ fn groups<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<Group<'a>> {
             .get(name)
             .and_then(|of_peer| of_peer.values().next());
         let why = reason.map(|reason| &reason.why);
-        let known = groups.iter().position(|group| group.why.as_ref() == why);
+        let missing_link = missing_links::of(name);
+        let missing_link = missing_link.filter(|_| why.is_none_or(Why::may_be_elsewhere));
+        let is_alike =
+            |group: &Group<'_>| group.why.as_ref() == why && group.missing_link == missing_link;
+        let known = groups.iter().position(is_alike);
         let at = known.unwrap_or_else(|| {
             groups.push(Group {
                 why: why.cloned(),
+                missing_link,
                 names: Vec::new(),
                 addrs: Vec::new(),
             });

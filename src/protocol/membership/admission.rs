@@ -140,6 +140,18 @@ impl Admission {
         unmet.map(|id| id.name.clone()).collect()
     }
 
+    /// Each candidate with each member that it has not met.
+    pub(super) fn missing_links<'a>(
+        &'a self,
+        facts: &'a Facts,
+        health: &'a FailureDetector,
+    ) -> impl Iterator<Item = (&'a Member, &'a Member)> {
+        self.queue.iter().flat_map(move |c| {
+            let unmet = c.unmet(facts, health);
+            unmet.filter_map(|id| Some((&c.member, facts.view.named(&id.name)?)))
+        })
+    }
+
     /// The members that must learn of a candidate, so that they dial it.
     pub(super) fn unmet<'a>(
         &self,

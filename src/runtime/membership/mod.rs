@@ -6,10 +6,12 @@
 //! | `address_book.rs` | peer discovery |
 //! | `dial.rs` | dials the nodes that the state machine asks for |
 //! | `status.rs` | publishes the status, and logs what the node waits for |
+//! | `blocked_joins.rs` | reports the missing links that keep a newcomer out |
 //! | `storage_driver.rs` | executes the effects of the durability rules |
 //! | `solo.rs` | replaces this ractor actor on a solo node |
 
 pub(crate) mod address_book;
+mod blocked_joins;
 mod dial;
 pub(crate) mod solo;
 mod status;
@@ -35,6 +37,7 @@ use crate::storage::RESCUE;
 use crate::wire::{self, DecodeError};
 
 use self::address_book::AddressBook;
+use self::blocked_joins::BlockedJoins;
 use self::storage_driver::StorageDriver;
 use super::disk_writer::WriterCommand;
 use super::events::cluster_log::{self, ClusterState, Departure};
@@ -74,6 +77,7 @@ pub(crate) struct MembersState {
     ends: BTreeMap<NodeId, Departure>,
     /// Suppresses repeated log lines about whom this node waits for.
     waits: Repeats,
+    blocked_joins: BlockedJoins,
 }
 
 /// All shards, one bit each.
@@ -116,6 +120,7 @@ impl Actor for MembersActor {
             seen,
             ends: BTreeMap::new(),
             waits: Repeats::default(),
+            blocked_joins: BlockedJoins::default(),
         };
         // The first tick discovers the neighbours. It must come first, since a node that does not
         // know its neighbours might bootstrap a second cluster beside theirs.
@@ -204,6 +209,10 @@ impl MembersActor {
                             load.take()
                                 .into_iter()
                                 .for_each(|it| self.shared.record_peer_load(&from, *it));
+                        }
+                        Msg::Hello(_) => {
+                            let now = self.shared.lease.now();
+                            s.blocked_joins.on_hello(&s.machine, &from, now);
                         }
                         Msg::Farewell { handed_over, .. } => {
                             let end = if *handed_over {

@@ -61,6 +61,8 @@ impl MembersActor {
         let standings = s.machine.standings(self.shared.lease.now());
         storage_driver::publish(&self.shared, now.epoch, standings);
         self.record_waits(s);
+        let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);
+        s.blocked_joins.update(&s.machine, time, timings.heartbeat);
         if let Some((wanted, there)) = s.machine.begins_later() {
             let me = self.shared.name.as_str();
             let names = now.waiting_for.iter().map(NodeName::as_str);

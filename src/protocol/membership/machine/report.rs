@@ -2,6 +2,7 @@
 
 use super::Members;
 use crate::protocol::durability::{self, DiskStatus};
+use crate::protocol::membership::discovery::NEVER_MET;
 use crate::protocol::membership::interface::Status;
 use crate::protocol::membership::messages::Role;
 use crate::protocol::outage::ReportedLoss;
@@ -95,6 +96,33 @@ impl Members {
             }
         }
         names
+    }
+
+    /// The missing links that keep a newcomer out, each as the newcomer and the member. This node
+    /// knows of them as the newcomer, as the member that it has asked, or as the unlinked member.
+    /// `announcer` is a member that has recently sent a hello, which members do to announce a
+    /// candidate.
+    pub fn missing_links(&self, announcer: Option<&NodeId>) -> Vec<(&Member, &Member)> {
+        let (facts, me) = (&self.facts, &self.facts.me);
+        let is_unlinked =
+            |it: &&Member| it.id.name != me.id.name && !facts.links.has_name(&it.id.name);
+        if let Role::Following(leader) = &facts.role {
+            let view = self.hellos.of(leader).and_then(|hello| hello.view.as_ref());
+            let members = view.into_iter().flat_map(|view| &view.members);
+            return members.filter(is_unlinked).map(|it| (me, it)).collect();
+        }
+        let is_new = |it: &&Member| {
+            let over = self.contacts.last_over(&it.id.name);
+            facts.view.named(&it.id.name).is_none()
+                && it.id.incarnation > over.unwrap_or(NEVER_MET)
+                && !self.contacts.is_excused(&it.id.name)
+        };
+        let announcer = announcer.filter(|id| facts.view.contains(id) && !facts.view.waits());
+        let hello = announcer.and_then(|id| self.hellos.of(id));
+        let known = hello.into_iter().flat_map(|hello| &hello.known);
+        let announced = known.filter(is_unlinked).filter(is_new).map(|it| (it, me));
+        let queued = self.admission.missing_links(facts, &self.health);
+        queued.chain(announced).collect()
     }
 
     /// The checkpoint progress of each member. Empty if no member has a store.

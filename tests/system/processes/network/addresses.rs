@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use nix::sys::signal::Signal;
+
 use crate::support::cluster::Cluster;
 use crate::support::namespaces::Namespaces;
 use crate::support::node::{Node, Spec};
@@ -134,6 +136,77 @@ fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
     let log = cluster.sandbox.log("c");
     assert!(log.contains(&format!("addr={outside}")));
     assert_eq!(cluster.node("c").reward("player1", 1), "1");
+}
+
+/// Starts the members `a`, `b` and `c`, and the newcomer `d`, which dials `a`. `c` and `d`
+/// advertise addresses that do not lead to them, as behind published ports. Checks the reports.
+fn with_a_newcomer_that_is_kept_out(member_addr: impl Fn(&Cluster) -> SocketAddr) -> Cluster {
+    let cluster = Cluster::empty(Sandbox::lenient());
+    let (of_c, of_d) = (member_addr(&cluster), cluster.sandbox.addr(31_503));
+    let a = cluster.add("a");
+    cluster.add("b");
+    assert_eq!(a.ask("connect b"), "true");
+    cluster.add_as(on_its_own_machine(&cluster, "c", Some(of_c)));
+    cluster.wait_serving();
+    let d = cluster.add_as(on_its_own_machine(&cluster, "d", Some(of_d)));
+    let text = format!(
+        "d@of-d cannot join without a link to the member c@of-c: it dials {of_c}, and the member \
+         dials {of_d}; if both run, restart one of the two with --advertise HOST:PORT"
+    );
+    let logs_why = |name: &&str| cluster.sandbox.log(name).contains(&text);
+    let asked = wait_for("the member that was asked logs why", || {
+        ["a", "b"].into_iter().find(logs_why)
+    });
+    for name in [asked, "c", "d"] {
+        wait_until(&format!("{name} logs why"), || logs_why(&name));
+        let view = cluster.node(name).lines("view");
+        assert!(view.iter().any(|line| line.contains(&text)), "{view:?}");
+    }
+    // At first, a joining node lets calls wait.
+    let refused = wait_for("the newcomer refuses calls", || {
+        Some(d.reward("player2", 1)).filter(|it| !it.contains("no answer within"))
+    });
+    let connected = cluster.node(asked).ask(&format!("connect d@{}", d.addr()));
+    for error in [refused, connected] {
+        assert!(error.contains("waiting for c@of-c: "), "{error}");
+        assert!(error.contains(&text), "{error}");
+    }
+    cluster
+}
+
+/// A node that has its own data directory, and so knows only the address of `a`.
+fn on_its_own_machine(cluster: &Cluster, name: &str, advertise: Option<SocketAddr>) -> Spec {
+    let listen = cluster.spec(name).listen.expect("an address");
+    let data = cluster.sandbox.path(&format!("data-{name}"));
+    Spec::new(&format!("{name}@of-{name}"))
+        .listen(listen)
+        .option("--data", &data.to_string_lossy())
+        .option("--connect", &format!("a@{}", cluster.node("a").addr()))
+        .option("--advertise", &advertise.unwrap_or(listen).to_string())
+}
+
+fn restart_with_a_reachable_address(cluster: &Cluster, name: &str) {
+    let node = cluster.take(name);
+    node.signal(Signal::SIGTERM);
+    node.wait_for_end();
+    cluster.add_as(on_its_own_machine(cluster, name, None));
+    cluster.wait_members(&["a", "b", "c", "d"]);
+    assert_eq!(cluster.node("d").reward("player1", 1), "1");
+    for node in cluster.nodes() {
+        assert!(!node.lines("view").concat().contains("cannot join"));
+    }
+}
+
+#[test]
+fn a_newcomer_that_cannot_reach_a_member_joins_once_it_advertises_its_address() {
+    let cluster = with_a_newcomer_that_is_kept_out(|it| it.sandbox.addr(31_502));
+    restart_with_a_reachable_address(&cluster, "d");
+}
+
+#[test]
+fn a_newcomer_that_finds_itself_at_the_address_of_a_member_joins_once_that_advertises_another() {
+    let cluster = with_a_newcomer_that_is_kept_out(|it| it.spec("d").listen.expect("an address"));
+    restart_with_a_reachable_address(&cluster, "c");
 }
 
 #[test]

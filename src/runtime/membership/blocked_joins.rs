@@ -1,0 +1,64 @@
+//! Tracks the missing links that keep a newcomer out, records them for error messages, and warns of
+//! those that last.
+
+use std::collections::BTreeMap;
+
+use crate::log::missing_links::{self, MissingLink};
+use crate::log::repeats::Repeats;
+use crate::log::warn;
+use crate::protocol::membership::Members;
+use crate::protocol::types::{Millis, NodeId, NodeName};
+use crate::runtime::events::cluster_log;
+
+/// For how many heartbeats a member's hello counts as the announcement of a candidate. The member
+/// retransmits it twice within this time.
+const ANNOUNCED_HEARTBEATS: u64 = 12;
+/// After how many heartbeats a missing link is reported. One announcement alone is too brief.
+const LASTING_HEARTBEATS: u64 = 20;
+
+/// The missing links that this node knows of.
+#[derive(Debug, Default)]
+pub(super) struct BlockedJoins {
+    /// The last member that has sent a hello, and when.
+    announcer: Option<(NodeId, Millis)>,
+    /// Since when each link has been missing, by newcomer and member.
+    since: BTreeMap<(NodeName, NodeName), Millis>,
+    warnings: Repeats,
+}
+
+impl BlockedJoins {
+    pub(super) fn on_hello(&mut self, machine: &Members, from: &NodeId, now: Millis) {
+        if machine.view().contains(from) {
+            self.announcer = Some((from.clone(), now));
+        }
+    }
+
+    pub(super) fn update(&mut self, machine: &Members, now: Millis, heartbeat: Millis) {
+        let has_passed = |since: Millis, heartbeats| (now - since).0 >= heartbeats * heartbeat.0;
+        self.announcer
+            .take_if(|(_, at)| has_passed(*at, ANNOUNCED_HEARTBEATS));
+        let pairs = machine.missing_links(self.announcer.as_ref().map(|(id, _)| id));
+        if pairs.is_empty() && self.since.is_empty() {
+            return;
+        }
+        let (node, before) = (&machine.me().id.name, std::mem::take(&mut self.since));
+        let mut links = Vec::new();
+        for (newcomer, member) in pairs {
+            let names = (newcomer.id.name.clone(), member.id.name.clone());
+            let since = before.get(&names).copied().unwrap_or(now);
+            self.since.insert(names, since);
+            let link = MissingLink {
+                newcomer: newcomer.id.name.to_string(),
+                newcomer_addr: newcomer.addr.to_string(),
+                member: member.id.name.to_string(),
+                member_addr: member.addr.to_string(),
+                has_lasted: has_passed(since, LASTING_HEARTBEATS),
+            };
+            if link.has_lasted && self.warnings.pass(&link.to_string()).is_some() {
+                warn!(target: cluster_log::TARGET, %node, "{link}");
+            }
+            links.push(link);
+        }
+        missing_links::record(node.as_str(), links);
+    }
+}
