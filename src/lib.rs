@@ -85,6 +85,8 @@ pub mod guide;
 mod host;
 #[cfg(feature = "http")]
 pub mod http;
+#[doc(hidden)]
+pub mod http_stats;
 mod info;
 mod log;
 mod net;

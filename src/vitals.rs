@@ -220,6 +220,8 @@ pub enum AlarmKind {
     DiskNearLimit,
     /// A state is larger than 3 MiB.
     StateNearLimit,
+    /// The certificate of the HTTP server expires soon, or has expired.
+    CertificateExpiry,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -242,6 +244,7 @@ impl AlarmKind {
         Self::ActorsNearLimit,
         Self::DiskNearLimit,
         Self::StateNearLimit,
+        Self::CertificateExpiry,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -260,6 +263,7 @@ impl AlarmKind {
             Self::ActorsNearLimit => "actors_near_limit",
             Self::DiskNearLimit => "disk_near_limit",
             Self::StateNearLimit => "state_near_limit",
+            Self::CertificateExpiry => "certificate_expiry",
             Self::Other => "other",
         }
     }

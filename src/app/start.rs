@@ -5,13 +5,11 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use statekeeper::Node;
 use statekeeper::erlang::{Door, Erlang};
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 
 use crate::app::builder::{App, configured};
 use crate::app::cluster::{self, Children};
 use crate::app::erlang;
-use crate::app::http_server::{HttpServer, handler};
+use crate::app::http_server::handler;
 use crate::app::log::Log;
 use crate::app::options::parser::CommandLine;
 use crate::app::target::Responder;
@@ -24,13 +22,7 @@ pub(crate) struct RunningApp {
     pub(crate) responder: Responder,
     pub(crate) children: Option<Children>,
     pub(crate) erlang: Option<Door>,
-    pub(crate) http: Option<HttpTask>,
-}
-
-/// A running HTTP server.
-pub(crate) struct HttpTask {
-    stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    pub(crate) http: Option<HttpListener>,
 }
 
 /// Dropping the future kills the other nodes of `--cluster`.
@@ -81,8 +73,7 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
         children = Some(Children::start(count, &node, line.arguments(), create, log).await?);
     }
 
-    let mut http = None;
-    if let Some((listener, (mut api, access))) = listener.zip(api) {
+    if let Some((listener, (mut api, access))) = listener.as_ref().zip(api) {
         if let Some(control) = cluster::child_control() {
             api = api.switches(control);
         }
@@ -92,7 +83,7 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
         if let Some(routes) = app.routes {
             handler = web::combine(handler, routes(node.clone()), exposed);
         }
-        http = Some(HttpTask::spawn(listener.server, handler));
+        listener.serve(&node, handler);
         let example = app.demo.map(|demo| (demo.http_request)(&access));
         lines.iter().chain(&example).for_each(|line| log.line(line));
     } else if app.routes.is_some() && !options.http.is_off {
@@ -114,20 +105,6 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
         responder,
         children,
         erlang,
-        http,
+        http: listener,
     })
-}
-
-impl HttpTask {
-    fn spawn(server: HttpServer, handler: handler::RequestHandler) -> Self {
-        let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(server.serve_erased(handler, async { drop(stopped.await) }));
-        Self { stop, task }
-    }
-
-    /// Closes the listener, and waits for the responses in progress.
-    pub(crate) async fn finish(self) {
-        drop(self.stop);
-        let _ = self.task.await;
-    }
 }

@@ -3,17 +3,23 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use axum::http::Uri;
+use futures_util::FutureExt;
 use statekeeper::Node;
 use tokio::net::TcpListener;
+use tokio::sync::{SetOnce, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 use crate::app::http_server::HttpServer;
 use crate::app::http_server::handler::RequestHandler;
+use crate::app::http_server::node::ServerNode;
 use crate::app::language::syntax::for_sh;
 use crate::app::options::http::HttpOptions;
-use crate::http::{Http, Token};
+use crate::http::{Body, Http, Token, starting};
 
 /// The HTTP port of `--cluster`, if it is free.
 const CLUSTER_PORT: u16 = 21580;
@@ -24,14 +30,23 @@ const TOKEN_FILE: &str = "http-token";
 /// Where the whole HTTP API is, with the dashboard, if the application has routes of its own.
 const MOUNT: &str = "/statekeeper";
 
-/// A listener that is bound but does not serve yet. Binding early makes a wrong option fail before
-/// the node joins a cluster.
+/// For how long after the listener has opened requests wait for the node to start. Later ones are
+/// refused until then, so that a load balancer tries another node.
+const START_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A running HTTP server. It starts before its node, so that a wrong option fails before the node
+/// joins a cluster. Dropping it shuts the server down.
 pub(crate) struct HttpListener {
     options: HttpOptions,
-    pub(crate) server: HttpServer,
+    addr: SocketAddr,
     /// None if the token is that of the data directory.
     token: Option<Token>,
     metrics_token: Option<Token>,
+    node: Arc<ServerNode>,
+    /// Empty until the node has started.
+    handler: Arc<SetOnce<RequestHandler>>,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<()>,
 }
 
 /// How a client reaches the HTTP API, for the log.
@@ -46,7 +61,7 @@ pub struct HttpAccess {
 }
 
 impl HttpListener {
-    /// Binds the listener. None if the options enable no HTTP.
+    /// Starts the server. None if the options enable no HTTP.
     pub(crate) async fn listen(options: &HttpOptions, is_cluster: bool) -> Result<Option<Self>> {
         if options.is_off {
             return Ok(None);
@@ -91,12 +106,32 @@ impl HttpListener {
                 .tls(cert, key)
                 .context("--http-cert and --http-key")?;
         }
+        let (addr, node) = (server.local_addr()?, Arc::clone(&server.node));
+        let (handler, (stop, stopped)) = (Arc::default(), oneshot::channel());
+        let served = server.serve_erased(once_started(Arc::clone(&handler)), stopped);
         Ok(Some(Self {
             options: options.clone(),
-            server,
+            addr,
             token,
             metrics_token,
+            node,
+            handler,
+            stop,
+            task: tokio::spawn(served.map(drop)),
         }))
+    }
+
+    /// Passes the requests to `handler` from now on.
+    pub(crate) fn serve(&self, node: &Node, handler: RequestHandler) {
+        self.node.set(node);
+        // Only the first handler counts.
+        let _ = self.handler.set(handler);
+    }
+
+    /// Closes the listener, and waits for the responses in progress.
+    pub(crate) async fn finish(self) {
+        drop(self.stop);
+        let _ = self.task.await;
     }
 
     /// The HTTP API as the options configure it, without actor types.
@@ -115,7 +150,7 @@ impl HttpListener {
         );
         let has_tls = self.options.cert.is_some();
         let scheme = if has_tls { "https" } else { "http" };
-        let site = format!("{scheme}://{}", reachable(self.server.local_addr()?, node));
+        let site = format!("{scheme}://{}", reachable(self.addr, node));
         // A cluster-wide token must not be logged, and the operator already has it.
         let (in_url, in_line) = match &self.options.token_file {
             Some(file) => (
@@ -130,6 +165,9 @@ impl HttpListener {
         }
         if has_tls || self.options.has_proxy {
             api = api.any_host();
+        }
+        if self.options.refuses_reused_keys {
+            api = api.refuse_reused_keys();
         }
         let access = HttpAccess {
             site,
@@ -150,6 +188,23 @@ impl HttpAccess {
         let dashboard = format!("the page: {site}{mount}/?token={token}");
         own.into_iter().chain([dashboard]).collect()
     }
+}
+
+/// Passes each request to the handler once there is one, or refuses it.
+fn once_started(handler: Arc<SetOnce<RequestHandler>>) -> RequestHandler {
+    let deadline = Instant::now() + START_WAIT_MAX;
+    Arc::new(move |request| {
+        if let Some(handler) = handler.get() {
+            return handler(request);
+        }
+        let handler = Arc::clone(&handler);
+        Box::pin(async move {
+            match timeout_at(deadline, handler.wait()).await {
+                Ok(handler) => handler(request).await,
+                Err(_) => starting(request).await.map(Body::new),
+            }
+        })
+    })
 }
 
 /// Sends each request to the HTTP API or to the application's `own` routes. `types` are the exposed
@@ -198,5 +253,24 @@ fn reachable(addr: SocketAddr, node: &Node) -> String {
     match node.name().as_str().split_once('@') {
         Some((_, host)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),
         Some(_) | None => addr.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::{Request, Response};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn requests_are_refused_while_the_start_takes_long() {
+        let started = Arc::<SetOnce<RequestHandler>>::default();
+        let handler = once_started(Arc::clone(&started));
+        let empty = || Body::new(String::new());
+        assert_eq!(handler(Request::new(empty())).await.status(), 503);
+        let ready: RequestHandler =
+            Arc::new(move |_| Box::pin(async move { Response::new(empty()) }));
+        assert!(started.set(ready).is_ok());
+        assert_eq!(handler(Request::new(empty())).await.status(), 200);
     }
 }

@@ -18,6 +18,9 @@ pub(crate) const NO_ANSWER: &str = "the handler gave none";
 const ANSWERED: u8 = 0;
 /// The reason for the failure follows.
 const FAILED: u8 = 1;
+/// The outcome of another call with the same id follows. Only a request with a fingerprint gets
+/// this, so its node knows the byte.
+const REUSED: u8 = 2;
 
 /// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
 /// So an actor that has forgotten the answer, and a node of 0.2.2, both report that the call was
@@ -154,6 +157,16 @@ pub(crate) fn failed(failure: &CallFailure) -> Blob {
     let mut bytes = vec![FAILED];
     codec::write(failure, &mut bytes).expect("a failure is serializable");
     bytes.into()
+}
+
+/// Marks an outcome as that of another call, whose id the request has reused.
+pub(crate) fn reused(first: &[u8]) -> Blob {
+    [&[REUSED], first].concat().into()
+}
+
+/// The outcome that [`reused`] has marked. None if there is no such mark.
+pub(crate) fn of_first_use(outcome: &Blob) -> Option<Blob> {
+    Some(outcome.slice(outcome.strip_prefix(&[REUSED])?))
 }
 
 /// The failure in an outcome, if it is one.

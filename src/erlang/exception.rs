@@ -50,7 +50,7 @@ impl Exception {
 
     pub(super) fn of(unanswered: Unanswered) -> Self {
         match unanswered {
-            Unanswered::BadCall(text) if text.contains("sequence, expected a string") => {
+            Unanswered::BadCall(text) if text.contains("expected a string, found an array") => {
                 Self::bad_call(format_args!(
                     "{text}; send a string as a binary, such as <<\"abc\">>"
                 ))

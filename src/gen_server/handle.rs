@@ -319,12 +319,6 @@ impl<G: GenServer> Server<G> {
         Self { is_durable, ..self }
     }
 
-    /// Whether a call can be retried safely.
-    #[cfg(any(feature = "erlang", feature = "http-parts"))]
-    pub(crate) fn has_id(&self) -> bool {
-        self.once.is_some()
-    }
-
     fn id(&self) -> Option<RequestId> {
         self.once.as_ref().map(|once| once.id)
     }
@@ -444,8 +438,10 @@ impl<G: GenServer> Server<G> {
     fn stamped(&self, request: Request, tries: Option<&Tries>) -> Request {
         let now_ms = self.transport.now_ms();
         let made_ms = tries.map_or(now_ms, |tries| tries.time(now_ms));
+        let fingerprint = self.once.as_ref().map(|once| once.fingerprint);
         Request {
             made_ms,
+            fingerprint: fingerprint.unwrap_or_default(),
             trace: Trace::of_caller(),
             ..request
         }
@@ -460,7 +456,10 @@ impl<G: GenServer> Server<G> {
     ) -> Result<Blob, CallError> {
         let made_ms = request.made_ms;
         let under_way = tries.map(|tries| tries.begin(made_ms));
-        let outcome = self.send(key, request).await;
+        let mut outcome = self.send(key, request).await;
+        if let Some(tries) = tries {
+            outcome = outcome.map(|outcome| tries.unmarked(outcome));
+        }
         under_way.into_iter().for_each(InFlightTry::end);
         let by_server = outcome.is_ok();
         let answered =
@@ -498,6 +497,30 @@ impl<G: GenServer> Server<G> {
             .await?;
         self.transport.on_disk(since, self.call_timeout).await?;
         Ok(outcome)
+    }
+}
+
+/// What calls from other languages need.
+#[cfg(any(feature = "erlang", feature = "http-parts"))]
+impl<G> Server<G> {
+    /// Whether a call can be retried safely.
+    pub(crate) fn has_id(&self) -> bool {
+        self.once.is_some()
+    }
+
+    /// Lets the actor compare the next call with an earlier one of the same id.
+    pub(crate) fn set_fingerprint(&mut self, fingerprint: crate::protocol::dedup::Fingerprint) {
+        if let Some(once) = &mut self.once {
+            let mut tries = Tries::new(once.id);
+            tries.fingerprint = fingerprint;
+            *once = Arc::new(tries);
+        }
+    }
+
+    /// Whether the latest outcome was that of another call with the same id.
+    pub(crate) fn is_id_reused(&self) -> bool {
+        let is_reused = |once: &Tries| once.is_reused.load(std::sync::atomic::Ordering::Relaxed);
+        self.once.as_deref().is_some_and(is_reused)
     }
 }
 

@@ -3,8 +3,10 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use crate::call;
 use crate::error::{CallError, Outcome};
-use crate::protocol::dedup::REMEMBERED_MS;
+use crate::protocol::blob::Blob;
+use crate::protocol::dedup::{Fingerprint, REMEMBERED_MS};
 use crate::protocol::types::RequestId;
 
 /// The longest retry period. It leaves the last try a minute to reach an actor that still remembers
@@ -17,6 +19,9 @@ const BACKOFF_MAX_MS: u64 = 1_000;
 /// The tries that share one client id.
 pub(super) struct Tries {
     pub(super) id: RequestId,
+    pub(super) fingerprint: Fingerprint,
+    /// Whether the actor has replied that another call had this id.
+    pub(super) is_reused: AtomicBool,
     /// Whether some try may have been carried out.
     is_outcome_unknown: AtomicBool,
     /// The time that a handler may have seen. 0 if no try has reached one.
@@ -27,6 +32,8 @@ impl Tries {
     pub(super) fn new(id: RequestId) -> Self {
         Self {
             id,
+            fingerprint: Fingerprint::default(),
+            is_reused: AtomicBool::new(false),
             is_outcome_unknown: AtomicBool::new(false),
             made_ms: AtomicU64::new(0),
         }
@@ -45,6 +52,13 @@ impl Tries {
     /// Records that a try begins, with this timestamp.
     pub(super) fn begin(&self, made_ms: u64) -> InFlightTry<'_> {
         InFlightTry(Some((self, made_ms)))
+    }
+
+    /// Records whether an outcome is that of another call with this id, and removes that mark.
+    pub(super) fn unmarked(&self, outcome: Blob) -> Blob {
+        let first = call::of_first_use(&outcome);
+        self.is_reused.store(first.is_some(), Relaxed);
+        first.unwrap_or(outcome)
     }
 
     pub(super) fn answered(&self) {

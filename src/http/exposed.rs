@@ -34,7 +34,12 @@ pub(super) enum Exposure {
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
     fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
-    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value>;
+    /// Also returns whether the result is that of another call with the same id.
+    fn call<'a>(
+        &'a self,
+        at: Address<'a>,
+        call: Value,
+    ) -> BoxFuture<'a, (Result<Value, Problem>, bool)>;
     fn cast(&self, at: Address<'_>, call: Value) -> Result<(), Problem>;
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool>;
     fn whereis<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, Option<Whereis>>;
@@ -113,16 +118,26 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         })
     }
 
-    fn call<'a>(&'a self, at: Address<'a>, call: Value) -> ApiFuture<'a, Value> {
+    fn call<'a>(
+        &'a self,
+        at: Address<'a>,
+        call: Value,
+    ) -> BoxFuture<'a, (Result<Value, Problem>, bool)> {
         Box::pin(async move {
-            let answer = untyped::call(&self.for_change(at)?, call, Privilege::Client).await?;
-            Ok(json::of_value(&answer).map_err(CallError::Answer)?)
+            let server = match self.for_change(at) {
+                Ok(server) => server,
+                Err(problem) => return (Err(problem), false),
+            };
+            let (reply, is_reused) = untyped::call_compared(server, call, Privilege::Client).await;
+            let as_json = |reply| Ok(json::of_value(&reply).map_err(CallError::Answer)?);
+            (reply.map_err(Problem::from).and_then(as_json), is_reused)
         })
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        let server = self.for_change(at)?;
-        Ok(server.cast(untyped::call_of::<G>(&mut call, Privilege::Client)?)?)
+        let mut server = self.for_change(at)?;
+        let call = untyped::compared(&mut server, &mut call, Privilege::Client)?;
+        Ok(server.cast(call)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {

@@ -14,18 +14,23 @@ use axum::extract::{Request, State};
 use axum::http::header::{
     AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
+use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::metrics;
 use super::problem::Problem;
-use super::token::Token;
+use super::token::{ReloadingToken, Token};
 
 /// The concurrency limit. Each request may hold a body in memory.
 const REQUESTS_MAX: usize = 512;
+
+/// The concurrency limit of `/metrics`. It is outside the limits for clients, so that monitoring
+/// works under overload.
+const SCRAPES_MAX: usize = 16;
 
 /// The burst size of the rate limit: after a pause, this much time's worth of requests may arrive
 /// at once.
@@ -38,11 +43,12 @@ pub struct Admitted;
 
 /// Checks all requests except the health checks.
 pub(super) struct Guard {
-    token: Token,
-    metrics_token: Option<Token>,
+    token: ReloadingToken,
+    metrics_token: Option<ReloadingToken>,
     takes_any_host: bool,
     rate: RateLimiter,
     permits: Semaphore,
+    scrapes: Semaphore,
 }
 
 impl Guard {
@@ -53,17 +59,19 @@ impl Guard {
         rate_max: u32,
     ) -> Self {
         Self {
-            token,
-            metrics_token,
+            token: ReloadingToken::new(token),
+            metrics_token: metrics_token.map(ReloadingToken::new),
             takes_any_host,
             rate: RateLimiter::new(rate_max, Instant::now()),
             permits: Semaphore::new(REQUESTS_MAX),
+            scrapes: Semaphore::new(SCRAPES_MAX),
         }
     }
 
-    fn admit(&self, request: &Request) -> Result<(), Problem> {
+    /// Checks the host, the origin and the token.
+    async fn authorize(&self, request: &Parts) -> Result<(), Problem> {
         // HTTP/2 has the host in the URI.
-        let in_uri = request.uri().authority().map(Authority::as_str);
+        let in_uri = request.uri.authority().map(Authority::as_str);
         let host = in_uri.or(header(request, &HOST)).unwrap_or_default();
         if !self.takes_any_host && !is_local(host) {
             let detail = "this HTTP API answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
@@ -73,21 +81,31 @@ impl Guard {
             let site = origin.split_once("://").map(|(_, site)| site);
             site.is_some_and(|site| site.eq_ignore_ascii_case(host))
         };
-        if request.headers().contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours)
-        {
+        if request.headers.contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours) {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
         }
-        let has = |token: &Token| presented_token(request).is_some_and(|shown| token.is(shown));
+        let presented = presented_token(request).unwrap_or_default();
         // If both tokens are equal, the one with fewer rights applies.
-        if self.metrics_token.as_ref().is_some_and(has) {
-            if request.uri().path() != metrics::PATH {
+        if let Some(token) = &self.metrics_token
+            && token.is(presented).await
+        {
+            if request.uri.path() != metrics::PATH {
                 let detail = "this token can only read /metrics; use the node's other token";
                 return Err(Problem::forbidden(detail));
             }
-        } else if !has(&self.token) {
+        } else if !self.token.is(presented).await {
             let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
+        }
+        Ok(())
+    }
+
+    /// Checks the limits. The request holds the permit until its response begins.
+    fn permit(&self, request: &Parts) -> Result<SemaphorePermit<'_>, Problem> {
+        if request.uri.path() == metrics::PATH {
+            let permit = self.scrapes.try_acquire();
+            return permit.map_err(|_| Problem::busy("scrapes at a time"));
         }
         if !self.rate.admits(Instant::now()) {
             let detail = "too many requests in a second; ask less, ask another node, or raise --http-rate (Http::rate_max)";
@@ -97,7 +115,8 @@ impl Guard {
                 detail,
             ));
         }
-        Ok(())
+        let permit = self.permits.try_acquire();
+        permit.map_err(|_| Problem::busy("requests at a time"))
     }
 }
 
@@ -107,14 +126,11 @@ pub(super) async fn check(
     request: Request,
     next: Next,
 ) -> Response {
-    let admitted = guard.admit(&request);
-    let mark = admitted.is_ok().then_some(Admitted);
-    let permit = admitted.and_then(|()| {
-        let permit = guard.permits.try_acquire();
-        permit.map_err(|_| Problem::busy("requests at a time"))
-    });
-    let mut response = match permit {
-        Ok(_permit) => next.run(request).await,
+    let (head, body) = request.into_parts();
+    let authorized = guard.authorize(&head).await;
+    let mark = authorized.is_ok().then_some(Admitted);
+    let mut response = match authorized.and_then(|()| guard.permit(&head)) {
+        Ok(_permit) => next.run(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     };
     if let Some(mark) = mark {
@@ -133,8 +149,8 @@ pub(super) async fn check(
     response
 }
 
-fn header<'a>(request: &'a Request, name: &HeaderName) -> Option<&'a str> {
-    request.headers().get(name)?.to_str().ok()
+fn header<'a>(request: &'a Parts, name: &HeaderName) -> Option<&'a str> {
+    request.headers.get(name)?.to_str().ok()
 }
 
 /// Whether the host is `localhost` or an IP address. With DNS rebinding another site can point its
@@ -147,15 +163,16 @@ fn is_local(host: &str) -> bool {
 }
 
 /// The token that a request presents. A browser cannot set a header when it opens the dashboard or
-/// an event stream, so a `GET` may carry the token in its query.
-fn presented_token(request: &Request) -> Option<&str> {
+/// an event stream, so a `GET` or `HEAD` may carry the token in its query.
+fn presented_token(request: &Parts) -> Option<&str> {
     if let Some((scheme, token)) = header(request, &AUTHORIZATION).and_then(|it| it.split_once(' '))
         && scheme.eq_ignore_ascii_case("bearer")
     {
         return Some(token.trim());
     }
-    let query = request.uri().query()?;
-    let mut pairs = query.split('&').filter(|_| request.method() == Method::GET);
+    let query = request.uri.query()?;
+    let only_reads = matches!(request.method, Method::GET | Method::HEAD);
+    let mut pairs = query.split('&').filter(|_| only_reads);
     pairs.find_map(|pair| pair.strip_prefix("token="))
 }
 

@@ -3,16 +3,19 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, text};
+use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text, text};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+use statekeeper::http_stats::CloseReason;
 use statekeeper::{AlarmKind, CallCounts, Node, Vitals};
 
 use super::own_metrics::OwnMetrics;
@@ -27,14 +30,28 @@ pub(super) fn routes(node: &Node, own: OwnMetrics) -> Router {
         .with_state((node.clone(), Arc::new(own)))
 }
 
-async fn show(State((node, own)): State<(Node, Arc<OwnMetrics>)>) -> impl IntoResponse {
+async fn show(
+    State((node, own)): State<(Node, Arc<OwnMetrics>)>,
+    headers: HeaderMap,
+) -> impl IntoResponse {
     let own = own.text().await;
     let own_failure = own.as_ref().err().cloned();
     let mut ours = Registry::with_prefix("statekeeper");
     ours.register_collector(Box::new(NodeCollector { node, own_failure }));
-    let mut body = own.unwrap_or_default();
-    text::encode(&mut body, &ours).expect("a string takes all");
-    ([(CONTENT_TYPE, OPEN_METRICS)], body)
+    let mut own = own.unwrap_or_default();
+    let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
+    let accepts = |kind| accept.is_some_and(|it| it.contains(kind));
+    let wants_prometheus = accepts("text/plain") && !accepts("openmetrics");
+    // The application's text is not converted, so it decides the format.
+    let (kind, written) = match own.is_prometheus || own.text.is_empty() && wants_prometheus {
+        true => (
+            prometheus_text::CONTENT_TYPE,
+            prometheus_text::encode(&mut own.text, &ours),
+        ),
+        false => (OPEN_METRICS, text::encode(&mut own.text, &ours)),
+    };
+    written.expect("a string takes all");
+    ([(CONTENT_TYPE, kind)], own.text)
 }
 
 #[derive(Debug)]
@@ -66,6 +83,7 @@ impl Collector for NodeCollector {
         gauges(&vitals, &mut to)?;
         capacity(&vitals, &mut to)?;
         counters(&vitals, &mut to)?;
+        http(&self.node, &mut to)?;
         calls(&vitals.calls, &mut to)
     }
 }
@@ -231,6 +249,34 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;
         counter.encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+    }
+    Ok(())
+}
+
+fn http(node: &Node, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    let (stats, counter) = (node.http_stats(), MetricType::Counter);
+    let help = "HTTP responses, including refusals.";
+    let mut responses = to.encode_descriptor("http_responses", help, None, counter)?;
+    for (status, count) in stats.responses() {
+        responses
+            .encode_family(&[("status", status.to_string())])?
+            .encode_counter::<NoLabelSet, _, u64>(&count, None)?;
+    }
+    let help = "Connections that the HTTP server has closed.";
+    let mut closed = to.encode_descriptor("http_connections_closed", help, None, counter)?;
+    for reason in CloseReason::ALL {
+        closed
+            .encode_family(&[("reason", reason.name())])?
+            .encode_counter::<NoLabelSet, _, u64>(&stats.closed(reason), None)?;
+    }
+    let help = "Calls that were not executed because another call had their Idempotency-Key.";
+    to.encode_descriptor("idempotency_keys_reused", help, None, counter)?
+        .encode_counter::<NoLabelSet, _, u64>(&node.reused_ids(), None)?;
+    if let Some(certificate) = stats.certificate() {
+        let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let help = "How long the certificate of the HTTP server is still valid.";
+        to.encode_descriptor("certificate_expiry_seconds", help, None, MetricType::Gauge)?
+            .encode_gauge(&(certificate.not_after_s as f64 - now_s as f64))?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@
 //! let api = Http::new(&node, Token::read_or_create("http-token")?).expose::<Session>();
 //! let app = axum::Router::new().nest_service("/statekeeper", api.service());
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8080").await?;
-//! HttpServer::new(listener).serve(app, node.leave_on_signal()).await
+//! HttpServer::new(listener).node(&node).serve(app, node.leave_on_signal()).await
 //! # }
 //! ```
 
@@ -26,6 +26,8 @@
 // | `service.rs` | the `tower` service |
 // | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
 // | `servers.rs` | the routes for actors: read, call, cast, delete, list, follow |
+// | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
+// | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
 // | `problem.rs` | error responses |
 // | `health.rs` | the liveness and readiness probes |
@@ -36,6 +38,7 @@
 // binary enabled the feature, every application with the default features would link `serde_json`
 // and `http`, whose impls break type inference.
 
+mod body;
 mod cluster;
 mod dashboard;
 mod exposed;
@@ -43,11 +46,15 @@ mod guard;
 mod health;
 #[doc(hidden)]
 pub mod json;
+#[doc(hidden)]
+pub mod keep_alive;
 mod metrics;
 mod own_metrics;
 mod problem;
 mod servers;
 mod service;
+#[doc(hidden)]
+pub mod text;
 mod token;
 
 use std::fmt;
@@ -65,6 +72,10 @@ use self::own_metrics::{OwnMetrics, Source};
 pub use cluster::Switches;
 #[doc(hidden)]
 pub use guard::Admitted;
+#[doc(hidden)]
+pub use problem::starting;
+#[doc(hidden)]
+pub use service::Counted;
 pub use service::{Body, Service};
 pub use token::{Token, TokenError};
 
@@ -80,6 +91,7 @@ pub struct Http {
     metrics: Vec<Source>,
     takes_any_host: bool,
     rate_max: u32,
+    refuses_reused_keys: bool,
     switches: Option<Arc<dyn Switches>>,
     has_demo: bool,
 }
@@ -97,6 +109,7 @@ impl Http {
             metrics: Vec::new(),
             takes_any_host: false,
             rate_max: RATE_MAX,
+            refuses_reused_keys: false,
             switches: None,
             has_demo: false,
         }
@@ -172,11 +185,20 @@ impl Http {
     }
 
     /// Sets the rate limit in requests per second, at least one. Further requests get the
-    /// status 429. Requests without the token do not count.
+    /// status 429. Requests without the token, health checks and `/metrics` do not count.
     #[doc(alias = "rate limit")]
     #[must_use]
     pub fn rate_max(mut self, requests: u32) -> Self {
         self.rate_max = requests.max(1);
+        self
+    }
+
+    /// Responds with the status 422 if an `Idempotency-Key` comes again with another call. By
+    /// default such a request gets the reply of the first call, with the header
+    /// `Idempotency-Key-Reused: true`. The second call is never executed.
+    #[must_use]
+    pub fn refuse_reused_keys(mut self) -> Self {
+        self.refuses_reused_keys = true;
         self
     }
 
@@ -215,11 +237,15 @@ impl Http {
             .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
-            .merge(servers::routes(&self.node, self.types))
+            .merge(servers::routes(
+                &self.node,
+                self.types,
+                self.refuses_reused_keys,
+            ))
             .fallback(problem::no_route)
             .method_not_allowed_fallback(problem::no_method)
             .layer(from_fn_with_state(Arc::new(guard), guard::check));
-        Service::of(health::routes(&self.node).merge(guarded))
+        Service::of(health::routes(&self.node).merge(guarded), self.node)
     }
 }
 

@@ -15,6 +15,15 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 /// A function that returns metrics as text.
 pub(super) type Source = Box<dyn Fn() -> Result<String, BoxError> + Send + Sync>;
 
+/// The application's metrics.
+#[derive(Default)]
+pub(super) struct OwnText {
+    pub(super) text: String,
+    /// Whether they are in the text format of Prometheus. Parsers of OpenMetrics would refuse their
+    /// counters, or misread their timestamps.
+    pub(super) is_prometheus: bool,
+}
+
 /// The application's functions. They run for one request at a time, so hung functions block only
 /// one thread.
 pub(super) struct OwnMetrics(Option<Arc<Mutex<Vec<Source>>>>);
@@ -25,9 +34,9 @@ impl OwnMetrics {
     }
 
     /// The output of all functions, or why there is none.
-    pub(super) async fn text(&self) -> Result<String, String> {
+    pub(super) async fn text(&self) -> Result<OwnText, String> {
         let Some(sources) = self.0.clone() else {
-            return Ok(String::new());
+            return Ok(OwnText::default());
         };
         let written = timeout(TIME_MAX, async {
             let sources = sources.lock_owned().await;
@@ -41,14 +50,31 @@ impl OwnMetrics {
     }
 }
 
-fn write(sources: &[Source]) -> Result<String, BoxError> {
-    let mut all = String::new();
+fn write(sources: &[Source]) -> Result<OwnText, BoxError> {
+    let (mut text, mut is_open_metrics) = (String::new(), false);
     for source in sources {
-        for line in source()?.lines().filter(|line| is_kept(line)) {
-            all.extend([line, "\n"]);
+        for line in source()?.lines() {
+            is_open_metrics |= is_only_open_metrics(line);
+            if is_kept(line) {
+                text.extend([line, "\n"]);
+            }
         }
     }
-    Ok(all)
+    let is_prometheus = !is_open_metrics && !text.is_empty();
+    Ok(OwnText {
+        text,
+        is_prometheus,
+    })
+}
+
+/// Whether a line has syntax that the older format lacks.
+fn is_only_open_metrics(line: &str) -> bool {
+    match Vec::from_iter(line.split_whitespace().take(4))[..] {
+        ["#", "EOF" | "UNIT", ..] => true,
+        ["#", "TYPE", _, kind] => ["info", "stateset", "gaugehistogram", "unknown"].contains(&kind),
+        // An exemplar.
+        _ => line.contains(" # {"),
+    }
 }
 
 /// Whether to keep a line. Prometheus rejects the whole response if it has an early `# EOF`, or

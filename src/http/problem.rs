@@ -3,8 +3,11 @@
 
 use std::fmt::Display;
 
-use axum::http::header::{CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::body::to_bytes;
+use axum::http::header::{
+    ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
+};
+use axum::http::{HeaderValue, Method, Request, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use statekeeper::untyped::{self, Unanswered};
@@ -12,6 +15,8 @@ use statekeeper::{CallError, Outcome};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
+
+const EVENT_STREAM: &str = "text/event-stream";
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -123,8 +128,46 @@ impl IntoResponse for Problem {
     }
 }
 
+/// Whether a request asks for server-sent events, as a browser's `EventSource` does.
+pub(super) fn wants_events<B>(request: &Request<B>) -> bool {
+    let accept = request
+        .headers()
+        .get(ACCEPT)
+        .and_then(|it| it.to_str().ok());
+    request.method() == Method::GET && accept.is_some_and(|it| it.starts_with(EVENT_STREAM))
+}
+
+/// Turns a temporary error into an event stream that ends at once. An `EventSource` reconnects
+/// after that, but gives up for good at any status other than 200.
+pub(super) async fn for_event_source(response: Response) -> Response {
+    if !matches!(response.status().as_u16(), 429 | 503 | 504) {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    let details = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let events = [b"retry: 1000\nevent: problem\ndata: ", &*details, b"\n"].concat();
+    head.status = StatusCode::OK;
+    head.headers.remove(CONTENT_LENGTH);
+    let kind = HeaderValue::from_static(EVENT_STREAM);
+    head.headers.insert(CONTENT_TYPE, kind);
+    Response::from_parts(head, events.into())
+}
+
+/// The response to any request while the node is starting, for example while it reads its store.
+pub async fn starting<B>(request: Request<B>) -> Response {
+    let detail = "this node is still starting; try again, or ask another node";
+    let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not_serving", detail);
+    let mut response = problem.into_response();
+    let close = HeaderValue::from_static("close");
+    response.headers_mut().insert(CONNECTION, close);
+    match wants_events(&request) {
+        true => for_event_source(response).await,
+        false => response,
+    }
+}
+
 pub(super) async fn no_route() -> Problem {
-    let detail = "there is nothing at this path; /openapi.json lists all paths; a '/' in a key is written %2F";
+    let detail = "there is nothing at this path; /openapi.json lists all paths; for a key with '/', use /servers/TYPE/-?key=KEY";
     Problem::new(StatusCode::NOT_FOUND, "no_route", detail)
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{Path, Query, State};
-use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -18,22 +18,22 @@ use futures_util::future::try_join_all;
 use futures_util::{StreamExt, stream};
 use rmpv::Value;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
-use statekeeper::{CallId, Node, NodeName, Version};
+use statekeeper::{CallId, Node, NodeName, Version, untyped};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
+use super::body;
 use super::exposed::{Address, ExposedTypes};
-use super::json;
 use super::problem::{Problem, answer};
 
-/// The size limit of a request body, in bytes.
-const BODY_MAX: usize = 1 << 20;
-/// The timeout for receiving a body.
-const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 /// The size limit of an `Idempotency-Key`, in bytes.
 const ID_MAX: usize = 255;
+/// The response header that marks the reply to another call with the same `Idempotency-Key`.
+const REUSED: &str = "idempotency-key-reused";
+/// With this in place of the key in a path, the query parameter `key` has the key. Clients and
+/// gateways rewrite paths that have `.`, `..` or `%2F`, but leave queries alone.
+const KEY_IN_QUERY: &str = "-";
 /// The default and the maximum page size of a listing.
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
@@ -52,6 +52,7 @@ const EVENT_PAUSE: Duration = Duration::from_millis(20);
 struct ServersApi {
     node: Node,
     types: ExposedTypes,
+    refuses_reused_keys: bool,
     lists: Semaphore,
     streams: Arc<Semaphore>,
 }
@@ -64,10 +65,36 @@ struct TypePath {
     server_type: String,
 }
 
+/// The actor that a request addresses.
 #[derive(Deserialize)]
 struct ServerPath {
     server_type: String,
     server_key: String,
+}
+
+#[derive(Deserialize)]
+struct KeyQuery {
+    key: Option<String>,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ServerPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let mut of: Self = parameters(Path::from_request_parts(request, state).await)?;
+        if of.server_key == KEY_IN_QUERY
+            && let Query(KeyQuery { key: Some(key) }) =
+                Query::try_from_uri(&request.uri).map_err(Problem::bad)?
+        {
+            // The query's parser replaces invalid UTF-8, which would merge different keys.
+            let query = request.uri.query().unwrap_or_default().to_uppercase();
+            if key.matches('\u{fffd}').count() > query.matches("%EF%BF%BD").count() {
+                return Err(not_utf8());
+            }
+            of.server_key = key;
+        }
+        Ok(of)
+    }
 }
 
 /// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
@@ -90,10 +117,11 @@ struct CountQuery {
     _token: String,
 }
 
-pub(super) fn routes(node: &Node, types: ExposedTypes) -> Router {
+pub(super) fn routes(node: &Node, types: ExposedTypes, refuses_reused_keys: bool) -> Router {
     let servers = ServersApi {
         node: node.clone(),
         types,
+        refuses_reused_keys,
         lists: Semaphore::new(LISTS_MAX),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
     };
@@ -127,11 +155,7 @@ impl ServersApi {
     }
 }
 
-async fn read(
-    State(s): ApiState,
-    path: Result<Path<ServerPath>, PathRejection>,
-) -> Result<Response, Problem> {
-    let of = parameters(path)?;
+async fn read(State(s): ApiState, of: ServerPath) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
     let state = exposed.state(s.at(&of.server_key, None)).await?;
     Ok(answer(&state.ok_or_else(|| no_server(&of))?))
@@ -139,35 +163,41 @@ async fn read(
 
 async fn call(
     State(s): ApiState,
-    path: Result<Path<ServerPath>, PathRejection>,
+    of: ServerPath,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let of = parameters(path)?;
     let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
-    let call = call_of(&headers, body).await?;
-    Ok(answer(&exposed.call(s.at(&of.server_key, id), call).await?))
+    let call = body::read(&headers, body).await?;
+    let (reply, is_reused) = exposed.call(s.at(&of.server_key, id), call).await;
+    let mut response = match reply {
+        _ if is_reused && s.refuses_reused_keys => key_reused().into_response(),
+        reply => reply.map(|reply| answer(&reply)).into_response(),
+    };
+    if is_reused {
+        let headers = response.headers_mut();
+        headers.insert(REUSED, HeaderValue::from_static("true"));
+    }
+    Ok(response)
 }
 
 async fn cast(
     State(s): ApiState,
-    path: Result<Path<ServerPath>, PathRejection>,
+    of: ServerPath,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
-    let of = parameters(path)?;
     let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
-    let call = call_of(&headers, body).await?;
+    let call = body::read(&headers, body).await?;
     exposed.cast(s.at(&of.server_key, id), call)?;
     Ok(StatusCode::ACCEPTED)
 }
 
 async fn delete(
     State(s): ApiState,
-    path: Result<Path<ServerPath>, PathRejection>,
+    of: ServerPath,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
-    let of = parameters(path)?;
     // A client that has used this key for a call must not get the deduplicated reply of that call.
     let id = id_of(&headers)?.map(|id| CallId::from(("delete", id)));
     let exposed = s.types.get(&of.server_type)?;
@@ -227,7 +257,8 @@ async fn places(
     body: Body,
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
-    let keys: Vec<String> = json_of(&headers, body).await?;
+    let keys: Vec<String> = untyped::convert(&body::read(&headers, body).await?)
+        .map_err(|why| Problem::bad(format_args!("the body is not an array of keys: {why}")))?;
     if keys.len() > PLACES_MAX {
         return Err(Problem::bad(format_args!(
             "ask for {PLACES_MAX} keys at most"
@@ -244,11 +275,7 @@ async fn places(
     Ok(answer(&Vec::from_iter(places)))
 }
 
-async fn changes(
-    State(s): ApiState,
-    path: Result<Path<ServerPath>, PathRejection>,
-) -> Result<Response, Problem> {
-    let of = parameters(path)?;
+async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem> {
     let permit = Arc::clone(&s.streams).try_acquire_owned();
     let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
@@ -316,8 +343,17 @@ impl Follower {
 }
 
 fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
-    let bad = |_| Problem::bad("type and key must be UTF-8, with %XX for special characters");
-    path.map(|Path(parameters)| parameters).map_err(bad)
+    Ok(path.map_err(|_| not_utf8())?.0)
+}
+
+fn not_utf8() -> Problem {
+    Problem::bad("type and key must be UTF-8, with %XX for special characters")
+}
+
+fn key_reused() -> Problem {
+    let detail = "this call was not executed, because another call to this actor had the same Idempotency-Key; \
+                  that first call may have counted; check its effect, and send this one with a new key";
+    Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
 
 fn no_server(of: &ServerPath) -> Problem {
@@ -337,48 +373,4 @@ fn id_of(headers: &HeaderMap) -> Result<Option<CallId>, Problem> {
         return Err(Problem::bad(detail));
     }
     Ok(Some(key.into()))
-}
-
-async fn call_of(headers: &HeaderMap, body: Body) -> Result<Value, Problem> {
-    json::original(json_of(headers, body).await?).map_err(Problem::bad)
-}
-
-/// Reads a JSON body. A cross-site form cannot send this content type.
-async fn json_of<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Problem> {
-    let kind = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok());
-    let kind = kind.and_then(|kind| kind.split(';').next());
-    if !kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case("application/json")) {
-        let detail = "the body must be JSON; send 'Content-Type: application/json' (curl --json)";
-        return Err(Problem::new(
-            StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "not_json",
-            detail,
-        ));
-    }
-    let bytes = timeout(BODY_TIME_MAX, bytes_of(body)).await.map_err(|_| {
-        let detail = format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
-        Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
-    })??;
-    serde_json::from_slice(&bytes).map_err(|error| {
-        Problem::bad(format_args!(
-            "the body is not the JSON that is wanted here: {error}"
-        ))
-    })
-}
-
-async fn bytes_of(body: Body) -> Result<Vec<u8>, Problem> {
-    let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
-        if bytes.len() + piece.len() > BODY_MAX {
-            let detail = format!("the body has more than {BODY_MAX} bytes; send less");
-            return Err(Problem::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "too_large",
-                detail,
-            ));
-        }
-        bytes.extend_from_slice(&piece);
-    }
-    Ok(bytes)
 }

@@ -10,12 +10,18 @@ use axum::http::{Request, Response};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, TryFutureExt};
 use http_body::{Frame, SizeHint};
-use statekeeper::BoxError;
+use statekeeper::{BoxError, Node};
+
+use super::{keep_alive, problem};
 
 /// The HTTP API as a `tower` service. Clones share its limits. Connection limits are up to the web
 /// server that mounts it.
 #[derive(Clone, Debug)]
-pub struct Service(Router);
+pub struct Service(Router, Node);
+
+/// An extension on each response that the node's metrics include already.
+#[derive(Clone, Copy, Debug)]
+pub struct Counted;
 
 /// The body of a response of the [`Service`], or of a request to the bounded HTTP server.
 #[derive(Debug)]
@@ -33,8 +39,8 @@ impl Body {
 }
 
 impl Service {
-    pub(super) fn of(routes: Router) -> Self {
-        Self(routes)
+    pub(super) fn of(routes: Router, node: Node) -> Self {
+        Self(routes, node)
     }
 }
 
@@ -51,7 +57,20 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        Box::pin(self.0.call(request).map_ok(|answer| answer.map(Body)))
+        let (Self(mut routes, node), request) = (self.clone(), request.map(axum::body::Body::new));
+        Box::pin(async move {
+            let wants_events = problem::wants_events(&request);
+            let route = move |request: Request<axum::body::Body>| {
+                routes.call(request).unwrap_or_else(|never| match never {})
+            };
+            let mut response = keep_alive::respond(Some(&node), request, route).await;
+            node.http_stats().count_response(response.status().as_u16());
+            response.extensions_mut().insert(Counted);
+            if wants_events {
+                response = problem::for_event_source(response).await;
+            }
+            Ok(response.map(Body))
+        })
     }
 }
 

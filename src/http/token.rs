@@ -1,19 +1,54 @@
 //! The bearer token of the HTTP API. It is read from a file, since other users of a machine can see
-//! the arguments of a process.
+//! the arguments of a process. The file is read again while requests arrive, so that the token can
+//! be rotated without a restart.
 
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
+use statekeeper::http_stats::log_reload;
 use statekeeper::secret_file::{self, GroupAccess, SecretFileError};
 use subtle::ConstantTimeEq;
+use tokio::sync::RwLock;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+
+use super::text::TextDecoder;
 
 const CHARS_MIN: usize = 16;
 const CHARS_MAX: usize = 512;
+/// How many tokens a file may have: the old and the new one, during a rotation.
+const TOKENS_MAX: usize = 2;
+
+/// After this time, a request makes the node read the file again.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// How long requests wait for that. If the file system hangs, they use the previous tokens.
+const RELOAD_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The bearer token of an HTTP API. All nodes behind one load balancer need the same one.
+///
+/// The API follows changes of the token's file within a second, and keeps the previous token while
+/// the file is missing or invalid. For a rotation, the file may have a second token on another
+/// line.
 #[derive(Clone)]
-pub struct Token(String);
+pub struct Token {
+    path: PathBuf,
+    /// One for each line of the file.
+    secrets: Vec<String>,
+}
+
+/// A token that follows its file.
+pub(super) struct ReloadingToken(RwLock<TokenState>);
+
+struct TokenState {
+    token: Token,
+    checked: Instant,
+    /// The read in progress. There is at most one, so a hung file system blocks only one thread.
+    reading: Option<JoinHandle<Result<Token, TokenError>>>,
+    /// Why the latest read failed. Each reason is logged once.
+    failure: Option<String>,
+}
 
 /// Why the file of a [`Token`] cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -42,25 +77,83 @@ impl Token {
     /// Reads the token in that file.
     ///
     /// # Errors
-    /// The file cannot be read, or is world-readable. Or it holds anything other than one word of
-    /// 16 to 512 letters, digits and `-._~`.
+    /// The file cannot be read, or is world-readable. Or it holds anything other than one or two
+    /// lines, each a word of 16 to 512 letters, digits and `-._~`.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, TokenError> {
-        let path = path.as_ref();
-        read(path).map(Self).map_err(|reason| TokenError {
-            path: path.to_owned(),
-            reason,
-        })
+        let path = path.as_ref().to_owned();
+        match read(&path) {
+            Ok(secrets) => Ok(Self { path, secrets }),
+            Err(reason) => Err(TokenError { path, reason }),
+        }
     }
 
-    /// The secret itself. It is URL-safe.
+    /// The secret itself, from the first line that the file had when it was read. It is URL-safe.
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.secrets[0]
     }
 
-    /// Whether a client has presented this token. The comparison takes constant time, and leaks
-    /// only the length.
-    pub(super) fn is(&self, presented: &str) -> bool {
-        self.0.as_bytes().ct_eq(presented.as_bytes()).into()
+    /// The comparison takes constant time, and leaks only the length.
+    fn is(&self, presented: &str) -> bool {
+        let is = |secret: &String| secret.as_bytes().ct_eq(presented.as_bytes()).into();
+        self.secrets.iter().any(is)
+    }
+}
+
+impl ReloadingToken {
+    pub(super) fn new(token: Token) -> Self {
+        Self(RwLock::new(TokenState {
+            token,
+            checked: Instant::now(),
+            reading: None,
+            failure: None,
+        }))
+    }
+
+    /// Whether a client has presented a token that the file has now.
+    pub(super) async fn is(&self, presented: &str) -> bool {
+        let state = self.0.read().await;
+        if state.checked.elapsed() < RELOAD_INTERVAL {
+            return state.token.is(presented);
+        }
+        drop(state);
+        let mut state = self.0.write().await;
+        if state.checked.elapsed() >= RELOAD_INTERVAL {
+            state.reload().await;
+        }
+        state.token.is(presented)
+    }
+}
+
+impl TokenState {
+    async fn reload(&mut self) {
+        // A read that no request has waited for may be long out of date.
+        if let Some(finished) = self.reading.take_if(|it| it.is_finished()) {
+            self.apply(finished.await.ok());
+        }
+        let path = self.token.path.clone();
+        let read = || spawn_blocking(|| Token::read(path));
+        if let Ok(read) = timeout(RELOAD_WAIT_MAX, self.reading.get_or_insert_with(read)).await {
+            self.reading = None;
+            self.apply(read.ok());
+        }
+        self.checked = Instant::now();
+    }
+
+    fn apply(&mut self, read: Option<Result<Token, TokenError>>) {
+        let what = format!("the token in {}", self.token.path.display());
+        match read.map(|it| it.map_err(|error| error.to_string())) {
+            Some(Ok(token)) => {
+                if token.secrets != self.token.secrets {
+                    log_reload(&what, Ok(()));
+                }
+                (self.token, self.failure) = (token, None);
+            }
+            Some(Err(reason)) if self.failure.as_ref() != Some(&reason) => {
+                log_reload(&what, Err(&reason));
+                self.failure = Some(reason);
+            }
+            Some(Err(_)) | None => {}
+        }
     }
 }
 
@@ -70,7 +163,7 @@ impl fmt::Debug for Token {
     }
 }
 
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> Result<Vec<String>, String> {
     let file = path.display();
     let making = format!("(umask 077; openssl rand -hex 16 > {file}) makes one");
     let unreadable = |error| match error {
@@ -83,15 +176,19 @@ fn read(path: &Path) -> Result<String, String> {
         SecretFileError::NotAFile => "is not a file; name one".to_owned(),
         SecretFileError::Exposed { .. } => format!("everybody can read it; run: chmod 600 {file}"),
     };
-    let bytes =
-        secret_file::read(path, GroupAccess::Allow, 2 * CHARS_MAX as u64).map_err(unreadable)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let token = text.trim_start_matches('\u{feff}').trim();
+    let bytes_max = (2 * TOKENS_MAX * CHARS_MAX) as u64;
+    let bytes = secret_file::read(path, GroupAccess::Allow, bytes_max).map_err(unreadable)?;
+    let text = String::from_utf8_lossy(&TextDecoder::whole(bytes)).into_owned();
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    let secrets = Vec::from_iter(lines.map(str::to_owned));
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
-    if !(CHARS_MIN..=CHARS_MAX).contains(&token.len()) || !token.chars().all(is_plain) {
+    let is_valid =
+        |it: &String| (CHARS_MIN..=CHARS_MAX).contains(&it.len()) && it.chars().all(is_plain);
+    if !(1..=TOKENS_MAX).contains(&secrets.len()) || !secrets.iter().all(is_valid) {
         return Err(format!(
-            "must have one word of {CHARS_MIN} to {CHARS_MAX} letters, digits and '-._~'; {making}"
+            "must have one word of {CHARS_MIN} to {CHARS_MAX} letters, digits and '-._~', or two such lines; \
+             if clients have the token already, copy it from another node; otherwise {making}"
         ));
     }
-    Ok(token.to_owned())
+    Ok(secrets)
 }

@@ -114,7 +114,13 @@ impl Node {
     /// leave.
     #[doc(alias = "readiness")]
     pub fn is_ready(&self) -> bool {
-        self.view().status.answers() && !self.shared.drains.load(Ordering::Acquire)
+        self.view().status.answers() && !self.is_draining()
+    }
+
+    /// Whether the node has been told to leave.
+    #[doc(hidden)]
+    pub fn is_draining(&self) -> bool {
+        self.shared.drains.load(Ordering::Acquire)
     }
 
     /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user

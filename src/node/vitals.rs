@@ -9,6 +9,7 @@ use crate::call::meter::Meters;
 use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
+use crate::http_stats::HttpStats;
 use crate::protocol::engine::Holdings;
 use crate::protocol::types::NodeName;
 use crate::runtime::disk_writer::DiskWriter;
@@ -96,6 +97,18 @@ impl Node {
         self.shared.stats.meters.get_or_init(Meters::new);
     }
 
+    /// The statistics that the HTTP API and the HTTP server share.
+    #[doc(hidden)]
+    pub fn http_stats(&self) -> &HttpStats {
+        self.shared.stats.http.get_or_init(HttpStats::default)
+    }
+
+    /// How many calls this node's actors have dropped because another call had their id.
+    #[doc(hidden)]
+    pub fn reused_ids(&self) -> u64 {
+        self.shared.shards[0].this_node.throttles.reused_ids.total()
+    }
+
     /// Lists this node's active alarms, the most severe first. The log records when each alarm is
     /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
     pub fn alarms(&self) -> Vec<Alarm> {
@@ -172,7 +185,7 @@ mod tests {
             ..Vitals::default()
         };
         let with_memory = Vitals {
-            alarms: AlarmKind::ALL.iter().map(alarm).collect(),
+            alarms: AlarmKind::ALL[..13].iter().map(alarm).collect(),
             memory_used: 24,
             memory_max: Some(25),
             memory_resident: Some(26),
@@ -190,6 +203,10 @@ mod tests {
             busy: 35,
             moves: 36,
             ..vitals.clone()
+        };
+        let with_certificate = Vitals {
+            alarms: vec![alarm(&AlarmKind::CertificateExpiry)],
+            ..with_memory.clone()
         };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
@@ -210,7 +227,11 @@ mod tests {
         // The name of the sample is the request line, so that is recorded too.
         check(
             "vitals",
-            &[(QUESTION, vitals), ("with memory", with_memory)],
+            &[
+                (QUESTION, vitals),
+                ("with memory", with_memory),
+                ("with a certificate", with_certificate),
+            ],
             write,
             |bytes| encoding::read(bytes).ok(),
         );

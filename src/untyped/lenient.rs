@@ -1,4 +1,5 @@
-//! A lenient deserializer for calls from clients in other languages. The client omits the
+//! A lenient deserializer for values from outside: calls from clients in other languages, and
+//! imported states. It converts by the rule in `exact.rs`. A client omits the
 //! [`ReplyTo`](crate::ReplyTo).
 //!
 //! ```text
@@ -13,45 +14,70 @@
 //! method consumes no item. A missing struct field is detected by the type and not by the
 //! deserializer, so [`read`] retries with a null under that name.
 
-use std::fmt::Display;
 use std::slice;
+use std::str::FromStr;
 
 use rmpv::Value;
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess,
+    DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess,
     VariantAccess, Visitor,
 };
 use serde::forward_to_deserialize_any;
+
+use super::exact;
+use super::mismatch::Mismatch;
 
 /// How many maps of a call are tried as the location of a missing field, outermost first.
 const MAPS_MAX: usize = 8;
 
 /// Deserializes a call. `value` is modified temporarily, and restored before this returns.
 pub(crate) fn read<T: DeserializeOwned>(value: &mut Value) -> Result<T, String> {
-    let error = match T::deserialize(Loose(value)) {
+    let call = with_reply_to(value, Floats::Keep);
+    let call = call.or_else(|error| with_reply_to(value, Floats::Whole).map_err(|_| error));
+    call.map_err(|error| error.to_string())
+}
+
+/// Deserializes a value that has no `ReplyTo`, such as a state.
+pub fn convert<T: DeserializeOwned>(value: &Value) -> Result<T, String> {
+    let with = |floats| T::deserialize(Loose(value, floats));
+    let converted = with(Floats::Keep).or_else(|error| with(Floats::Whole).map_err(|_| error));
+    converted.map_err(|error| error.to_string())
+}
+
+/// How a float is presented to a type that does not say what it wants. Inside `flatten`, `tag` and
+/// `untagged`, serde buffers values before it knows their types, and then takes no float for an
+/// integer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Floats {
+    Keep,
+    /// A float that stands for an integer is presented as that integer.
+    Whole,
+}
+
+fn with_reply_to<T: DeserializeOwned>(value: &mut Value, floats: Floats) -> Result<T, Mismatch> {
+    let mut reason = match T::deserialize(Loose(value, floats)) {
         Ok(call) => return Ok(call),
         Err(error) => error,
     };
-    let Error::Missing(field) = error else {
-        return Err(error.to_string());
+    let Some(field) = reason.missing() else {
+        return Err(reason);
     };
-    // A retry that gets past the missing `ReplyTo` may report the real error.
-    let mut reason = error;
     for number in 0..MAPS_MAX {
         let Some(map) = nth_map(value, number) else {
             break;
         };
         map.push((field.into(), Value::Nil));
-        let tried = T::deserialize(Loose(value));
+        let tried = T::deserialize(Loose(value, floats));
         nth_map(value, number).and_then(Vec::pop);
         match tried {
             Ok(call) => return Ok(call),
-            Err(Error::Missing(other)) if other != field => reason = Error::Missing(other),
+            // A retry that gets past the missing `ReplyTo` may report the real error.
+            Err(error) if error.missing().is_some_and(|it| it != field) => reason = error,
             Err(_) => {}
         }
     }
-    Err(reason.to_string())
+    Err(reason)
 }
 
 /// Returns the map with that index, in breadth-first order.
@@ -76,50 +102,39 @@ fn nth_map(value: &mut Value, mut number: usize) -> Option<&mut Vec<(Value, Valu
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Error {
-    #[error("missing field `{0}`")]
-    Missing(&'static str),
-    #[error("{0}")]
-    Other(String),
-}
-
-impl de::Error for Error {
-    fn custom<T: Display>(text: T) -> Self {
-        Self::Other(text.to_string())
-    }
-
-    fn missing_field(field: &'static str) -> Self {
-        Self::Missing(field)
-    }
-}
-
 /// Deserializes one value.
 #[derive(Clone, Copy)]
-struct Loose<'a>(&'a Value);
+struct Loose<'a>(&'a Value, Floats);
 
-/// JSON has only string keys, and no 128-bit numbers. So a string is accepted where a number is
-/// expected.
-macro_rules! numbers {
-    ($($read:ident $visit:ident $number:ty,)*) => { $(
-        fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            let number = match self.0 {
-                Value::String(text) => text.as_str().and_then(|text| text.parse().ok()),
-                Value::Binary(bytes) if size_of::<$number>() == 16 => bytes[..].try_into().ok().map(<$number>::from_be_bytes),
-                _ => None,
-            };
-            match number {
-                Some(number) => visitor.$visit(number),
+/// Deserializer methods that convert a value of another type, if that is exact.
+macro_rules! converting {
+    ($($read:ident $visit:ident $convert:expr,)*) => { $(
+        fn $read<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
+            let convert: fn(&Value) -> _ = $convert;
+            match convert(self.0) {
+                Some(converted) => visitor.$visit(converted),
                 None => self.deserialize_any(visitor),
             }
         }
     )* };
 }
 
-impl<'de> Deserializer<'de> for Loose<'de> {
-    type Error = Error;
+fn integer<N: FromStr>(value: &Value) -> Option<N> {
+    exact::integer(value)?.parse().ok()
+}
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+/// MessagePack has a 128-bit integer as 16 bytes.
+fn wide<N: FromStr>(value: &Value, of_bytes: fn([u8; 16]) -> N) -> Option<N> {
+    match value {
+        Value::Binary(bytes) => bytes[..].try_into().ok().map(of_bytes),
+        other => integer(other),
+    }
+}
+
+impl<'de> Deserializer<'de> for Loose<'de> {
+    type Error = Mismatch;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         match self.0 {
             Value::Nil => visitor.visit_unit(),
             Value::Boolean(it) => visitor.visit_bool(*it),
@@ -128,18 +143,23 @@ impl<'de> Deserializer<'de> for Loose<'de> {
                 None => visitor.visit_i64(it.as_i64().expect("it is negative")),
             },
             Value::F32(it) => visitor.visit_f32(*it),
-            Value::F64(it) => visitor.visit_f64(*it),
+            Value::F64(it) if self.1 == Floats::Keep => visitor.visit_f64(*it),
+            Value::F64(it) => match (integer(self.0), integer(self.0)) {
+                (Some(unsigned), _) => visitor.visit_u64(unsigned),
+                (_, Some(signed)) => visitor.visit_i64(signed),
+                _ => visitor.visit_f64(*it),
+            },
             Value::String(it) => match it.as_str() {
                 Some(text) => visitor.visit_borrowed_str(text),
                 None => visitor.visit_borrowed_bytes(it.as_bytes()),
             },
             Value::Binary(bytes) | Value::Ext(_, bytes) => visitor.visit_borrowed_bytes(bytes),
-            Value::Array(items) => SeqReader::read(items, items.len(), visitor),
-            Value::Map(pairs) => visitor.visit_map(MapReader(pairs.iter(), &Value::Nil)),
+            Value::Array(items) => SeqReader::read(items, items.len(), self.1, visitor),
+            Value::Map(pairs) => visitor.visit_map(MapReader(pairs.iter(), None, self.1)),
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         match self.0 {
             Value::Nil => visitor.visit_none(),
             _ => visitor.visit_some(self),
@@ -150,14 +170,18 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         self,
         _: &str,
         visitor: V,
-    ) -> Result<V::Value, Error> {
+    ) -> Result<V::Value, Mismatch> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Mismatch> {
         match self.0 {
-            Value::Array(items) => SeqReader::read(items, len, visitor),
-            only => SeqReader::read(slice::from_ref(only), len, visitor),
+            Value::Array(items) => SeqReader::read(items, len, self.1, visitor),
+            only => SeqReader::read(slice::from_ref(only), len, self.1, visitor),
         }
     }
 
@@ -166,7 +190,7 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         _: &str,
         len: usize,
         visitor: V,
-    ) -> Result<V::Value, Error> {
+    ) -> Result<V::Value, Mismatch> {
         self.deserialize_tuple(len, visitor)
     }
 
@@ -175,8 +199,8 @@ impl<'de> Deserializer<'de> for Loose<'de> {
         _: &str,
         names: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Error> {
-        let (name, content) = match self.0 {
+    ) -> Result<V::Value, Mismatch> {
+        let (key, content) = match self.0 {
             Value::Map(pairs) if pairs.len() == 1 => {
                 (&pairs[0].0, VariantContent::Value(&pairs[0].1))
             }
@@ -185,40 +209,60 @@ impl<'de> Deserializer<'de> for Loose<'de> {
             }
             name => (name, VariantContent::SeqReader(&[])),
         };
-        let Some(name) = name.as_str() else {
+        let Some(name) = key.as_str() else {
             let names = names.join(", ");
-            return Err(Error::Other(format!(
+            return Err(Mismatch::custom(format!(
                 "expected one of these names, alone or with its values: {names}"
             )));
         };
-        visitor.visit_enum(LooseVariant(match_variant(name, names), content))
+        let name = match_variant(name, names);
+        let variant = visitor.visit_enum(LooseVariant(name, content, self.1));
+        variant.map_err(|error| match names.contains(&name) {
+            true => error.under(key),
+            false => error,
+        })
     }
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         visitor.visit_unit()
     }
 
-    numbers! {
-        deserialize_u8 visit_u8 u8, deserialize_u16 visit_u16 u16, deserialize_u32 visit_u32 u32,
-        deserialize_u64 visit_u64 u64, deserialize_u128 visit_u128 u128,
-        deserialize_i8 visit_i8 i8, deserialize_i16 visit_i16 i16, deserialize_i32 visit_i32 i32,
-        deserialize_i64 visit_i64 i64, deserialize_i128 visit_i128 i128,
+    converting! {
+        deserialize_u8 visit_u8 integer, deserialize_u16 visit_u16 integer,
+        deserialize_u32 visit_u32 integer, deserialize_u64 visit_u64 integer,
+        deserialize_i8 visit_i8 integer, deserialize_i16 visit_i16 integer,
+        deserialize_i32 visit_i32 integer, deserialize_i64 visit_i64 integer,
+        deserialize_u128 visit_u128 |it| wide(it, u128::from_be_bytes),
+        deserialize_i128 visit_i128 |it| wide(it, i128::from_be_bytes),
+        deserialize_f32 visit_f64 exact::float, deserialize_f64 visit_f64 exact::float,
+        deserialize_bool visit_bool exact::boolean, deserialize_char visit_string exact::string,
+        deserialize_str visit_string exact::string, deserialize_string visit_string exact::string,
     }
 
-    forward_to_deserialize_any! { bool f32 f64 char str string bytes byte_buf unit unit_struct seq map struct identifier }
+    forward_to_deserialize_any! { bytes byte_buf unit unit_struct seq map struct identifier }
 }
 
 /// The items of a list or a tuple.
 struct SeqReader<'a> {
     left: slice::Iter<'a, Value>,
+    /// How many items were taken.
+    taken: usize,
     /// How many more fields the type has than there are items left.
     gaps: usize,
+    floats: Floats,
 }
 
 impl<'a> SeqReader<'a> {
-    fn read<V: Visitor<'a>>(items: &'a [Value], len: usize, visitor: V) -> Result<V::Value, Error> {
+    fn read<V: Visitor<'a>>(
+        items: &'a [Value],
+        len: usize,
+        floats: Floats,
+        visitor: V,
+    ) -> Result<V::Value, Mismatch> {
         let mut reader = Self {
             left: items.iter(),
+            taken: 0,
+            floats,
             gaps: len.saturating_sub(items.len()),
         };
         let value = visitor.visit_seq(&mut reader)?;
@@ -228,23 +272,24 @@ impl<'a> SeqReader<'a> {
         }
     }
 
-    fn take(&mut self) -> Result<Loose<'a>, Error> {
-        let too_few = || Error::Other("a list has too few values".to_owned());
-        self.left.next().map(Loose).ok_or_else(too_few)
+    fn take(&mut self) -> Result<Loose<'a>, Mismatch> {
+        let too_few = || Mismatch::custom("an array has too few values");
+        self.taken += 1;
+        Ok(Loose(self.left.next().ok_or_else(too_few)?, self.floats))
     }
 }
 
-fn too_many() -> Error {
-    Error::Other("a list has too many values".to_owned())
+fn too_many() -> Mismatch {
+    Mismatch::custom("an array has too many values")
 }
 
 impl<'de> SeqAccess<'de> for SeqReader<'de> {
-    type Error = Error;
+    type Error = Mismatch;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,
         seed: T,
-    ) -> Result<Option<T::Value>, Error> {
+    ) -> Result<Option<T::Value>, Mismatch> {
         let has_place = self.left.len() + self.gaps > 0;
         has_place.then(|| seed.deserialize(self)).transpose()
     }
@@ -253,17 +298,18 @@ impl<'de> SeqAccess<'de> for SeqReader<'de> {
 /// Delegates deserializer methods to the next item.
 macro_rules! of_next_item {
     ($($read:ident($($name:ident: $kind:ty),*))*) => { $(
-        fn $read<V: Visitor<'de>>(self, $($name: $kind,)* visitor: V) -> Result<V::Value, Error> {
-            self.take()?.$read($($name,)* visitor)
+        fn $read<V: Visitor<'de>>(self, $($name: $kind,)* visitor: V) -> Result<V::Value, Mismatch> {
+            let value = self.take()?.$read($($name,)* visitor);
+            value.map_err(|error| error.at(self.taken - 1))
         }
     )* };
 }
 
 /// Deserializes the next field.
 impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
-    type Error = Error;
+    type Error = Mismatch;
 
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mismatch> {
         match self.gaps.checked_sub(1) {
             Some(gaps) => self.gaps = gaps,
             // Reject a surplus value, or the client would think that it had been used.
@@ -274,7 +320,8 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
     }
 
     of_next_item! {
-        deserialize_any() deserialize_option()
+        deserialize_any() deserialize_option() deserialize_bool() deserialize_f32() deserialize_f64()
+        deserialize_char() deserialize_str() deserialize_string()
         deserialize_u8() deserialize_u16() deserialize_u32() deserialize_u64() deserialize_u128()
         deserialize_i8() deserialize_i16() deserialize_i32() deserialize_i64() deserialize_i128()
         deserialize_newtype_struct(name: &'static str)
@@ -283,28 +330,34 @@ impl<'de> Deserializer<'de> for &mut SeqReader<'de> {
         deserialize_enum(name: &'static str, names: &'static [&'static str])
     }
 
-    forward_to_deserialize_any! { bool f32 f64 char str string bytes byte_buf unit unit_struct seq map struct identifier }
+    forward_to_deserialize_any! { bytes byte_buf unit unit_struct seq map struct identifier }
 }
 
-/// The pairs of a map, and the value of the key that was read last.
-struct MapReader<'a>(slice::Iter<'a, (Value, Value)>, &'a Value);
+/// The pairs of a map, and the one whose key was read last.
+struct MapReader<'a>(
+    slice::Iter<'a, (Value, Value)>,
+    Option<&'a (Value, Value)>,
+    Floats,
+);
 
 impl<'de> MapAccess<'de> for MapReader<'de> {
-    type Error = Error;
+    type Error = Mismatch;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
-    ) -> Result<Option<K::Value>, Error> {
-        let Some((key, value)) = self.0.next() else {
-            return Ok(None);
-        };
-        self.1 = value;
-        seed.deserialize(Loose(key)).map(Some)
+    ) -> Result<Option<K::Value>, Mismatch> {
+        self.1 = self.0.next();
+        let key = self.1.map(|(key, _)| seed.deserialize(Loose(key, self.2)));
+        key.transpose()
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        seed.deserialize(Loose(self.1))
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Mismatch> {
+        let (key, value) = self
+            .1
+            .ok_or_else(|| Mismatch::custom("a value has no key"))?;
+        let value = seed.deserialize(Loose(value, self.2));
+        value.map_err(|error| error.under(key))
     }
 }
 
@@ -327,7 +380,7 @@ fn match_variant<'a>(name: &'a str, names: &[&'a str]) -> &'a str {
 }
 
 /// The name of a variant, and its content.
-struct LooseVariant<'a>(&'a str, VariantContent<'a>);
+struct LooseVariant<'a>(&'a str, VariantContent<'a>, Floats);
 
 enum VariantContent<'a> {
     /// The value under the name.
@@ -337,43 +390,44 @@ enum VariantContent<'a> {
 }
 
 impl<'de> EnumAccess<'de> for LooseVariant<'de> {
-    type Error = Error;
-    type Variant = VariantContent<'de>;
+    type Error = Mismatch;
+    type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(
-        self,
-        seed: V,
-    ) -> Result<(V::Value, VariantContent<'de>), Error> {
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Self), Mismatch> {
         Ok((
             seed.deserialize(BorrowedStrDeserializer::new(self.0))?,
-            self.1,
+            self,
         ))
     }
 }
 
-impl<'de> VariantAccess<'de> for VariantContent<'de> {
-    type Error = Error;
+impl<'de> VariantAccess<'de> for LooseVariant<'de> {
+    type Error = Mismatch;
 
-    fn unit_variant(self) -> Result<(), Error> {
-        match self {
-            Self::SeqReader([]) | Self::Value(Value::Nil) => Ok(()),
-            Self::Value(Value::Array(items)) if items.is_empty() => Ok(()),
+    fn unit_variant(self) -> Result<(), Mismatch> {
+        match self.1 {
+            VariantContent::SeqReader([]) | VariantContent::Value(Value::Nil) => Ok(()),
+            VariantContent::Value(Value::Array(items)) if items.is_empty() => Ok(()),
             _ => Err(too_many()),
         }
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Error> {
-        match self {
-            Self::Value(only) | Self::SeqReader([only]) => seed.deserialize(Loose(only)),
-            Self::SeqReader([]) => seed.deserialize(Loose(&Value::Nil)),
-            Self::SeqReader(_) => Err(too_many()),
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Mismatch> {
+        match self.1 {
+            VariantContent::Value(only) | VariantContent::SeqReader([only]) => {
+                seed.deserialize(Loose(only, self.2))
+            }
+            VariantContent::SeqReader([]) => seed.deserialize(Loose(&Value::Nil, self.2)),
+            VariantContent::SeqReader(_) => Err(too_many()),
         }
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
-        match self {
-            Self::Value(content) => Loose(content).deserialize_tuple(len, visitor),
-            Self::SeqReader(items) => SeqReader::read(items, len, visitor),
+    fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Mismatch> {
+        match self.1 {
+            VariantContent::Value(content) => {
+                Loose(content, self.2).deserialize_tuple(len, visitor)
+            }
+            VariantContent::SeqReader(items) => SeqReader::read(items, len, self.2, visitor),
         }
     }
 
@@ -381,12 +435,15 @@ impl<'de> VariantAccess<'de> for VariantContent<'de> {
         self,
         fields: &[&str],
         visitor: V,
-    ) -> Result<V::Value, Error> {
-        match self {
-            Self::Value(content) | Self::SeqReader([content @ Value::Map(_)]) => {
-                Loose(content).deserialize_any(visitor)
+    ) -> Result<V::Value, Mismatch> {
+        match self.1 {
+            VariantContent::Value(content)
+            | VariantContent::SeqReader([content @ Value::Map(_)]) => {
+                Loose(content, self.2).deserialize_any(visitor)
             }
-            Self::SeqReader(items) => SeqReader::read(items, fields.len(), visitor),
+            VariantContent::SeqReader(items) => {
+                SeqReader::read(items, fields.len(), self.2, visitor)
+            }
         }
     }
 }
@@ -418,6 +475,7 @@ mod tests {
             to: To,
         },
         Admin(Tagged),
+        Mixed(bool, f64, String),
         Scores(BTreeMap<u32, (u8, u8)>, u128, To),
     }
 
@@ -426,6 +484,7 @@ mod tests {
     #[allow(dead_code, reason = "the tests read the text for debugging")]
     enum Tagged {
         Ban { who: String, to: To },
+        Mute { days: u8, to: To },
     }
 
     fn call(text: &str) -> String {
@@ -481,6 +540,24 @@ mod tests {
     }
 
     #[test]
+    fn a_value_of_another_type_is_accepted_if_it_converts_exactly() {
+        for (text, clean) in [
+            (r#"{"Reward":5.0}"#, r#"{"Reward":5}"#),
+            (r#"{"Reward":["5e1"]}"#, r#"{"Reward":50}"#),
+            (r#"{"First":[2e2]}"#, r#"{"First":[200]}"#),
+            (r#"["mixed","True","1.5",7]"#, r#"["mixed",true,1.5,"7"]"#),
+            (r#"{"Set":{"text":5}}"#, r#"{"Set":{"text":"5"}}"#),
+            (
+                r#"{"Admin":{"op":"Mute","days":3.0}}"#,
+                r#"{"Admin":{"op":"Mute","days":3}}"#,
+            ),
+        ] {
+            assert_eq!(call(text), call(clean));
+            assert!(!call(text).contains("expected"), "{}", call(text));
+        }
+    }
+
+    #[test]
     fn a_name_in_another_case_counts_only_if_one_variant_has_it() {
         let names = ["AddItem", "Set", "SET"];
         assert_eq!(match_variant("add_item", &names), "AddItem");
@@ -495,14 +572,22 @@ mod tests {
             (r#""Reward""#, "too few"),
             (r#"{"Reward":[5,6]}"#, "too many"),
             (r#"{"Reward":[5,null,7]}"#, "too many"),
-            (r#"{"Reward":["five"]}"#, "expected i64"),
-            (r#"{"Reward":[1.5]}"#, "expected i64"),
+            (
+                r#"{"Reward":["five"]}"#,
+                r#"`Reward[0]`: expected an integer of 64 bits, found the string "five""#,
+            ),
+            (r#"{"Reward":[1.5]}"#, "of 64 bits, found 1.5"),
+            (
+                r#"{"Scores":[{"7":[1,256]},1]}"#,
+                "`Scores[0].7[1]`: expected an integer from 0 to 255, found 256",
+            ),
+            (r#"{"Set":null}"#, "`Set`: expected an object, found null"),
             (
                 r#"{"award":[5]}"#,
                 "unknown variant `award`, expected one of `Reward`",
             ),
             (r#"{"Set":{}}"#, "missing field `text`"),
-            (r#"{"Set":{"text":5}}"#, "expected a string"),
+            (r#"{"Set":{"text":5.0}}"#, "`Set.text`: expected a string"),
             (r#""Set""#, "too few"),
             (r#"["ping",1]"#, "too many"),
             (r#"["points",1,2]"#, "too many"),

@@ -1,8 +1,18 @@
 //! Makes a typed call from an untyped value, and maps its errors to stable codes. The HTTP API, the
-//! Erlang listener and the shell call actors through this module. `lenient.rs` deserializes the
-//! call.
+//! Erlang listener and the shell call actors through this module, and an import converts its states
+//! here.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `lenient.rs` | deserializes a call or a state |
+//! | `exact.rs` | which values of another type are accepted |
+//! | `mismatch.rs` | why a value does not fit |
+//! | `hash.rs` | hashes a call for its fingerprint |
 
+mod exact;
+mod hash;
 mod lenient;
+mod mismatch;
 
 use rmpv::Value;
 use serde::Serialize;
@@ -12,7 +22,9 @@ use crate::encoding;
 use crate::error::{CallError, Outcome};
 use crate::gen_server::GenServer;
 use crate::gen_server::handle::Server;
+use crate::protocol::dedup::Fingerprint;
 
+pub use lenient::convert;
 pub(crate) use lenient::read;
 
 /// The retry limit for a call with an id whose reply is lost with a node.
@@ -68,13 +80,56 @@ pub async fn call<G: GenServer>(
     mut call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
+    let typed = call_of::<G>(&mut call, by)?;
+    send(server, (typed, call), by).await
+}
+
+/// Like [`call`], and also returns whether the outcome is that of another call with the same id.
+pub async fn call_compared<G: GenServer>(
+    mut server: Server<G>,
+    mut call: Value,
+    by: Privilege,
+) -> (Result<Value, Unanswered>, bool) {
+    match compared(&mut server, &mut call, by) {
+        Ok(typed) => (
+            send(&server, (typed, call), by).await,
+            server.is_id_reused(),
+        ),
+        Err(bad) => (Err(bad), false),
+    }
+}
+
+/// Deserializes a call for this handle. If the handle has an id, the actor will notice whether
+/// another call had it.
+pub fn compared<G: GenServer>(
+    server: &mut Server<G>,
+    call: &mut Value,
+    by: Privilege,
+) -> Result<G::Call, Unanswered> {
+    let typed = call_of::<G>(call, by)?;
+    // A call that cannot be serialized fails when it is sent.
+    if server.has_id()
+        && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
+    {
+        let [as_sent, decoded] = [&*call, &decoded].map(|it| hash::of(it) as u32);
+        server.set_fingerprint(Fingerprint::new(as_sent, decoded));
+    }
+    Ok(typed)
+}
+
+/// Sends a call, which is given in both forms, since each attempt consumes the typed one.
+async fn send<G: GenServer>(
+    server: &Server<G>,
+    (mut typed, mut call): (G::Call, Value),
+    by: Privilege,
+) -> Result<Value, Unanswered> {
     let mut resends = if server.has_id() { RESENDS_MAX } else { 0 };
     loop {
-        let typed = call_of::<G>(&mut call, by)?;
         match server.call(|_| typed).await {
             Err(CallError::Lost) if resends > 0 => resends -= 1,
             answer => return answer.map_err(Unanswered::Call),
         }
+        typed = call_of::<G>(&mut call, by)?;
     }
 }
 

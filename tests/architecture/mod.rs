@@ -14,7 +14,7 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 29] = [
+const LAYERS: [&str; 30] = [
     "util",
     "log",
     "protocol",
@@ -24,6 +24,7 @@ const LAYERS: [&str; 29] = [
     "config",
     "info",
     "vitals",
+    "http_stats",
     "encoding",
     "call",
     "trace",
@@ -285,8 +286,10 @@ fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axu
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for path in sources(&root) {
         let is_exempt = ["bin", "app", "http"].contains(&module_of(&root, &path).as_str());
-        let uses =
-            |(_, line): &(usize, String)| line.contains("serde_json") || line.contains("axum");
+        // With a `$`, the name is part of a string.
+        let uses = |(_, line): &(usize, String)| {
+            line.replace("$serde_json", "").contains("serde_json") || line.contains("axum")
+        };
         assert!(
             is_exempt || !code(&path).iter().any(uses),
             "{}",

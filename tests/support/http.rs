@@ -1,4 +1,4 @@
-//! A blocking client of the HTTP API, with one request per connection.
+//! A blocking client of the HTTP API.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -65,26 +65,43 @@ impl Request {
         self.header("content-type", "application/json")
     }
 
-    /// Sends the request, and reads the head of the response.
+    /// Sets a body of any bytes, as JSON.
+    pub(crate) fn bytes(self, body: &[u8]) -> Self {
+        let body = body.to_vec();
+        Self {
+            body,
+            ..self.json("")
+        }
+    }
+
+    /// Sends the request on a connection of its own, and reads the head of the response.
     pub(crate) fn send(&self, to: SocketAddr) -> io::Result<Response> {
-        let mut socket = TcpStream::connect(to)?;
-        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
-        let mut head = format!(
-            "{} {} HTTP/1.1\r\nconnection: close\r\n",
-            self.method, self.target
-        );
+        let request = self.clone().header("connection", "close");
+        request.send_on(&TcpStream::connect(to)?)
+    }
+
+    /// Like [`send`](Self::send), on a connection that stays open.
+    pub(crate) fn send_on(&self, mut socket: &TcpStream) -> io::Result<Response> {
+        // A web server may respond before it has read the whole request.
+        let sent = socket.write_all(&[self.head().as_bytes(), &self.body].concat());
+        Response::on(socket).map_err(|error| sent.err().unwrap_or(error))
+    }
+
+    /// The request without its body.
+    pub(crate) fn head(&self) -> String {
+        let mut head = format!("{} {} HTTP/1.1\r\n", self.method, self.target);
         for (name, value) in &self.headers {
             head += &format!("{name}: {value}\r\n");
         }
-        head += &format!("content-length: {}\r\n\r\n", self.body.len());
-        // A web server may respond before it has read the whole request.
-        let sent = socket.write_all(&[head.as_bytes(), &self.body].concat());
-        Response::read(BufReader::new(socket)).map_err(|error| sent.err().unwrap_or(error))
+        head + &format!("content-length: {}\r\n\r\n", self.body.len())
     }
 }
 
 impl Response {
-    fn read(mut socket: BufReader<TcpStream>) -> io::Result<Self> {
+    /// Reads the head of the next response on a connection.
+    pub(crate) fn on(socket: &TcpStream) -> io::Result<Self> {
+        socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
+        let mut socket = BufReader::new(socket.try_clone()?);
         let first = line(&mut socket)?;
         let status = first.split(' ').nth(1).and_then(|it| it.parse().ok());
         let mut headers = Vec::new();
@@ -137,6 +154,13 @@ impl Response {
     pub(crate) fn json(&mut self) -> io::Result<Value> {
         Ok(serde_json::from_str(&self.text()?).unwrap_or_default())
     }
+}
+
+/// The value of the sample `name` in the text of `/metrics`.
+pub(crate) fn sample(metrics: &str, name: &str) -> Option<f64> {
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value?.parse().ok()
 }
 
 /// The address of the named node's HTTP API.

@@ -1,9 +1,11 @@
 //! Serves one HTTP connection. A client that sends or reads too slowly is disconnected.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -16,6 +18,8 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::{SockRef, TcpKeepalive};
+use statekeeper::http_stats::{CloseReason, HttpStats};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -24,14 +28,18 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::handler::RequestHandler;
+use super::node::ServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
-use crate::http::{Admitted, Body};
+use crate::http::{Admitted, Body, Counted, keep_alive};
 
 /// The timeout for a TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// The timeout for the head of the next request, and so the keep-alive timeout. Load balancers
-/// close idle connections after a minute, and should close first.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(75);
+/// The timeout for the head of the next request, and so the keep-alive timeout. A load balancer
+/// must close an idle connection first, or its next request may cross our close. Envoy waits
+/// longest, for an hour.
+const HEAD_TIME_MAX: Duration = Duration::from_secs(65 * 60);
+/// After this much silence, TCP probes whether the client's machine still exists.
+const PROBE_AFTER: Duration = Duration::from_secs(60);
 /// The size limit of a request head, in bytes.
 const HEAD_MAX: usize = 32 << 10;
 /// The write timeout: how long a client may read nothing while output is pending.
@@ -41,6 +49,7 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 pub(super) struct HttpConnection {
     pub(super) peer: SocketAddr,
     pub(super) handler: RequestHandler,
+    pub(super) node: Arc<ServerNode>,
     /// Changes when the server shuts down gracefully, and closes when it stops waiting.
     pub(super) closing: watch::Receiver<()>,
 }
@@ -50,48 +59,61 @@ impl HttpConnection {
     pub(super) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>, slot: SlotGrant) {
         // Without this, a connection is only slower.
         let _ = stream.set_nodelay(true);
+        // Without this, a vanished client holds its slot until the keep-alive timeout.
+        let _ =
+            SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER));
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(STALL_MAX));
         let stream = CountedStream {
             stream: Box::pin(stream),
             _permit: slot.permit,
         };
-        let mut closing = self.closing.clone();
+        let (mut closing, node) = (self.closing.clone(), Arc::clone(&self.node));
         let served = async {
             let Some(tls) = tls else {
                 return self.requests(stream, &slot.entry).await;
             };
             let stream = tokio::select! {
                 stream = timeout(HANDSHAKE_MAX, tls.accept(stream)) => stream,
-                _ = closing.changed() => return,
+                _ = closing.changed() => return None,
             };
-            if let Ok(Ok(stream)) = stream {
-                self.requests(stream, &slot.entry).await;
+            match stream {
+                Ok(Ok(stream)) => self.requests(stream, &slot.entry).await,
+                // The client has closed it, as a TCP health check does.
+                Ok(Err(error)) if error.kind() != io::ErrorKind::InvalidData => None,
+                _ => Some(CloseReason::Handshake),
             }
         };
-        tokio::select! {
-            () = Box::pin(served) => {}
-            Ok(()) = slot.evicted => {}
+        let reason = tokio::select! {
+            reason = Box::pin(served) => reason,
+            Ok(()) = slot.evicted => Some(CloseReason::Limit),
+        };
+        if let Some(reason) = reason {
+            node.stats().count_closed(reason);
         }
     }
 
+    /// Returns why the server has closed the connection, unless that was its normal end.
     async fn requests(
         self,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
         entry: &EvictionEntry,
-    ) {
+    ) -> Option<CloseReason> {
         let Self {
             peer,
             handler,
+            node,
             mut closing,
         } = self;
         let is_exempt = AtomicBool::new(false);
         let exempt = || is_exempt.load(Relaxed) || entry.exempt() && !is_exempt.swap(true, Relaxed);
         let answer = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectInfo(peer));
-            let (response, exempt) = (handler(request.map(Body::new)), &exempt);
+            let (handler, node, exempt) = (&handler, &node, &exempt);
             async move {
-                let mut response = response.await;
+                let handle = |request: Request<_>| handler(request.map(Body::new));
+                let request = request.map(axum::body::Body::new);
+                let mut response = keep_alive::respond(node.get(), request, handle).await;
                 if response.extensions().get::<Admitted>().is_some() {
                     exempt();
                 }
@@ -106,6 +128,9 @@ impl HttpConnection {
                     );
                     response = busy.into_response().map(Body::new);
                 }
+                if response.extensions().get::<Counted>().is_none() {
+                    node.stats().count_response(response.status().as_u16());
+                }
                 Ok::<_, Infallible>(response)
             }
         });
@@ -117,18 +142,32 @@ impl HttpConnection {
             http.serve_connection(TokioIo::new(stream), answer)
                 .with_upgrades()
         );
-        // Do not log a broken connection: it concerns only the client, and anyone could flood the
-        // log.
         loop {
             tokio::select! {
-                _ = &mut served => return,
+                ended = &mut served => return close_reason(&ended.err()?, node.stats()),
                 changed = closing.changed() => match changed {
                     Ok(()) => served.as_mut().graceful_shutdown(),
-                    Err(_) => return,
+                    Err(_) => return None,
                 },
             }
         }
     }
+}
+
+/// Why hyper has closed a connection. None if the client has. Also counts the response that hyper
+/// sends for a malformed request.
+fn close_reason(error: &hyper::Error, stats: &HttpStats) -> Option<CloseReason> {
+    if error.is_parse() {
+        if !error.is_parse_version_h2() {
+            stats.count_response(if error.is_parse_too_large() { 431 } else { 400 });
+        }
+        return Some(CloseReason::Malformed);
+    }
+    if error.is_timeout() {
+        return Some(CloseReason::Idle);
+    }
+    let cause = error.source()?.downcast_ref::<io::Error>()?;
+    (cause.kind() == io::ErrorKind::TimedOut).then_some(CloseReason::Stalled)
 }
 
 /// A socket that holds its slot, also after an upgrade has handed it to the application.

@@ -5,26 +5,33 @@
 //! | `slots.rs` | the connection limit, and eviction at that limit |
 //! | `connection.rs` | serves one connection, with its timeouts |
 //! | `handler.rs` | the service, type-erased |
-//! | `tls.rs` | reads the certificate |
+//! | `node.rs` | the node whose metrics and shutdown the server follows |
+//! | `tls.rs` | reads the certificate, and follows its renewals |
 
 mod connection;
 pub(crate) mod handler;
+pub(crate) mod node;
 mod slots;
 mod tls;
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use statekeeper::Node;
+use statekeeper::http_stats::CloseReason;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
 
 use self::connection::HttpConnection;
 use self::handler::{HttpService, RequestHandler};
+use self::node::ServerNode;
 use self::slots::ConnectionSlots;
+use self::tls::Tls;
 
 /// The default connection limit.
 pub(crate) const CONNECTIONS_MAX: usize = 2_048;
@@ -42,11 +49,14 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// | [2,048 connections](Self::connections_max) | the oldest one is closed, unless it has presented the token of the HTTP API or is a WebSocket |
 /// | seven eighths of them for those two kinds | a further one can be closed like any other; a further WebSocket gets the status 503 |
 /// | 32 KiB in the head of a request | the status 431 |
-/// | 10 s for a TLS handshake, 75 s for a head, 30 s without reading | the connection is closed |
+/// | 10 s for a TLS handshake, 65 min for the next head, 30 s without reading | the connection is closed |
 ///
 /// The size of a body and the time of a handler are up to the service. So is a WebSocket: close
 /// idle ones, or they keep later ones out. An event stream on a route without the token can be
 /// closed at the limit, so its client must reconnect, as browsers do.
+///
+/// If the service does not read a request's body, the server discards it, or responds with
+/// `Connection: close`. So a refusal never breaks the client's next request.
 ///
 /// Each request has the client's address in the extension `axum::extract::ConnectInfo<SocketAddr>`.
 ///
@@ -57,14 +67,15 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 ///
 /// # async fn run(node: Node, routes: axum::Router) -> Result<(), BoxError> {
 /// let server = HttpServer::new(TcpListener::bind("0.0.0.0:443").await?);
-/// let server = server.tls("cert.pem", "key.pem")?;
+/// let server = server.node(&node).tls("cert.pem", "key.pem")?;
 /// server.serve(routes, node.leave_on_signal()).await
 /// # }
 /// ```
 #[must_use = "nothing is served until you call `serve`"]
 pub struct HttpServer {
     listener: TcpListener,
-    tls: Option<TlsAcceptor>,
+    tls: Option<Tls>,
+    pub(crate) node: Arc<ServerNode>,
     connections_max: usize,
 }
 
@@ -74,16 +85,30 @@ impl HttpServer {
         Self {
             listener,
             tls: None,
+            node: Arc::default(),
             connections_max: CONNECTIONS_MAX,
         }
     }
 
-    /// Serves TLS, with the certificate chain and the private key in these PEM files.
+    /// Ties the server to a node. While the node shuts down, each response has `Connection: close`,
+    /// so that clients with a connection pool move to other nodes. The node's metrics and alarms
+    /// cover all responses, the closed connections and the certificate. Like any handle, the server
+    /// then keeps the node running.
+    pub fn node(self, node: &Node) -> Self {
+        self.node.set(node);
+        self
+    }
+
+    /// Serves TLS, with the certificate chain and the private key in these PEM files. The server
+    /// follows changes of the files within two seconds, and keeps the previous certificate while
+    /// they are invalid. It logs a warning if the certificate has expired.
     ///
     /// # Errors
     /// A file cannot be read, or the key is not that of the certificate.
     pub fn tls(mut self, cert: impl AsRef<Path>, key: impl AsRef<Path>) -> io::Result<Self> {
-        self.tls = Some(tls::acceptor(cert.as_ref(), key.as_ref()).map_err(io::Error::other)?);
+        let tls = Tls::read(cert.as_ref(), key.as_ref()).map_err(io::Error::other)?;
+        tls.warn_of_expiry();
+        self.tls = Some(tls);
         Ok(self)
     }
 
@@ -117,18 +142,26 @@ impl HttpServer {
         let closing = watch::Sender::new(());
         let output = tokio::select! {
             never = self.accept(handler, &closing) => match never {},
+            never = self.follow_certificate() => match never {},
             output = shutdown => output,
         };
+        drop(self.listener);
         closing.send_replace(());
         let _ = timeout(FINISH_MAX, closing.closed()).await;
         output
     }
 
-    async fn accept(
-        self,
-        handler: RequestHandler,
-        closing: &watch::Sender<()>,
-    ) -> std::convert::Infallible {
+    async fn follow_certificate(&self) -> Infallible {
+        match &self.tls {
+            Some(tls) => {
+                let report = || self.node.stats().set_certificate(tls.validity());
+                tls.follow(report).await
+            }
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn accept(&self, handler: RequestHandler, closing: &watch::Sender<()>) -> Infallible {
         let slots = ConnectionSlots::new(self.connections_max);
         loop {
             let Ok((stream, peer)) = self.listener.accept().await else {
@@ -136,14 +169,17 @@ impl HttpServer {
                 continue;
             };
             // Without a slot, the limit on open files is extremely low. Close the connection.
-            if let Some(admission) = slots.acquire().await {
-                let connection = HttpConnection {
-                    peer,
-                    handler: handler.clone(),
-                    closing: closing.subscribe(),
-                };
-                tokio::spawn(connection.serve(stream, self.tls.clone(), admission));
-            }
+            let Some(slot) = slots.acquire().await else {
+                self.node.stats().count_closed(CloseReason::Limit);
+                continue;
+            };
+            let connection = HttpConnection {
+                peer,
+                handler: handler.clone(),
+                node: Arc::clone(&self.node),
+                closing: closing.subscribe(),
+            };
+            tokio::spawn(connection.serve(stream, self.tls.as_ref().map(Tls::acceptor), slot));
         }
     }
 }

@@ -1,16 +1,97 @@
-//! Reads the certificate and the key of an HTTP server.
+//! The certificate and the key of an HTTP server. Both files are read again when they change, so a
+//! renewal needs no restart.
 
-use std::path::Path;
+use std::convert::Infallible;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
+use statekeeper::http_stats::{CertificateValidity, log_reload};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_cert::Certificate;
+use x509_cert::der::Decode;
 
-/// Reads two PEM files. An error names the file, and says what to do.
-pub(crate) fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor, String> {
+/// How often the files are compared with those in use.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The TLS configuration of a server.
+pub(super) struct Tls {
+    cert: PathBuf,
+    key: PathBuf,
+    current: watch::Sender<TlsIdentity>,
+}
+
+/// A certificate with its key.
+struct TlsIdentity {
+    acceptor: TlsAcceptor,
+    /// None if the certificate has a form that rustls takes and the stricter parser does not.
+    validity: Option<CertificateValidity>,
+}
+
+impl Tls {
+    /// Reads two PEM files. An error names the file, and says what to do.
+    pub(super) fn read(cert: &Path, key: &Path) -> Result<Self, String> {
+        Ok(Self {
+            current: watch::Sender::new(identity(cert, key)?),
+            cert: cert.to_owned(),
+            key: key.to_owned(),
+        })
+    }
+
+    pub(super) fn acceptor(&self) -> TlsAcceptor {
+        self.current.borrow().acceptor.clone()
+    }
+
+    pub(super) fn validity(&self) -> Option<CertificateValidity> {
+        self.current.borrow().validity.clone()
+    }
+
+    /// Follows the files until the future is dropped, and calls `polled` after each check. The
+    /// contents are compared, because a renewal may replace a link or keep the modification time.
+    pub(super) async fn follow(&self, polled: impl Fn()) -> Infallible {
+        let what = format!("the certificate in {}", self.cert.display());
+        let (mut seen, mut failure) = (None, None::<String>);
+        loop {
+            polled();
+            let (cert, key, before) = (self.cert.clone(), self.key.clone(), seen.clone());
+            let check = spawn_blocking(move || {
+                let contents = Some([&cert, &key].map(|file| fs::read(file).ok()));
+                (contents != before).then(|| (contents, identity(&cert, &key)))
+            });
+            match check.await {
+                Ok(Some((contents, read))) => {
+                    failure = read.as_ref().err().cloned();
+                    if let Ok(identity) = read {
+                        self.current.send_replace(identity);
+                        seen.inspect(|_| log_reload(&what, Ok(())));
+                    }
+                    seen = contents;
+                }
+                // The two files are not replaced at once, so only a failure that lasts is logged.
+                _ => drop(failure.take().inspect(|why| log_reload(&what, Err(why)))),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Logs a warning if the certificate has expired, or soon will.
+    pub(super) fn warn_of_expiry(&self) {
+        let now_s = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        if let Some(warning) = self.validity().and_then(|it| it.warning(now_s)) {
+            tracing::warn!(target: "statekeeper::http", "{warning}");
+        }
+    }
+}
+
+fn identity(cert: &Path, key: &Path) -> Result<TlsIdentity, String> {
     let chain =
         CertificateDer::pem_file_iter(cert).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let chain = chain.map_err(|error| {
@@ -27,6 +108,7 @@ pub(crate) fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor, String> {
             describe_pem_error(&error)
         )
     })?;
+    let validity = chain.first().and_then(|own| validity(own, cert));
     let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
@@ -38,7 +120,18 @@ pub(crate) fn acceptor(cert: &Path, key: &Path) -> Result<TlsAcceptor, String> {
                 cert.display()
             )
         })?;
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    Ok(TlsIdentity { acceptor, validity })
+}
+
+fn validity(der: &[u8], file: &Path) -> Option<CertificateValidity> {
+    let certificate = Certificate::from_der(der).ok()?;
+    let validity = certificate.tbs_certificate().validity();
+    Some(CertificateValidity {
+        file: file.display().to_string(),
+        not_before_s: validity.not_before.to_unix_duration().as_secs(),
+        not_after_s: validity.not_after.to_unix_duration().as_secs(),
+    })
 }
 
 /// Describes a PEM error. The default text of these variants would print lines of the file as

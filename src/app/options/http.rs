@@ -90,6 +90,11 @@ pub(crate) struct HttpOptions {
           value_parser = |text: &str| number::<u32>(text, 1..=100_000_000))]
     pub(crate) rate_max: u32,
 
+    /// Respond with the status 422 if an Idempotency-Key comes again with another call. By default
+    /// that call gets the reply of the first one. It is never executed
+    #[arg(id = "http-refuse-reused-keys", long, env = "STATEKEEPER_HTTP_REFUSE_REUSED_KEYS", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    pub(crate) refuses_reused_keys: bool,
+
     /// The limit on open connections, WebSockets included; at most half of the limit on open files
     /// applies
     #[arg(id = "http-connections", long, value_name = "N", env = "STATEKEEPER_HTTP_CONNECTIONS", hide_env_values = true, default_value_t = CONNECTIONS_MAX,

@@ -6,6 +6,7 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use statekeeper::door::Answer;
@@ -82,15 +83,15 @@ pub(super) async fn import(
     is_input_free: bool,
 ) -> Answer {
     let path = match file {
-        STANDARD | INPUT if is_input_free => INPUT.into(),
+        STANDARD | INPUT if is_input_free => None,
         STANDARD | INPUT => {
             return Err(render::error(
                 &"nothing was imported: standard input has the commands of this shell; use --eval 'import -'",
             ));
         }
-        name => path(name),
+        name => Some(path(name)),
     };
-    let (mut input, gap) = open(&path, !allows_incomplete).await.map_err(|error| {
+    let (mut input, gap) = open(path, !allows_incomplete).await.map_err(|error| {
         render::error(&format!(
             "nothing was imported, {file} cannot be read: {error}"
         ))
@@ -125,9 +126,17 @@ pub(super) async fn import(
     }
 }
 
-/// Opens an export. If it is a regular file and `checks` is set, also returns why it is incomplete.
-async fn open(path: &Path, checks: bool) -> io::Result<(tokio::fs::File, Option<String>)> {
-    let mut file = tokio::fs::File::open(path).await?;
+/// Opens an export, or standard input. If it is a regular file and `checks` is set, also returns
+/// why it is incomplete.
+async fn open(
+    path: Option<PathBuf>,
+    checks: bool,
+) -> io::Result<(tokio::fs::File, Option<String>)> {
+    let mut file = match path {
+        Some(path) => tokio::fs::File::open(path).await?,
+        // Opening `/dev/stdin` fails for a socket, and for a pipe or a file of another user.
+        None => File::from(io::stdin().as_fd().try_clone_to_owned()?).into(),
+    };
     let kind = file.metadata().await?;
     if kind.is_dir() {
         return Err(nix::errno::Errno::EISDIR.into());

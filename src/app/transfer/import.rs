@@ -2,23 +2,27 @@
 //! actors are left alone, so the import is idempotent, and an interrupted one can simply be
 //! repeated.
 
+use std::collections::VecDeque;
+
 use statekeeper::transfer::{
     CONTENT_BYTES_MAX, Imported, SERVERS_MAX, Saved, TransferReply, TransferRequest,
 };
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
 use super::marks::CompletenessCheck;
+use super::split::{ActorText, Splitter};
 use crate::app::language::render;
 use crate::app::target::ShellTarget;
+use crate::http::text::TextDecoder;
 
 /// Batch size: a request ends with the line that brings it to this many bytes. In MessagePack
 /// they are less than 1 MiB, even if all are floats.
 const BATCH_BYTES: usize = 400 << 10;
 
 /// The longest line. JSON escapes a control character in six bytes.
-const LINE_BYTES_MAX: u64 = 8 * CONTENT_BYTES_MAX as u64;
+const LINE_BYTES_MAX: usize = 8 * CONTENT_BYTES_MAX;
 
 /// How many bad lines are reported individually.
 const NAMED_MAX: usize = 3;
@@ -40,10 +44,14 @@ pub(crate) struct ImportTally {
 
 type ExportReader<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
 
-/// Reads an export line by line.
+/// Reads an export actor by actor.
 struct LineReader<'a> {
     input: BufReader<ExportReader<'a>>,
-    last: Number,
+    decoder: TextDecoder,
+    splitter: Splitter,
+    /// The actors that were read, and not taken yet.
+    ready: VecDeque<ActorText>,
+    has_ended: bool,
     check: CompletenessCheck,
 }
 
@@ -84,8 +92,7 @@ async fn import_all(
         if batch.is_empty() {
             return Ok(());
         }
-        let parse =
-            |(number, text): (Number, Vec<u8>)| Some((number, line::read(&text).transpose()?));
+        let parse = |it: ActorText| Some((it.line, line::read(&it.text, it.line).transpose()?));
         let read = run_blocking(move || Vec::from_iter(batch.into_iter().filter_map(parse))).await;
         let mut open = Vec::new();
         for (number, server) in read {
@@ -144,39 +151,54 @@ impl<'a> LineReader<'a> {
         Self {
             // Each read of a file is a round trip to another thread.
             input: BufReader::with_capacity(BATCH_BYTES, from),
-            last: 0,
+            decoder: TextDecoder::default(),
+            splitter: Splitter::default(),
+            ready: VecDeque::new(),
+            has_ended: false,
             check: CompletenessCheck::default(),
         }
     }
 
     /// None at the end of the input.
-    async fn next_line(&mut self) -> Result<Option<Vec<u8>>, String> {
-        self.last += 1;
-        let (mut text, last) = (Vec::new(), self.last);
-        let mut input = (&mut self.input).take(LINE_BYTES_MAX);
-        match input.read_until(b'\n', &mut text).await {
-            Ok(0) => Ok(None),
-            Ok(len) if (len as u64) < LINE_BYTES_MAX => {
-                match line::trimmed(&text) {
-                    [] => {}
-                    line => self.check.add(line),
-                }
-                Ok(Some(text))
-            }
-            Ok(_) => Err(format!("line {last} is longer than any actor; remove it")),
-            Err(error) => Err(format!("line {last} cannot be read: {error}")),
+    async fn next_line(&mut self) -> Result<Option<ActorText>, String> {
+        while self.ready.is_empty() && !self.has_ended {
+            self.read_more().await?;
         }
+        let next = self.ready.pop_front();
+        if let Some(text @ [_, ..]) = next.as_ref().map(|it| line::trimmed(&it.text)) {
+            self.check.add(text);
+        }
+        Ok(next)
+    }
+
+    async fn read_more(&mut self) -> Result<(), String> {
+        if let Some(ActorText { line, text }) = self.splitter.open()
+            && text.len() >= LINE_BYTES_MAX
+        {
+            return Err(format!("line {line} is longer than any actor; remove it"));
+        }
+        let bytes = self.input.fill_buf().await;
+        let bytes = bytes.map_err(|error| format!("the input cannot be read: {error}"))?;
+        let (len, text) = (bytes.len(), self.decoder.decode(bytes));
+        self.input.consume(len);
+        self.splitter.push(&text, &mut self.ready);
+        if len == 0 {
+            let (last, is_array_open) = self.splitter.finish();
+            self.ready.extend(last);
+            (self.has_ended, self.check.is_array_open) = (true, is_array_open);
+        }
+        Ok(())
     }
 
     /// Reads the lines for one request. Empty at the end of the input.
-    async fn next_batch(&mut self) -> Result<Vec<(Number, Vec<u8>)>, String> {
+    async fn next_batch(&mut self) -> Result<Vec<ActorText>, String> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while batch.len() < SERVERS_MAX
             && bytes < BATCH_BYTES
-            && let Some(text) = self.next_line().await?
+            && let Some(actor) = self.next_line().await?
         {
-            bytes += text.len();
-            batch.push((self.last, text));
+            bytes += actor.text.len();
+            batch.push(actor);
         }
         Ok(batch)
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::Version;
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedTimer};
+use statekeeper::{Version, untyped};
 
 use super::marks::Marks;
 use crate::http::json;
@@ -108,8 +108,8 @@ pub(super) fn trimmed(text: &[u8]) -> &[u8] {
     text.trim_ascii()
 }
 
-/// Parses a line. None if it is empty.
-pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
+/// Parses the text of an actor, which begins in line `first`. None if it is empty.
+pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     let text = trimmed(text);
     if text.is_empty() {
         return Ok(None);
@@ -130,7 +130,7 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
         timers,
         state_version,
         state,
-    } = serde_json::from_slice(text).map_err(reason)?;
+    } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
     if timers
         .iter()
         .map(|it| &it.name)
@@ -173,14 +173,36 @@ pub(super) fn read(text: &[u8]) -> Result<Option<Saved>, String> {
     }))
 }
 
-/// The error text without its line number, which is always 1.
-fn reason(error: serde_json::Error) -> String {
-    let text = error.to_string();
-    let what = text
-        .rsplit_once(" at line ")
-        .map_or(&*text, |(what, _)| what);
-    let what: String = what.chars().take(REASON_MAX).collect();
-    format!("{what}, at column {}", error.column())
+/// Parses a line that another tool has written: its values are converted, and null stands for a
+/// missing field.
+fn converted(text: &[u8], first: u64) -> Result<ExportLine<Version>, String> {
+    let mut line = serde_json::from_slice(text).map_err(|error| syntax(&error, first))?;
+    remove_nulls(&mut line);
+    untyped::convert(&line).map_err(|reason| reason.chars().take(REASON_MAX).collect())
+}
+
+/// Removes the fields that are null, except in the application's values.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        Value::Map(fields) => fields.retain_mut(|(name, value)| {
+            matches!(name.as_str(), Some("state" | "call")) || {
+                remove_nulls(value);
+                !value.is_nil()
+            }
+        }),
+        _ => {}
+    }
+}
+
+/// Describes a syntax error in a text that begins in line `first` of its file.
+fn syntax(error: &serde_json::Error, first: u64) -> String {
+    let (text, column) = (error.to_string(), error.column());
+    let what = text.rsplit_once(" at line ").map_or(&*text, |it| it.0);
+    match error.line().saturating_sub(1) as u64 {
+        0 => format!("{what}, at column {column}"),
+        later => format!("{what}, in line {} at column {column}", first + later),
+    }
 }
 
 fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
@@ -207,7 +229,7 @@ mod tests {
         for text in texts {
             let mut again = Vec::new();
             for line in text.lines() {
-                let saved = read(line.as_bytes())
+                let saved = read(line.as_bytes(), 1)
                     .expect("it is read")
                     .expect("an actor");
                 write(saved, Marks::default(), &mut again).expect("it is written");
@@ -218,7 +240,10 @@ mod tests {
 
     #[test]
     fn a_line_needs_only_type_key_and_state_and_may_come_from_windows() {
-        let line = read(b"\xef\xbb\xbf{\"state\": 5, \"key\": \"ann\", \"type\": \"player\"}\r\n");
+        let line = read(
+            b"\xef\xbb\xbf{\"state\": 5, \"key\": \"ann\", \"type\": \"player\"}\r\n",
+            1,
+        );
         let Saved {
             server,
             key,
@@ -229,16 +254,23 @@ mod tests {
             (&*server, &*key, &*content.state),
             ("player", "ann", &[5][..])
         );
-        assert_eq!(read(b" \r\n"), Ok(None));
+        assert_eq!(read(b" \r\n", 1), Ok(None));
+    }
+
+    #[test]
+    fn a_line_from_another_tool_equals_the_clean_one() {
+        let other = r#"{"type":"a","key":7,"version":null,"state_version":2.0,"state":null,
+            "timers":[{"name":null,"due_ms":1.7e12,"every_ms":"5","call":{"b":null}}]}"#;
+        let clean = r#"{"type":"a","key":"7","state_version":2,"state":null,
+            "timers":[{"due_ms":1700000000000,"every_ms":5,"call":{"b":null}}]}"#;
+        let clean = read(clean.as_bytes(), 1).expect("it is read");
+        assert_eq!(read(other.as_bytes(), 1), Ok(clean));
     }
 
     #[test]
     fn a_bad_line_says_what_is_wrong() {
         for (line, words) in [
-            (
-                r#"{"type":"player","key":"ann"}"#,
-                "missing field `state`, at column 29",
-            ),
+            (r#"{"type":"player","key":"ann"}"#, "missing field `state`"),
             (
                 r#"{"type":"player","key":"ann","timer":[],"state":5}"#,
                 "unknown field `timer`",
@@ -251,10 +283,19 @@ mod tests {
                 r#"{"type":"a","key":"b","timers":[{"due_ms":1,"call":1},{"due_ms":2,"call":1}],"state":5}"#,
                 "two timers",
             ),
+            ("{\n\"key\" 5}", "expected `:`, in line 2 at column 7"),
+            (
+                r#"{"type":"a","key":1001.0,"state":5}"#,
+                "`key`: expected a string, found 1001.0",
+            ),
+            (
+                r#"{"type":"a","key":"b","timers":[{"due_ms":"soon","call":1}],"state":5}"#,
+                "`timers[0].due_ms`: expected an integer",
+            ),
             ("5", "expected one object of JSON in each line"),
             ("{\0\"\0", "save it as UTF-8"),
         ] {
-            let reason = read(line.as_bytes()).expect_err("it is bad");
+            let reason = read(line.as_bytes(), 1).expect_err("it is bad");
             assert!(reason.contains(words), "{reason}");
         }
     }

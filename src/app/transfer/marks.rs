@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use statekeeper::untyped;
 
 /// The marks of one line. An export of a single line has both.
 #[derive(Default, Serialize, Deserialize)]
@@ -40,6 +41,8 @@ pub(crate) struct CompletenessCheck {
     ends: u64,
     /// The sum of all end marks.
     expected: EndMark,
+    /// Whether the file ends within an array of actors.
+    pub(super) is_array_open: bool,
 }
 
 impl CompletenessCheck {
@@ -62,7 +65,9 @@ impl CompletenessCheck {
     /// Why the file is incomplete. None if it is complete, or has no marks.
     pub(crate) fn gap(&self) -> Option<String> {
         let (lines, count) = (self.lines, self.expected.count);
-        if self.starts > self.ends {
+        if self.is_array_open {
+            Some("its array has no closing bracket, so it was truncated".into())
+        } else if self.starts > self.ends {
             Some("the last line of the export is missing, so it was truncated or filtered".into())
         } else if lines < count {
             Some(format!("it has only {lines} of {count} exported lines"))
@@ -91,7 +96,8 @@ fn marks_of(line: &[u8]) -> Option<Marks> {
     // The substring search saves almost all lines a second parse.
     let line = str::from_utf8(line).ok();
     let line = line.filter(|line| line.contains("\"export_"))?;
-    Some(serde_json::from_str::<MarkedLine>(line).ok()?.version)
+    let marked: MarkedLine = untyped::convert(&serde_json::from_str(line).ok()?).ok()?;
+    Some(marked.version)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! | `export.rs`, `import.rs` | the two directions, on any writer or reader |
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
+//! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `marks.rs` | the start and end marks that reveal an incomplete export |
 //! | `output.rs` | writes the lines with their marks |
 //! | `client.rs` | sends the requests to the node, with retries |
@@ -17,4 +18,5 @@ pub(crate) mod import;
 mod line;
 pub(crate) mod marks;
 mod output;
+mod split;
 pub(crate) mod stores;

@@ -18,6 +18,7 @@ use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{Millis, NodeName};
 use crate::runtime::shared::Shared;
+use crate::util::clock;
 use crate::util::sync::lock;
 use crate::vitals::{Alarm, AlarmKind};
 
@@ -94,6 +95,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::NoFailoverRoom
         | AlarmKind::ActorsNearLimit
         | AlarmKind::StateNearLimit
+        | AlarmKind::CertificateExpiry
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -138,6 +140,10 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             })
         }
         AlarmKind::OptionsDiffer => lock(&shared.stats.config_mismatch).clone(),
+        AlarmKind::CertificateExpiry => {
+            let certificate = shared.stats.http.get()?.certificate()?;
+            certificate.warning(clock::now_ms() / 1_000)
+        }
         AlarmKind::Other => None,
     }
 }

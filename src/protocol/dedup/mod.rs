@@ -45,6 +45,7 @@
 //! - Requests without a client id have their own quota of entries. However many there are, they
 //!   push out no client id.
 
+mod fingerprint;
 mod issuer;
 mod old_ids;
 
@@ -57,6 +58,7 @@ use super::codec;
 use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
+pub use fingerprint::Fingerprint;
 use issuer::SPAN_MAX;
 pub use issuer::{INCARNATION_MAX, Issuer};
 use old_ids::OldIds;
@@ -88,7 +90,7 @@ pub(crate) fn is_long(reply: usize) -> bool {
 ///
 /// The entries are stored in serialized form, since every write serializes them. An entry consists
 /// of the id, its span or a marker in place of the span, the id from the node if there are two ids,
-/// the length of the reply, and the reply.
+/// the length of the reply, the reply, and perhaps a [`Fingerprint`].
 #[derive(Clone, PartialEq, Eq, Hash, Default, Deserialize)]
 #[serde(try_from = "SerializedWindow")]
 pub struct DedupWindow {
@@ -120,6 +122,8 @@ pub struct Ids {
     pub span: u16,
     /// The request was sent or handled before.
     pub again: bool,
+    /// The fingerprint of the call, if the client gave one with its id.
+    pub fingerprint: Fingerprint,
 }
 
 /// Marks a length that does not fit into one byte. The next four bytes hold it.
@@ -204,6 +208,7 @@ struct DedupEntry<'a> {
     /// See [`Issuer::span`]. It counts only if the client gave no id.
     span: u16,
     reply: &'a [u8],
+    fingerprint: Fingerprint,
 }
 
 impl DedupEntry<'_> {
@@ -244,12 +249,14 @@ fn first_of(entries: &[u8]) -> Option<(DedupEntry<'_>, &[u8])> {
         let (long, after) = remaining.split_first_chunk::<4>()?;
         (length, remaining) = (u32::from_le_bytes(*long), after);
     }
-    let (reply, remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
+    let (reply, mut remaining) = remaining.split_at_checked(usize::try_from(length).ok()?)?;
+    let fingerprint = once.map(|once| Fingerprint::take(once, &mut remaining));
     let entry = DedupEntry {
         once,
         id,
         span,
         reply,
+        fingerprint: fingerprint.unwrap_or_default(),
     };
     Some((entry, remaining))
 }
@@ -286,6 +293,12 @@ impl DedupWindow {
             return DedupResult::Forgotten;
         }
         DedupResult::New
+    }
+
+    /// Whether the window has the reply to another call under the client's id of this request.
+    pub fn is_reused(&self, ids: Ids) -> bool {
+        let mut same_id = self.entries().filter(|entry| entry.once == ids.once);
+        same_id.any(|entry| entry.fingerprint.contradicts(ids.fingerprint))
     }
 
     /// Whether a client's request failed, given that its reply is
@@ -340,6 +353,7 @@ impl DedupWindow {
             id,
             span,
             reply,
+            fingerprint: ids.fingerprint,
         };
         // A client may retry under its own id, even if its node has received the reply.
         let is_acknowledged = |entry: &DedupEntry<'_>| {
@@ -427,12 +441,15 @@ impl DedupWindow {
             }
         }
         self.entries.extend_from_slice(entry.reply);
+        if let Some(once) = entry.once {
+            entry.fingerprint.push(once, &mut self.entries);
+        }
     }
 
     /// An upper bound for the serialized length of this window after one more reply of `reply`
     /// bytes.
     pub(crate) fn weight_with(&self, reply: usize) -> usize {
-        const OVERHEAD: usize = 128;
+        const OVERHEAD: usize = 128 + fingerprint::STORED_BYTES;
         if is_long(reply) {
             // A long reply replaces the other long ones.
             return self.weight_with(0) - self.long_bytes() + reply;

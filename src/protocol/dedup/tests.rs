@@ -380,3 +380,55 @@ fn no_more_forgotten_ids_are_kept_than_there_may_be() {
     }
     assert_eq!(dedup.nodes(), EVICTED_NODES_MAX);
 }
+
+fn fingerprinted(n: usize, as_sent: u32, decoded: u32) -> Ids {
+    Ids {
+        fingerprint: Fingerprint::new(as_sent, decoded),
+        ..of_client(id(n), None)
+    }
+}
+
+#[test]
+fn an_id_is_reused_only_if_both_hashes_of_its_call_differ() {
+    let mut dedup = DedupWindow::default();
+    dedup.remember(fingerprinted(1, 5, 6), b"first", DEDUP_WINDOW_LEN);
+    dedup.remember(of_client(id(2), None), b"second", DEDUP_WINDOW_LEN);
+    assert_eq!(dedup.len(), 2);
+    for (ids, is_reused) in [
+        (fingerprinted(1, 5, 6), false),
+        (fingerprinted(1, 7, 6), false),
+        (fingerprinted(1, 5, 8), false),
+        (fingerprinted(1, 7, 8), true),
+        (of_client(id(1), None), false),
+        (fingerprinted(2, 7, 8), false),
+    ] {
+        assert_eq!(dedup.is_reused(ids), is_reused, "{ids:?}");
+        let known = dedup.lookup(ids, Planted::NONE);
+        assert!(matches!(known, DedupResult::Replied(_)));
+    }
+}
+
+#[test]
+fn a_fingerprint_is_evicted_with_its_reply() {
+    let (mut with, mut without) = (DedupWindow::default(), DedupWindow::default());
+    for n in 0..100 {
+        with.remember(fingerprinted(n, 5, 6), &reply(n), 3);
+        without.remember(of_client(id(n), None), &reply(n), 3);
+    }
+    assert!(with.iter().eq(without.iter()) && with.evicted == without.evicted);
+    let extra = with.entries.len() - without.entries.len();
+    assert_eq!(extra, 3 * fingerprint::STORED_BYTES);
+}
+
+/// A node of 0.2.12 may evict a reply, and keep its fingerprint.
+#[test]
+fn a_fingerprint_without_its_request_is_an_entry_of_no_client() {
+    let mut dedup = DedupWindow::default();
+    dedup.remember(of_client(id(1), None), b"first", DEDUP_WINDOW_LEN);
+    Fingerprint::new(5, 6).push(id(2), &mut dedup.entries);
+    dedup.remember(fingerprinted(3, 5, 6), b"third", DEDUP_WINDOW_LEN);
+    let clients = Vec::from_iter(dedup.entries().map(|entry| entry.once));
+    assert_eq!(clients, [Some(id(1)), None, Some(id(3))]);
+    assert!(!dedup.is_reused(fingerprinted(1, 7, 8)));
+    assert!(dedup.is_reused(fingerprinted(3, 7, 8)));
+}

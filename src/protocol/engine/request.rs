@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::blob::Blob;
 use super::super::codec::is_default;
-use super::super::dedup::Ids;
+use super::super::dedup::{Fingerprint, Ids};
 use super::super::types::{Key, NodeId, NodeName, RequestId};
 
 /// The first byte of a quarantined call: see [`Request::quarantine`]. The layer above never starts
@@ -40,6 +40,9 @@ pub struct Request {
     /// The caller's tracing spans, as the layer above serializes them. No rule reads them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trace: Option<Arc<Blob>>,
+    /// The fingerprint of the call, if its client wants to know whether it has reused its id.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fingerprint: Fingerprint,
 }
 
 impl Request {
@@ -54,6 +57,7 @@ impl Request {
             id: self.id,
             span: self.span,
             again: self.again,
+            fingerprint: self.fingerprint,
         }
     }
 

@@ -185,6 +185,11 @@ impl Backup {
         self.known(ids).or_else(|| self.known(of_node()?))
     }
 
+    /// Whether a [duplicate](Self::deduplicate) has another call than the request with its id.
+    pub fn is_reused(&self, request: &Request) -> bool {
+        self.dedup.is_reused(request.ids())
+    }
+
     /// The timers, the next one first.
     pub fn timers(&self) -> &[StoredTimer] {
         self.timers.all()

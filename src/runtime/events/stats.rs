@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock};
 
 use crate::call::meter::Meters;
+use crate::http_stats::HttpStats;
 use crate::protocol::types::NodeId;
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -18,6 +19,8 @@ use super::config_log;
 pub(crate) struct NodeStats {
     /// Empty until call counting is enabled.
     pub(crate) meters: OnceLock<Meters>,
+    /// Empty while the node serves no HTTP.
+    pub(crate) http: OnceLock<HttpStats>,
     pub(crate) joined: AtomicU64,
     pub(crate) lost: AtomicU64,
     /// How many backups each actor should have in the latest view.

@@ -115,6 +115,8 @@ pub(crate) struct Throttles {
     pub(crate) crashes: Throttle,
     /// Crash files, with which a panic can be replayed.
     pub(super) files: Throttle,
+    /// Calls that had the id of another call.
+    pub(crate) reused_ids: Throttle,
     /// Casts that failed.
     pub(super) casts: Throttle,
     /// New actors and writes that were refused for lack of room.

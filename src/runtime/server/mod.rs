@@ -240,7 +240,13 @@ impl<G: GenServer> ActiveServer<G> {
             unreachable!("it was just decoded");
         };
         if let Some(retry) = live.backup.deduplicate(request) {
-            return (of_retry(retry), Vec::new());
+            let ran = match retry {
+                Retry::Replied(first) if live.backup.is_reused(request) => {
+                    of_reused_id(this_node, G::NAME, name, &first)
+                }
+                retry => of_retry(retry),
+            };
+            return (ran, Vec::new());
         }
         let now_ms = || this_node.transport.now_ms();
         let done = match Operation::read(request.call()) {
@@ -613,6 +619,16 @@ fn of_retry(retry: Retry) -> Ran {
         }
         Retry::Unknown => return Ran::Unknown,
     };
+    Ran::Done { reply, data: None }
+}
+
+/// Logs that a client has reused an id for another call, and returns the `first` reply with a mark.
+fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> Ran {
+    if let Some(suppressed) = this_node.throttles.reused_ids.pass() {
+        let (node, key) = (&this_node.name, one_line(name));
+        warn!(%node, %key, suppressed, "a call to {kind} '{key}' was not executed: another call had its Idempotency-Key; give each call its own");
+    }
+    let reply = call::reused(first);
     Ran::Done { reply, data: None }
 }
 

@@ -279,6 +279,8 @@ struct DurableRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     trace: Option<Blob>,
     #[serde(default, skip_serializing_if = "is_default")]
+    fingerprint: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
     waits_for_disks: bool,
 }
 
@@ -323,6 +325,7 @@ fn a_call_may_wait_for_the_disks() {
             span: 300,
             made_ms: 0,
             trace: None,
+            fingerprint: 0,
             waits_for_disks,
         },
     };

@@ -4,6 +4,7 @@ use super::super::*;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
+use crate::protocol::dedup::Fingerprint;
 use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
@@ -213,6 +214,17 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 key: key("a"),
                 token,
                 request: request(),
+            },
+        ),
+        (
+            "Forward: with a fingerprint",
+            Msg::Forward {
+                key: key("a"),
+                token,
+                request: Request {
+                    fingerprint: Fingerprint::new(5, 6),
+                    ..request()
+                },
             },
         ),
         ("Reply", reply(CallAnswer::Reply(Blob::from(b"a reply")))),

@@ -4,7 +4,7 @@
 use super::recorded::check_codec;
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Ids};
+use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{Epoch, RequestId, StoreId};
@@ -38,6 +38,13 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         }],
         ..backup(SnapshotContent::State(state.clone()), &dedup)
     };
+    let (mut compared, once) = (DedupWindow::default(), Some(RequestId(1 << 100 | 7)));
+    let ids = Ids {
+        once,
+        fingerprint: Fingerprint::new(5, 6),
+        ..Ids::default()
+    };
+    compared.remember(ids, b"a reply", 3);
     let samples = [
         ("deleted", backup(SnapshotContent::Nothing, &none)),
         (
@@ -53,6 +60,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
             backup(SnapshotContent::State(state), &dedup),
         ),
         ("a timer with a name", named),
+        ("a fingerprint", backup(SnapshotContent::Nothing, &compared)),
     ];
     check_codec("backups", &samples);
 }

@@ -82,7 +82,7 @@ fn each_call_error_has_a_row_with_its_outcome_status_and_code() {
 fn each_code_in_the_openapi_description_has_a_row() {
     let api = serde_json::from_str::<serde_json::Value>(&read("src/http/openapi.json"));
     let problem = &api.expect("JSON")["components"]["schemas"]["Problem"];
-    let code = problem["properties"]["code"]["enum"].as_array();
+    let code = problem["properties"]["code"]["examples"].as_array();
     let code = code.expect("the codes").iter().filter_map(|it| it.as_str());
     let (calls, own) = (rows_under(PAGE, "CallError"), rows_under(PAGE, "HTTP API"));
     let table = calls.iter().map(|row| plain(&row[4]));

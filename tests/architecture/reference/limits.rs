@@ -35,22 +35,26 @@ const LIMITS: &str = "
 | Crash files | crash_file.rs | FILES_MAX |
 | Names of all actor types | protocol/types/member.rs | HOSTS_BYTES_MAX |
 | Length of NAME | host/names.rs | NAME_MAX |
+| Concurrent DNS lookups | host/dns.rs | LOOKUPS_MAX |
 | Open files | app/process/limits.rs | FILES_MIN |
 | Line in the shell | app/shell/input.rs | LINE_MAX |
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
 | Members | protocol/membership/validate.rs | VIEW_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
-| Request body | http/servers.rs | BODY_MAX |
-| Time to send the body | http/servers.rs | BODY_TIME_MAX |
+| Request body | http/body.rs | BODY_MAX |
+| Time to send the body | http/body.rs | BODY_TIME_MAX |
 | Requests a second | http/mod.rs | RATE_MAX |
 | Concurrent requests | http/guard.rs | REQUESTS_MAX |
+| Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
 | Concurrent event streams | http/servers.rs | STREAMS_MAX |
 | Concurrent lists | http/servers.rs | LISTS_MAX |
 | Keys in a page | http/servers.rs | PAGE_MAX |
 | Keys in a request | http/servers.rs | PLACES_MAX |
 | Length of an Idempotency-Key | http/servers.rs | ID_MAX |
 | Length of a token | http/token.rs | CHARS_MIN |
+| Tokens in a file | http/token.rs | TOKENS_MAX |
+| Unread body | http/keep_alive.rs | DISCARD_MAX |
 | Connections | app/http_server/mod.rs | CONNECTIONS_MAX |
 | Request head | app/http_server/connection.rs | HEAD_MAX |
 | Time for a TLS handshake | app/http_server/connection.rs | HANDSHAKE_MAX |

@@ -7,6 +7,7 @@ use axum::http::Request;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::http::{Http, Token};
+use statekeeper::http_stats::CertificateValidity;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
 use tower::ServiceExt;
@@ -78,6 +79,13 @@ async fn each_metric_has_a_row_with_its_type_and_labels() -> Result<(), BoxError
     // A solo node has no lease, and the nodes of a test cluster do not measure their process.
     let cluster = Cluster::start(2, move |config| builder(config).disk()).await?;
     let nodes = [cluster.node(0), builder("a".into()).solo().start().await?];
+    nodes[1]
+        .http_stats()
+        .set_certificate(Some(CertificateValidity {
+            file: "cert.pem".to_owned(),
+            not_before_s: 0,
+            not_after_s: 1,
+        }));
     // Some metrics appear only after the first checkpoint, or the first measurement.
     let (mut code, deadline) = (Facts::new(), Instant::now() + Duration::from_secs(20));
     while table.keys().any(|name| !code.contains_key(name)) && Instant::now() < deadline {

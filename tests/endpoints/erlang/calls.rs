@@ -50,7 +50,7 @@ fn each_failure_says_whether_anything_was_done_and_the_connection_stays() {
             ("Call({a, crash})", r#"{exit,{{not_done,crashed,<<"cart 'a' on …on purpose…">>},{gen_server,call,…"#),
             ("Call({a, fail})", r#"{exit,{{not_done,failed,<<"…no luck">>},…"#),
             ("Call({a, pay})", "{exit,{{not_done,bad_call,<<…`pay`, expected one of `AddItem`…"),
-            ("Call({a, {add_item, a, -1}})", "{exit,{{not_done,bad_call,<<…expected u32…"),
+            ("Call({a, {add_item, a, -1}})", "{exit,{{not_done,bad_call,<<…`add_item[1]`: expected an integer from 0 to…"),
             ("Call({a, {add_item, self(), 1}})", "{exit,{{not_done,bad_call,<<…no value for #Pid…"),
             (r#"Call({a, {add_item, "tea", 1}})"#, "{exit,{{not_done,bad_call,<<…as a binary…"),
             ("gen_server:stop({cart, N})", "{exit,{{not_done,bad_call,<<…`sys`…"),

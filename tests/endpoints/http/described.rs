@@ -1,5 +1,6 @@
 //! Validates responses against the OpenAPI document. Supports the few JSON Schema keywords that the
-//! document uses, and is stricter in one point: an object must have no undocumented field.
+//! document uses, and is stricter: an object must have no undocumented field, and a word must be
+//! among its examples.
 
 use std::sync::LazyLock;
 
@@ -28,18 +29,18 @@ pub(super) fn check(request: &Request, response: &Response, body: &Value) {
         described.is_object(),
         "{status} is not described for {what:?}"
     );
-    for name in described["headers"]
-        .as_object()
-        .into_iter()
-        .flat_map(|it| it.keys())
-    {
-        assert!(response.header(&name.to_lowercase()).is_some(), "no {name}");
+    for (name, header) in described["headers"].as_object().into_iter().flatten() {
+        let is_there = response.header(&name.to_lowercase()).is_some();
+        assert!(
+            is_there || resolved(header)["required"] != true,
+            "no {name}"
+        );
     }
     let kind = response
         .header("content-type")
         .and_then(|it| it.split(';').next());
     let content = described["content"].as_object();
-    let content = content.and_then(|content| content.iter().next());
+    let content = content.and_then(|all| all.iter().max_by_key(|it| Some(it.0.as_str()) == kind));
     assert_eq!(kind, content.map(|(kind, _)| kind.as_str()), "{what:?}");
     if let Some((_, content)) = content.filter(|(kind, _)| kind.ends_with("json")) {
         assert!(is(body, &content["schema"]), "{body} is not {content}");
@@ -81,7 +82,7 @@ fn is(value: &Value, schema: &Value) -> bool {
     (schema["type"].is_null()
         || schema["type"] == kind
         || list("type").is_some_and(|it| it.contains(&kind)))
-        && list("enum").is_none_or(|words| words.contains(value))
+        && (list("enum").or(list("examples"))).is_none_or(|words| words.contains(value))
         && list("oneOf").is_none_or(|all| all.iter().filter(|it| is(value, it)).count() == 1)
         && value
             .as_array()
@@ -111,6 +112,27 @@ fn the_api_serves_the_document_and_has_each_of_its_operations() {
             assert_ne!(body["code"], "no_route", "{request:?}");
         }
     }
+}
+
+/// Generators take 32 bits for an integer, refuse unknown words and fields, and append a path to
+/// the first server's URL.
+#[test]
+fn the_document_leaves_generators_no_room_for_narrow_types() {
+    let mut left = vec![&*DOCUMENT];
+    while let Some(item) = left.pop() {
+        let kinds = [&item["type"], &item["type"][0]];
+        if kinds.contains(&&json!("integer")) {
+            assert_eq!(item["format"], "int64", "{item}");
+        }
+        if item["properties"].is_object() {
+            assert_eq!(item["additionalProperties"], true, "{item}");
+        }
+        assert!(item["enum"].is_null() || item["enum"][0] == "not_done");
+        left.extend(item.as_array().into_iter().flatten());
+        left.extend(item.as_object().into_iter().flat_map(|it| it.values()));
+    }
+    let url = DOCUMENT["servers"][0]["url"].as_str();
+    assert!(url.is_some_and(|url| url.starts_with("http://") && !url.ends_with('/')));
 }
 
 #[test]

@@ -3,10 +3,11 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use statekeeper::Node;
 use statekeeper::http::Token;
 
-use super::{problem, solo};
-use crate::support::http::{Request, TOKEN};
+use super::{Api, problem, solo, start_solo};
+use crate::support::http::{Request, TOKEN, write_token};
 use crate::support::wait_until;
 
 fn add() -> Request {
@@ -49,6 +50,8 @@ fn only_the_health_checks_need_no_token() {
         api.answer(&without(&format!("GET /?a=b&token={TOKEN}"))).0,
         200
     );
+    let head = without(&format!("HEAD /?token={TOKEN}"));
+    assert_eq!(api.send(&head).status, 200);
     let in_query = without(&format!("POST /servers/account/a?token={TOKEN}"));
     assert_eq!(api.answer(&in_query.json(r#"{"Add": [1]}"#)).0, 401);
     assert_eq!(api.ask("GET /counts/account").1["count"], 0);
@@ -127,4 +130,30 @@ fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
     fs::write(&file, TOKEN).expect("a file");
     fs::set_permissions(&file, Permissions::from_mode(0o644)).expect("a file");
     assert!(refusal().contains("chmod 600"));
+}
+
+#[test]
+fn a_token_is_rotated_through_its_file_and_stays_while_that_is_invalid() {
+    const NEW: &str = "the-next-token-of-the-tests";
+    let dir = tempfile::tempdir().expect("a directory");
+    let (file, (runtime, node)) = (dir.path().join("token"), start_solo(Node::builder("solo")));
+    write_token(&file);
+    let token = Token::read(&file).expect("a token");
+    let api = Api::with_token(&runtime, &node, token, |it| it);
+    let works = |token: &str| {
+        let request = add().header("authorization", &format!("Bearer {token}"));
+        api.send(&request).status == 200
+    };
+    assert!(!works(NEW));
+    fs::write(&file, format!("{TOKEN}\r\n{NEW}\r\n")).expect("a file");
+    wait_until("the new token works", || works(NEW) & works(TOKEN));
+    fs::write(&file, NEW).expect("a file");
+    wait_until("the old token is refused", || !works(TOKEN));
+    fs::write(&file, "").expect("a file");
+    // The file is read again within a second.
+    let begun = std::time::Instant::now();
+    wait_until("the file was read again", || {
+        assert!(works(NEW) && !works(""));
+        begun.elapsed().as_millis() > 1_500
+    });
 }

@@ -2,6 +2,8 @@
 //! document.
 
 mod bounded;
+mod clients;
+mod connections;
 mod described;
 mod exposure;
 mod guard;
@@ -23,7 +25,7 @@ use statekeeper::{Answer, BoxError, Context, GenServer, Node, NodeBuilder, Reply
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
-use crate::support::http::{Request, Response, write_token};
+use crate::support::http::{Request, Response, sample, write_token};
 
 /// Where the application has mounted the HTTP API.
 const MOUNT: &str = "/admin/keeper";
@@ -93,6 +95,15 @@ impl Api {
         let dir = tempfile::tempdir().expect("a directory");
         write_token(&dir.path().join("token"));
         let token = Token::read_or_create(dir.path().join("token")).expect("a token");
+        Self::with_token(runtime, node, token, options)
+    }
+
+    fn with_token(
+        runtime: &Runtime,
+        node: &Node,
+        token: Token,
+        options: impl FnOnce(Http) -> Http,
+    ) -> Self {
         let api = options(Http::new(node, token).expose::<Account>());
         let app = Router::new().route("/own", get(async || "own"));
         let app = app.nest_service(MOUNT, api.service());
@@ -136,6 +147,11 @@ impl Api {
         described::check(&request, &response, &none);
         response.text().expect("a body")
     }
+}
+
+/// The value of a sample of `/metrics`.
+fn metric(api: &Api, name: &str) -> Option<f64> {
+    sample(&api.text("GET /metrics"), name)
 }
 
 /// Checks the status, the code and the outcome of a problem, and returns its detail.

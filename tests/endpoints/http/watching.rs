@@ -11,18 +11,9 @@ use statekeeper::testing::Cluster;
 use statekeeper::{AlarmKind, Node};
 use tokio::runtime::Runtime;
 
-use super::{Account, Api, Call, Three, problem, solo, start_solo};
+use super::{Account, Api, Call, Three, metric, problem, solo, start_solo};
 use crate::support::http::Request;
 use crate::support::{WAIT_TIMEOUT, wait_until};
-
-/// The value of the line of `/metrics` that starts with `name`.
-fn metric(api: &Api, name: &str) -> Option<f64> {
-    let text = api.text("GET /metrics");
-    let mut values = text
-        .lines()
-        .filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    values.next()?.parse().ok()
-}
 
 fn alarms(node: &Node) -> Vec<AlarmKind> {
     node.alarms().iter().map(|alarm| alarm.kind).collect()
@@ -77,6 +68,41 @@ fn metrics_count_calls_failures_and_crashes_by_type_beside_those_of_the_applicat
     assert_eq!(text.find("# EOF\n"), Some(text.len() - 6), "{text}");
     for refused in ["\n\n", "by hand", "untyped"] {
         assert!(!text.contains(refused), "{text}");
+    }
+}
+
+#[test]
+fn metrics_are_served_at_the_rate_limit_and_count_the_refusals() {
+    let (_runtime, _node, api) = solo(|it| it.rate_max(1));
+    let statuses = Vec::from_iter((0..20).map(|_| api.call("a", r#"{"Add": 1}"#).0));
+    api.send(&Request::new("GET /cluster").without("authorization"));
+    let refused = statuses.iter().filter(|it| **it == 429).count();
+    for (status, count) in [(429, refused), (401, 1)].repeat(5) {
+        let name = format!("statekeeper_http_responses_total{{status=\"{status}\"}}");
+        assert_eq!(metric(&api, &name), Some(count as f64));
+    }
+}
+
+#[test]
+fn metrics_have_the_format_of_the_application_or_else_the_accepted_one() {
+    let (older, newer) = ("text/plain", "application/openmetrics-text");
+    for (own, accept, wanted) in [
+        ("", "*/*", newer),
+        ("", "text/plain;version=0.0.4", older),
+        ("", "application/openmetrics-text,text/plain;q=0.5", newer),
+        (
+            "# TYPE a_total counter\na_total 1 1700000000000",
+            newer,
+            older,
+        ),
+        ("# TYPE a counter\na_total 1\n# EOF", older, newer),
+    ] {
+        let (_runtime, _node, api) = solo(|it| it.metrics(|| Ok(own.to_owned())));
+        let mut response = api.send(&Request::new("GET /metrics").header("accept", accept));
+        let kind = response.header("content-type").expect("a type").to_owned();
+        let text = response.text().expect("a body");
+        assert!(kind.starts_with(wanted), "{own}: {kind}");
+        assert_eq!(text.ends_with("# EOF\n"), wanted == newer);
     }
 }
 

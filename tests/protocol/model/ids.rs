@@ -366,6 +366,7 @@ mod clients {
                         id,
                         span: id.map_or(0, |id| s.node.span(id, self.planted)),
                         again: false,
+                        ..Ids::default()
                     };
                     if s.server.dedup.lookup(ids, self.planted) == DedupResult::New {
                         s.server.dedup.advance_clock(1 + s.now * PAUSE);

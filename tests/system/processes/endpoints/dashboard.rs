@@ -6,9 +6,12 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::thread;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
 
+use crate::support::cluster::Cluster;
+use crate::support::http::{TOKEN, http_addr, with_http};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
@@ -47,6 +50,35 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
 
     drop(cluster);
     browser.wait_text("#error", "No response from app_node1");
+}
+
+#[test]
+fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
+    if Command::new("chromium").arg("--version").output().is_err() {
+        return skipped("an EventSource", "there is no 'chromium' on the PATH");
+    }
+    let cluster = Cluster::empty(Sandbox::new());
+    let sandbox = &cluster.sandbox;
+    cluster.add_all([with_http(sandbox, cluster.spec("a")), cluster.spec("b")]);
+    assert_eq!(cluster.node("a").ask("connect b"), "true");
+    cluster.wait_serving();
+    let address = format!("http://{}/?token={TOKEN}", http_addr(sandbox, "a"));
+    let mut browser = Browser::open(sandbox, &address);
+    browser.wait(STATES, json!(["serving", "serving"]));
+    browser.run(&format!(
+        "window.source = new EventSource('/servers/player/-/changes?key=..&token={TOKEN}');
+        for (const name of ['absent', 'problem', 'state'])
+            source.addEventListener(name, event => window.latest = [name, JSON.parse(event.data)]);
+        0"
+    ));
+    browser.wait("window.latest?.[0]", json!("absent"));
+    cluster.node("b").signal(Signal::SIGSTOP);
+    browser.wait("latest[0]", json!("problem"));
+    cluster.node("b").signal(Signal::SIGCONT);
+    wait_until("a reward counts", || {
+        cluster.node("b").ask("reward_player '..' 5 --id 1") == "5"
+    });
+    browser.wait("latest", json!(["state", {"points": 5}]));
 }
 
 /// Starts three nodes, and returns the address of their dashboard.

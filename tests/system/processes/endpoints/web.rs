@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, SITE, TOKEN, http_addr, make_certificate, with_http};
+use crate::support::http::{Request, SITE, TOKEN, http_addr, make_certificate, sample, with_http};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::skipped::skipped;
@@ -162,16 +162,70 @@ fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_t
 }
 
 #[test]
+fn an_expired_certificate_is_reported_and_a_renewed_one_is_used_without_a_restart() {
+    if !has("openssl") || !has("curl") {
+        return skipped("renewing a certificate", "openssl or curl is not installed");
+    }
+    let cluster = pair(|sandbox, spec| {
+        make_certificate(sandbox);
+        let file = |name| sandbox.path(name).display().to_string();
+        let (cert, key) = (file("statekeeper.pem"), file("statekeeper.pem.key"));
+        sh(&format!(
+            "openssl x509 -in {cert} -signkey {key} -days -1 -out {cert}.old && mv {cert}.old {cert}"
+        ));
+        spec.option("--http-cert", &cert).option("--http-key", &key)
+    });
+    let (a, sandbox) = (cluster.node("a"), &cluster.sandbox);
+    let (addr, cert) = (http_addr(sandbox, "a"), sandbox.path("statekeeper.pem"));
+    let scrape = |trust: &str| {
+        let (port, ip) = (addr.port(), addr.ip());
+        sh(&format!(
+            "curl -s {trust} --resolve {SITE}:{port}:{ip} https://{SITE}:{port}/metrics?token={TOKEN}"
+        ))
+    };
+    let left_s = |trust: &str| sample(&scrape(trust), "statekeeper_certificate_expiry_seconds");
+    let has_alarm = || a.lines("alarms").concat().contains("certificate_expiry");
+    logged(sandbox, "a", "statekeeper.pem has expired");
+    wait_until("the alarm begins", has_alarm);
+    assert!(left_s("--insecure").is_some_and(|it| it < 0.0));
+
+    fs::write(&cert, "half a renewal").expect("a file");
+    logged(sandbox, "a", "the previous one stays in use");
+    assert!(left_s("--insecure").is_some());
+    make_certificate(sandbox);
+    let trust = format!("--cacert {}", cert.display());
+    wait_until("it is renewed", || left_s(&trust) > Some(1e6));
+    wait_until("the alarm ends", || !has_alarm());
+    assert_eq!(status(sandbox, "a", "GET /readyz"), None);
+    let failed = r#"statekeeper_http_connections_closed_total{reason="handshake"}"#;
+    wait_until("it counts", || sample(&scrape(&trust), failed) >= Some(1.0));
+}
+
+/// Starts the node through a script that runs `ulimit` with these arguments first.
+fn with_ulimit(sandbox: &Sandbox, spec: Spec, arguments: &str) -> Spec {
+    let script = sandbox.path("few-files");
+    sh(&format!(
+        "printf '#!/bin/sh\\nulimit {arguments}\\nexec {PROGRAM} \"$@\"\\n' > {0}; chmod +x {0}",
+        script.display()
+    ));
+    spec.program(&script)
+}
+
+#[test]
+fn a_node_raises_its_soft_limit_on_open_files() {
+    let cluster = pair(|sandbox, spec| with_ulimit(sandbox, spec, "-S -n 128"));
+    let addr = http_addr(&cluster.sandbox, "a");
+    let pool = [(); 200].map(|()| TcpStream::connect(addr).expect("a connection"));
+    for socket in pool.iter().rev() {
+        let response = Request::new("GET /readyz").send_on(socket);
+        assert_eq!(response.expect("a response").status, 200);
+    }
+}
+
+#[test]
 fn neither_slow_clients_nor_many_streams_keep_others_out() {
     const FILES: usize = 256;
-    let cluster = pair(|sandbox, spec| {
-        let script = sandbox.path("few-files");
-        sh(&format!(
-            "printf '#!/bin/sh\\nulimit -n {FILES}\\nexec {PROGRAM} \"$@\"\\n' > {0}; chmod +x {0}",
-            script.display()
-        ));
-        spec.program(&script)
-    });
+    let cluster = pair(|sandbox, spec| with_ulimit(sandbox, spec, &format!("-n {FILES}")));
     let addr = http_addr(&cluster.sandbox, "a");
     let mut stream = Request::new("GET /servers/player/p/changes")
         .send(addr)
@@ -197,6 +251,7 @@ fn neither_slow_clients_nor_many_streams_keep_others_out() {
         0,
         "the oldest one has made room"
     );
+    logged(&cluster.sandbox, "a", "raise --http-connections");
 
     let follow = |_| Request::new("GET /servers/player/p/changes").send(addr);
     let _streams = Vec::from_iter((0..FILES / 2).map(follow));

@@ -2,6 +2,7 @@
 //! another one.
 
 mod incomplete;
+mod other_tools;
 mod stopped_stores;
 
 use std::collections::BTreeMap;

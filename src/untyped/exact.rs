@@ -1,0 +1,124 @@
+//! The rule for values from outside: one of another type is accepted if it converts exactly.
+//!
+//! ```text
+//!   wanted       also accepted
+//!   integer      5.0, 1e+17, "5", "5.0"
+//!   float        "1.5"
+//!   string       an integer, such as the key 1001
+//!   boolean      "true", "False"
+//! ```
+
+use rmpv::Value;
+
+/// Below this, a 64-bit float holds each integer.
+const FLOAT_EXACT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+
+/// The most digits of a 128-bit integer.
+const DIGITS_MAX: usize = 39;
+
+/// With serde_json's feature `arbitrary_precision`, which any crate of an application can enable, a
+/// fraction arrives as a map with this key and the number's text.
+const ARBITRARY_PRECISION: &str = "$serde_json::private::Number";
+
+/// The decimal digits, with their sign, of the integer that a float or a string stands for.
+pub(super) fn integer(value: &Value) -> Option<String> {
+    match *value {
+        Value::F64(float) if float.abs() < FLOAT_EXACT => whole(&float.to_string()),
+        // A larger float may be a rounded integer, unless it has few significant digits. JSON
+        // parsers also turn integers beyond 64 bits into floats.
+        Value::F64(float) if float.abs() <= u64::MAX as f64 => {
+            let digits = whole(&float.to_string())?;
+            (digits.trim_matches(['-', '0']).len() <= f64::DIGITS as usize).then_some(digits)
+        }
+        _ => whole(number_text(value)?),
+    }
+}
+
+/// The finite number that a string stands for.
+pub(super) fn float(value: &Value) -> Option<f64> {
+    let float: f64 = number_text(value)?.parse().ok()?;
+    float.is_finite().then_some(float)
+}
+
+/// The text of an integer. A float has none: `5.0` may have been `5` or `5.00`.
+pub(super) fn string(value: &Value) -> Option<String> {
+    match value {
+        Value::Integer(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+/// The boolean that a string stands for.
+pub(super) fn boolean(value: &Value) -> Option<bool> {
+    value.as_str()?.trim().to_ascii_lowercase().parse().ok()
+}
+
+fn number_text(value: &Value) -> Option<&str> {
+    let text = match value.as_map().map(Vec::as_slice) {
+        Some([(key, text)]) if key.as_str() == Some(ARBITRARY_PRECISION) => text,
+        _ => value,
+    };
+    text.as_str().map(str::trim)
+}
+
+/// The digits of a decimal number such as `-1.50e2`, if it is an integer. No float is involved, so
+/// nothing is rounded.
+fn whole(text: &str) -> Option<String> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let unsigned = mantissa.strip_prefix(['-', '+']).unwrap_or(mantissa);
+    let (before, after) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let digits = [before, after].concat();
+    // Many countries write a thousand as `1.000`.
+    let may_be_grouped = after.len() == 3 && before.len() <= 3 && mantissa == text;
+    if before.is_empty() || may_be_grouped || !digits.bytes().all(|it| it.is_ascii_digit()) {
+        return None;
+    }
+    let exponent = i64::from(exponent.parse::<i32>().ok()?);
+    let significant = digits.trim_end_matches('0');
+    let zeros = exponent + before.len() as i64 - significant.len() as i64;
+    let sign = if mantissa.starts_with('-') { "-" } else { "" };
+    match significant {
+        "" => Some("0".to_owned()),
+        _ => {
+            let zeros = usize::try_from(zeros).ok().filter(|it| *it < DIGITS_MAX)?;
+            Some([sign, significant, &"0".repeat(zeros)].concat())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_integer_is_found_only_where_nothing_is_rounded_or_guessed() {
+        let arbitrary = format!(r#"{{"{ARBITRARY_PRECISION}":"5.0"}}"#);
+        for (json, wanted) in [
+            ("5.0", Some(5)),
+            ("-0.0", Some(0)),
+            ("1e3", Some(1_000)),
+            ("1e+17", Some(10_i128.pow(17))),
+            ("9007199254740991.0", Some((1 << 53) - 1)),
+            (r#"" +5 ""#, Some(5)),
+            (r#""007""#, Some(7)),
+            (r#""-1.50e2""#, Some(-150)),
+            (r#""500e-2""#, Some(5)),
+            (r#""9007199254740993.0""#, Some((1 << 53) + 1)),
+            (&arbitrary, Some(5)),
+            ("5.5", None),
+            ("9007199254740993.0", None),
+            ("1.2345678901234568e+17", None),
+            ("100000000000000000001", None),
+            (r#""1.000""#, None),
+            (r#""1,000""#, None),
+            (r#""1e999999999""#, None),
+            (r#""5e""#, None),
+            (r#""""#, None),
+            (r#""-""#, None),
+            ("true", None),
+        ] {
+            let digits = integer(&serde_json::from_str(json).expect("it is JSON"));
+            assert_eq!(digits.map(|it| it.parse().unwrap()), wanted, "{json}");
+        }
+    }
+}
