@@ -133,6 +133,8 @@ pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
+#[doc(hidden)]
+pub use util::advice::set_program;
 pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, Vitals};
 
 /// The examples of the README, compiled.

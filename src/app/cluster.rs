@@ -443,11 +443,12 @@ impl LogForwarder {
     /// listens, or its last line if it exits first.
     fn run(self, stderr: ChildStderr, started: oneshot::Sender<Result<String, String>>) {
         let mut started = Some(started);
-        let mut last = String::from("it said nothing");
+        let (mut own_name, mut last) = (String::new(), String::from("it said nothing"));
         for line in BufReader::new(stderr).lines().map_while(Result::ok) {
             if let Some((full_name, _)) = line.split_once(" listening on ")
                 && let Some(started) = started.take()
             {
+                full_name.clone_into(&mut own_name);
                 // This fails only if the receiver is gone: this process is about to exit.
                 let _ = started.send(Ok(full_name.to_owned()));
                 self.log_unless_muted(&line);
@@ -464,10 +465,10 @@ impl LogForwarder {
             }
             None if self.is_exit_expected.load(Ordering::Relaxed) => {}
             None => self.log_unless_muted(&format!(
-                "{0} has ended; '{2} {0}{1}' starts it again",
+                "{own_name} has ended; '{} {}{}' starts it again",
+                program(),
                 self.name,
-                self.options,
-                program()
+                self.options
             )),
         }
     }

@@ -99,6 +99,7 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
     if !options.export_stores.is_empty() {
         return subcommands::export_stores(&options.export_stores);
     }
+    statekeeper::set_program(usage::program());
     let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();
     let has_shell = !options.no_shell && !shell::is_unattended();
     let log = Log::start(

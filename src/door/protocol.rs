@@ -102,7 +102,7 @@ impl TempSymlink {
         let failed = |error: io::Error| {
             let (dir, link) = (dir.display(), link.display());
             let why = format!(
-                "{dir} is too long for a socket, and has no short link {link}: {error}; name a shorter one with --data"
+                "{dir} is too long for a socket, and has no short link {link}: {error}; move it to a shorter path, and name that with --data"
             );
             io::Error::new(error.kind(), why)
         };

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use super::record::SUFFIX;
 use crate::log::warn;
+use crate::util::advice::shell_word;
 
 /// The mounts that this process sees. Only Linux has this file.
 const MOUNTS: &str = "/proc/self/mountinfo";
@@ -23,6 +24,12 @@ const MOUNTS: &str = "/proc/self/mountinfo";
 pub(super) fn secure_dir(dir: &Path, mode: u32) -> Result<(), String> {
     const STICKY: u32 = 0o1000;
     let shown = dir.display();
+    if has_node_files(dir) && mode & STICKY != 0 {
+        return Err(format!(
+            "others can write to it; if only nodes use it, run 'chmod 700 {}'; otherwise move their files to a directory of their own, and name that with --data",
+            shell_word(dir)
+        ));
+    }
     if mode & STICKY != 0 || !is_for_nodes(dir) {
         return Err(format!(
             "others can write to it; {}",
@@ -48,21 +55,39 @@ pub(super) fn secure_dir(dir: &Path, mode: u32) -> Result<(), String> {
     }
 }
 
+/// The advice for a directory of another user. A new directory would leave the data behind, so that
+/// is advised only if there is none.
+pub(super) fn owner_advice(dir: &Path, this_user: u32) -> String {
+    match has_node_files(dir) || fs::read_dir(dir).is_err() {
+        // The slash makes `chown` follow a symlink.
+        true => format!(
+            "run this as that user; to change the user of its nodes, stop them, and run 'chown -R {this_user} {}/'",
+            shell_word(dir)
+        ),
+        false => format!("run this as that user, or {}", subdirectory_advice(dir)),
+    }
+}
+
 /// The advice for a directory that has another use or another owner, such as the root of a volume.
-pub(super) fn subdirectory_advice(dir: &Path) -> String {
-    let inside = dir.join("statekeeper");
-    format!("take a new one inside of it: --data {}", inside.display())
+fn subdirectory_advice(dir: &Path) -> String {
+    let inside = shell_word(&dir.join("statekeeper"));
+    format!("take a new one inside of it: --data {inside}")
 }
 
 /// Whether the directory is empty, or has been used by a node.
 fn is_for_nodes(dir: &Path) -> bool {
-    let Ok(files) = fs::read_dir(dir) else {
-        return false;
-    };
     // The system creates `lost+found` on a new volume.
-    let files = files.flatten().map(|file| file.file_name());
-    let mut files = files.filter(|name| name != "lost+found").peekable();
-    files.peek().is_none() || files.any(|name| name.to_string_lossy().ends_with(SUFFIX))
+    let is_empty = |files: fs::ReadDir| files.flatten().all(|it| it.file_name() == "lost+found");
+    fs::read_dir(dir).is_ok_and(is_empty) || has_node_files(dir)
+}
+
+/// Whether the directory has a node's file or a store. A restored one may have only the store.
+fn has_node_files(dir: &Path) -> bool {
+    let mut files = fs::read_dir(dir).into_iter().flatten().flatten();
+    files.any(|file| {
+        let name = file.file_name().to_string_lossy().into_owned();
+        name.ends_with(SUFFIX) || name.ends_with(".disk") && file.path().join("records").is_dir()
+    })
 }
 
 /// Removes all group and world permissions from a file or directory of ours.

@@ -23,6 +23,7 @@ use super::record::{self, LEFT, RUNS, RegistryRecord, SUFFIX, boot_of, first_lin
 use crate::error::StartError;
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
+use crate::util::advice::{for_io_error, move_aside};
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one
 /// user.
@@ -51,6 +52,7 @@ pub(crate) struct Registry {
 #[derive(Debug)]
 pub(crate) struct NameClaim {
     file: File,
+    path: PathBuf,
     before: Option<RegistryRecord>,
     memory: MembershipRecord,
     ended_uncleanly: bool,
@@ -130,15 +132,12 @@ impl Registry {
     /// Opens the registry in that directory.
     pub(crate) fn open_at(dir: PathBuf) -> Result<Self, StartError> {
         let failed = |reason: String| {
-            StartError::Other(format!(
-                "data directory {}: {reason}, or name another one with --data or {ENV}",
-                dir.display()
-            ))
+            StartError::Other(format!("data directory {}: {reason}", dir.display()))
         };
         match DirBuilder::new().recursive(true).mode(0o700).create(&dir) {
             Err(e) if e.kind() != io::ErrorKind::AlreadyExists => {
                 return Err(failed(format!(
-                    "cannot be made: {e}; make it for this user"
+                    "cannot be made: {e}; mount its volume or make it for this user, or name another one with --data or {ENV}"
                 )));
             }
             _ => {}
@@ -146,15 +145,25 @@ impl Registry {
         // Resolve symlinks, since systemd puts one in place of the directory. After this, it does
         // not matter if the symlink changes.
         let real = fs::canonicalize(&dir).and_then(|real| Ok((fs::metadata(&real)?, real)));
-        let (meta, real) = real.map_err(|e| failed(format!("cannot be read: {e}; remove it")))?;
+        let (meta, real) = real.map_err(|e| {
+            let remedy = match dir.is_symlink() {
+                true => "it is a link: mount or create its target, or correct the link",
+                false => for_io_error(&e),
+            };
+            failed(format!("cannot be read: {e}; {remedy}"))
+        })?;
         if !meta.is_dir() {
-            return Err(failed("is not a directory; remove it".to_owned()));
-        }
-        if meta.uid() != geteuid().as_raw() {
             return Err(failed(format!(
-                "belongs to the user with the id {}; run this as that user, or {}",
+                "is not a directory; correct --data or {ENV}, or run '{}'",
+                move_aside(&dir)
+            )));
+        }
+        let this_user = geteuid().as_raw();
+        if meta.uid() != this_user {
+            return Err(failed(format!(
+                "belongs to the user with the id {}; {}",
                 meta.uid(),
-                permissions::subdirectory_advice(&dir)
+                permissions::owner_advice(&dir, this_user)
             )));
         }
         if meta.mode() & 0o022 != 0 {
@@ -182,17 +191,14 @@ impl Registry {
             });
         }
         let path = self.path(name);
-        let failed = |e: io::Error| {
-            let remedy = match e.kind() {
-                io::ErrorKind::PermissionDenied | io::ErrorKind::Other => "remove it",
-                _ => "name another directory with --data",
-            };
-            let path = path.display();
-            StartError::Other(format!("the node's file {path}: {e}; {remedy}"))
-        };
+        let failed = |e: io::Error| unusable(&path, &e);
         // Reading from a pipe would block.
         if fs::metadata(&path).is_ok_and(|meta| !meta.is_file()) {
-            return Err(failed(io::Error::other("it is no file")));
+            return Err(StartError::Other(format!(
+                "the node's file {} is not a regular file; run '{}'",
+                path.display(),
+                move_aside(&path)
+            )));
         }
         let file = OpenOptions::new()
             .read(true)
@@ -209,6 +215,7 @@ impl Registry {
                     let before = first_line(&text);
                     return Ok(NameClaim {
                         file,
+                        path,
                         before,
                         memory: record::memory(&text),
                         ended_uncleanly: before.is_some() && text.ends_with(RUNS),
@@ -328,8 +335,15 @@ impl NameClaim {
         self.file
             .write_all_at(text.as_bytes(), 0)
             .and_then(|()| self.file.set_len(text.len() as u64))
-            .map_err(|e| StartError::Other(format!("the registry cannot be written: {e}")))
+            .map_err(|e| unusable(&self.path, &e))
     }
+}
+
+/// The error for a node's file that cannot be used. The file identifies the node's cluster, so the
+/// advice keeps it.
+fn unusable(path: &Path, error: &io::Error) -> StartError {
+    let (path, remedy) = (path.display(), for_io_error(error));
+    StartError::Other(format!("the node's file {path}: {error}; {remedy}"))
 }
 
 /// Opens a regular file for reading. Opening a pipe would block until it has a writer.
@@ -563,8 +577,7 @@ mod tests {
             let (opened, now) = open(mode);
             let error = opened.unwrap_err().to_string();
             assert_eq!(now, mode, "it is as it was");
-            let (_, remainder) = error.split_once("--data ").unwrap();
-            let advised = remainder.split(',').next().unwrap();
+            let (_, advised) = error.split_once("--data ").unwrap();
             assert!(Registry::open_at(advised.into()).is_ok(), "{error}");
             fs::remove_dir(advised).unwrap();
         };
@@ -592,7 +605,7 @@ mod tests {
         std::os::unix::fs::symlink("run", &link).unwrap();
         let open = || Registry::open_at(link.clone());
         let error = open().unwrap_err().to_string();
-        assert!(error.contains("remove it"), "{error}");
+        assert!(error.contains("mount or create its target"), "{error}");
         fs::create_dir(dir.path().join("run")).unwrap();
         assert!(open().unwrap().dir().ends_with("run"));
     }
@@ -607,7 +620,7 @@ mod tests {
         assert_eq!(registry.entries(), []);
         assert_eq!(registry.lookup(&bob), None);
         let error = registry.claim(&bob).unwrap_err().to_string();
-        assert!(error.contains("remove it"), "{error}");
+        assert!(error.contains("run 'mv "), "{error}");
         fs::remove_file(&pipe).unwrap();
         registry.claim(&bob).unwrap();
     }

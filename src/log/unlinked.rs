@@ -159,7 +159,7 @@ impl Why {
             Self::OtherStore | Self::OldStore => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
-            Self::ClonedStore => "keep one of the copies, and start each other node with an empty data directory".to_owned(),
+            Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
             Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
             Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
         }

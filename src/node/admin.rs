@@ -20,7 +20,7 @@ impl Node {
         let (admin_socket, listener) = match AdminSocket::open(registry, self.name()) {
             Ok(open) => open,
             Err(error) => {
-                return warn!(node = %self.name(), %error, "no shell can attach to this node");
+                return warn!(node = %self.name(), %error, "no shell can attach to this node, since its socket cannot be created in the data directory; fix that, and restart it");
             }
         };
         let _ = self.admin_socket.set(admin_socket);

@@ -29,7 +29,7 @@ impl Node {
                 has_all_copies: status.has_all,
                 is_given_up: status.is_given_up,
                 bytes: own.map(|writer| writer.bytes()),
-                trouble: own.and_then(|writer| writer.trouble()),
+                trouble: own.and_then(|writer| Some(writer.trouble()?.cause)),
                 node: status.node,
             }
         };

@@ -8,7 +8,11 @@ use crate::protocol::durability::StoreInfo;
 use crate::protocol::types::NodeName;
 use crate::runtime::disk_writer::log_damage;
 use crate::runtime::events::cluster_log::TARGET;
-use crate::storage::{Contents, Error, Limit, RESCUE, Store, StoreDir, listed, store_of_old_name};
+use crate::storage::{
+    Contents, Damage, Error, Limit, Store, StoreDir, listed, rescue_from_earlier_cluster,
+    store_of_old_name,
+};
+use crate::util::advice::{MAKE_ROOM, for_io_error, move_aside, program, shell_word};
 
 /// The builder's disk options.
 #[derive(Clone, Copy, Debug)]
@@ -76,10 +80,7 @@ impl DiskOptions {
             && contents.found.is_damaged
             && let Some(damage) = contents.damage.first()
         {
-            let dir = store.store_dir().dir().display();
-            return Err(StartError::Other(format!(
-                "{damage}; nothing was changed; put a copy of {dir} in its place, or save all that is intact: run 'statekeeper --export-stores {dir} > FILE', move {dir} away, start this node, and type 'import FILE'"
-            )));
+            return Err(damaged_solo(damage, store.store_dir().dir()));
         }
         contents.damage.iter().for_each(|it| log_damage(node, it));
         if mode == OpenMode::Fresh {
@@ -88,7 +89,7 @@ impl DiskOptions {
         }
         if mode == OpenMode::Solo && contents.found.manifest.members().count() > 1 {
             return Err(StartError::Other(format!(
-                "{} belongs to a cluster, and has only some of its actors; start this node without 'solo', or give it another name",
+                "{} belongs to a cluster, and has only some of its actors; start this node without 'solo', or give it another name to begin empty",
                 store.store_dir().dir().display()
             )));
         }
@@ -101,55 +102,48 @@ fn set_aside(store: &mut Store, node: &NodeName) -> Result<(), StartError> {
     let aside = store.set_aside().map_err(refused)?;
     if !aside.is_empty() {
         let aside = listed(&aside);
-        warn!(target: TARGET, %node, "this node begins anew: the records are set aside in {aside}, and this node starts with an empty store; to get them back, stop it and run {RESCUE}");
+        warn!(target: TARGET, %node, "this node begins anew: the records are set aside in {aside}, and this node starts with an empty store; to get them back, {}", rescue_from_earlier_cluster());
     }
     Ok(())
+}
+
+/// The error for a solo node whose store in `dir` is damaged. Such a node has no shell.
+fn damaged_solo(damage: &Damage, dir: &Path) -> StartError {
+    StartError::Other(format!(
+        "{damage}; nothing was changed; to save all that is intact, run '{} --export-stores {} > FILE' and '{}', start this node, and pass FILE to Node::import, which imports it and then reports it as incomplete; or put a backup in its place after that mv",
+        program(),
+        shell_word(dir),
+        move_aside(dir)
+    ))
 }
 
 /// The error for a node that would start empty in `own`, although it seems to have used the store
 /// `old` under another name.
 fn renamed(old: &Path, own: &Path) -> StartError {
-    let mv = |from: &Path, to: &Path| format!("mv {} {}", for_shell(from), for_shell(to));
+    let mut command = format!("mv {} {}", shell_word(old), shell_word(own));
     // If the target exists, `mv` would move the old directory into it.
-    let command = match own.exists() {
-        true => format!(
-            "{} && {}",
-            mv(own, &own.with_extension("unused")),
-            mv(old, own)
-        ),
-        false => mv(old, own),
-    };
-    StartError::Other(format!(
-        "this node has no records, but {} beside it has some, and no node uses them; nothing was changed; if the node was renamed, keep its data with '{command}'; to begin empty, move that directory out of the data directory",
-        old.display()
-    ))
-}
-
-/// Escapes a path as one shell word.
-fn for_shell(path: &Path) -> String {
-    let mut word = String::new();
-    for char in path.to_string_lossy().chars() {
-        if !char.is_alphanumeric() && !"/._-".contains(char) {
-            word.push('\\');
-        }
-        word.push(char);
+    if own.exists() {
+        command = format!("{} && {command}", move_aside(own));
     }
-    word
+    StartError::Other(format!(
+        "this node has no records, but {} beside it has some, and no node uses them; nothing was changed; if the node was renamed, keep its data with '{command}'; to begin empty, run '{}'",
+        old.display(),
+        move_aside(old)
+    ))
 }
 
 fn refused(error: Error) -> StartError {
     let advice = match &error {
         Error::Mixed(dir) => &format!(
-            "nothing was changed; to restore a backup, empty the directory, then unpack; to go on with the files as they are, remove {}",
-            dir.join("records/newest").display()
+            "nothing was changed; to restore the backup, run '{}', and unpack it again; to go on with the files as they are, run '{}'",
+            move_aside(dir),
+            move_aside(&dir.join("records/newest"))
         ),
-        Error::Locked(_) => "stop that node, or give this one another name",
-        Error::NewerFormat { .. } => {
-            "nothing was changed; start the later release, or name another data directory"
-        }
-        Error::Io { .. } | Error::Replaced(_) | Error::AtLimit(_) | Error::LowSpace(_) => {
-            "let this user read and write there, or name another data directory (--data)"
-        }
+        Error::Locked(_) => "stop that node first; under another name, this one would begin empty",
+        Error::NewerFormat { .. } => "nothing was changed; start the later release",
+        Error::Io { source, .. } => for_io_error(source),
+        Error::LowSpace(_) => MAKE_ROOM,
+        Error::Replaced(_) | Error::AtLimit(_) | Error::Interrupted => "start this node again",
     };
     StartError::Other(format!("{error}; {advice}"))
 }

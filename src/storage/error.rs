@@ -35,6 +35,9 @@ pub(crate) enum Error {
     /// The remaining free space is reserved for other programs.
     #[error("only {0} bytes are free on the disk, and these are left for others")]
     LowSpace(u64),
+    /// The shards did not hand in all records of the final checkpoint.
+    #[error("the final checkpoint was interrupted")]
+    Interrupted,
 }
 
 impl Error {

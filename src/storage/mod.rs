@@ -56,8 +56,24 @@ pub(crate) use stopped::{find_stores, id_of_store, read_store};
 pub(crate) use store::{Contents, Damage, Store};
 pub(crate) use store_dir::StoreDir;
 
-/// The advice for an operator who needs to get the records of stopped stores into a cluster.
-pub(crate) const RESCUE: &str = "'statekeeper --export-stores DIR... > FILE' on the stopped or copied data directories of all nodes, then 'import FILE'";
+/// The advice for getting records that were set aside back into their cluster. Only the stores of
+/// all nodes together show which actors were deleted.
+pub(crate) fn rescue() -> String {
+    export_and_import("the data directories of all nodes")
+}
+
+/// The same for the records of an earlier cluster. An export refuses a mix of two clusters.
+pub(crate) fn rescue_from_earlier_cluster() -> String {
+    export_and_import("the old stores of all nodes")
+}
+
+/// Such an export often lacks the store of some member, so the import must allow that.
+fn export_and_import(dirs: &str) -> String {
+    format!(
+        "run '{} --export-stores DIR... > FILE' on {dirs}, or on copies while nodes run, and type 'import FILE --allow-incomplete' in a node's shell (--remsh)",
+        crate::util::advice::program()
+    )
+}
 
 /// Formats directories for a message.
 pub(crate) fn listed(dirs: &[std::path::PathBuf]) -> String {

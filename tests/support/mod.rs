@@ -7,6 +7,7 @@
 //!   Load: one client per node, and a ledger of what each was answered
 //! ```
 
+pub(crate) mod advice;
 pub(crate) mod cluster;
 pub(crate) mod depth;
 pub(crate) mod erlang;

@@ -132,7 +132,7 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         erlang: "counters().",
         example: "counters",
         about: "shows actors, memory, queues and refusals",
-        details: "Shows how many actors this node has, including backups and passivated ones (--players-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
+        details: "Shows how many actors this node has, including backups and passivated ones (--actors-max limits them), how many bytes of requests are queued on it, the bytes of memory that it uses, may use (--memory-max) and would need after a failover, how many writes it has refused at a limit, how many of its actors are busy and how many it has moved away, what its network counted since it started, and how far its disk lags and how much it holds. In a healthy cluster, of the network counters only accepted, unfinished, refused_duplicate, links_up and links_down grow.",
         is_read_only: true,
         synonyms: &["stats", "metrics", "count"],
         ..Verb::EMPTY

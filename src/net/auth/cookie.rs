@@ -17,6 +17,7 @@ use ring::hmac;
 use super::noise::Binding;
 use crate::error::StartError;
 use crate::host::secret_file::{self, GroupAccess, SecretFileError};
+use crate::util::advice::{move_aside, shell_word};
 
 /// The default file, in the home directory.
 const FILE: &str = ".statekeeper.cookie";
@@ -95,7 +96,9 @@ impl Cookie {
         if secret.len() as u64 > FILE_MAX {
             return Err(failed(
                 path,
-                format!("is longer than {FILE_MAX} bytes; this is no cookie"),
+                format!(
+                    "is longer than {FILE_MAX} bytes, so it is no cookie; name the right file with --cookie-file"
+                ),
             ));
         }
         secrets(&secret)
@@ -182,13 +185,10 @@ fn unreadable(path: &Path, error: SecretFileError) -> String {
             let remedy = match e.kind() {
                 io::ErrorKind::PermissionDenied => "give this user the right to read it".to_owned(),
                 _ if path.is_symlink() && !path.exists() => {
-                    "it is a link to no file: remove it, or name another one with --cookie-file"
+                    "it is a link to no file: mount or restore its target, or correct the link"
                         .to_owned()
                 }
-                io::ErrorKind::NotFound => format!(
-                    "copy it from another node; for the first one, {}",
-                    generate_advice(path)
-                ),
+                io::ErrorKind::NotFound => replace_advice(path),
                 _ => "name another file with --cookie-file".to_owned(),
             };
             format!("cannot be read: {e}; {remedy}")
@@ -200,7 +200,7 @@ fn unreadable(path: &Path, error: SecretFileError) -> String {
                 false => "make it belong to the user of this node, and ",
             };
             let mounted = "if it is mounted, do that where it comes from";
-            let file = path.display();
+            let file = shell_word(path);
             format!("everybody can read it; {chown}run: chmod 600 {file} ({mounted})")
         }
     }
@@ -246,8 +246,12 @@ fn checked<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>>, Fl
     if secrets.is_empty() {
         return Err(Flaw::Empty);
     }
-    if secrets.iter().any(|secret| secret.len() < SECRET_MIN) {
+    let is_short = |secret: &Vec<u8>| secret.len() < SECRET_MIN;
+    if secrets.iter().all(is_short) {
         return Err(Flaw::Short);
+    }
+    if secrets.iter().any(is_short) {
+        return Err(Flaw::ShortLine);
     }
     if secrets.len() > SECRETS_MAX {
         return Err(Flaw::Many);
@@ -259,34 +263,45 @@ fn checked<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Result<Vec<Vec<u8>>, Fl
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Flaw {
     Empty,
-    /// A secret is short enough to be guessed.
+    /// Each secret is short enough to be guessed.
     Short,
+    /// Only some lines are. The others may be the cluster's secrets.
+    ShortLine,
     Many,
 }
 
 impl Flaw {
     fn remedy(self, path: &Path) -> String {
-        let generate_advice = generate_advice(path);
+        let replace = replace_advice(path);
         match self {
-            Self::Empty => format!("is empty; {generate_advice}"),
-            Self::Short => {
-                format!("has a secret of less than {SECRET_MIN} characters; {generate_advice}")
+            Self::Empty => format!("is empty; {replace}"),
+            Self::Short => format!("has a secret of less than {SECRET_MIN} characters; {replace}"),
+            Self::ShortLine => format!(
+                "has a line of less than {SECRET_MIN} characters; each line is a secret, so remove that line and keep the others"
+            ),
+            Self::Many => {
+                format!(
+                    "has more than {SECRETS_MAX} secrets; remove those that no node uses any more"
+                )
             }
-            Self::Many => format!("has more than {SECRETS_MAX} secrets: remove the old ones"),
         }
     }
 }
 
-/// Returns the advice on how to generate a good cookie. A node does that by itself only for the
-/// default file, and only if it is missing.
-fn generate_advice(path: &Path) -> String {
-    let file = path.display();
+/// Returns the advice on how to get a good cookie. A new one would lock the node out of its
+/// cluster, so a copy comes first. The command keeps the present file, which may be another secret.
+fn replace_advice(path: &Path) -> String {
     let dir = path
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty() && !dir.exists());
-    let dir = dir.map_or_else(String::new, |it| format!("mkdir -p '{}'; ", it.display()));
+    let prepare = match dir {
+        Some(dir) => format!("mkdir -p {} && ", shell_word(dir)),
+        None if path.exists() => format!("{} && ", move_aside(path)),
+        None => String::new(),
+    };
     format!(
-        "for all nodes, this makes a good one: (umask 077; {dir}head -c 32 /dev/urandom | base64 >'{file}')"
+        "copy it from another node; if none has one, this makes a good one: (umask 077; {prepare}head -c 32 /dev/urandom | base64 >{})",
+        shell_word(path)
     )
 }
 
@@ -390,10 +405,10 @@ mod tests {
         write(&path, "\n", 0o600);
         assert!(refusal(&path).contains("empty"));
         let good = "x".repeat(SECRET_MIN);
-        for guessable in ["dragon1", &format!("{good}\nsecret")] {
-            write(&path, guessable, 0o600);
-            assert!(refusal(&path).contains("less than 32 characters"));
-        }
+        write(&path, "dragon1", 0o600);
+        assert!(refusal(&path).contains("less than 32 characters"));
+        write(&path, &format!("{good}\n# staging"), 0o600);
+        assert!(refusal(&path).ends_with("remove that line and keep the others"));
         write(&path, &format!("{good}\n").repeat(5), 0o600);
         assert!(refusal(&path).contains("more than 4 secrets"));
         write(&path, &"x".repeat(5000), 0o600);
@@ -401,7 +416,7 @@ mod tests {
         assert!(refusal(dir.path()).contains("not a file"));
         let link = dir.path().join("link");
         std::os::unix::fs::symlink(&link, &link).unwrap();
-        assert!(refusal(&link).contains("remove it"));
+        assert!(refusal(&link).contains("restore its target"));
     }
 
     #[test]
@@ -421,6 +436,8 @@ mod tests {
             assert!(Cookie::read(&path).is_ok(), "{command}");
             fs::remove_file(&path).unwrap();
         }
+        let kept = fs::read(path.with_extension("old.old")).unwrap();
+        assert_eq!(kept, b"dragon1");
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
     let (fullest, max) = (counts.iter().max()? * SHARDS, shared.config.actors_max);
     is_near(fullest as u64, max as u64).then(|| {
         let count: usize = counts.iter().sum();
-        format!("this node has {count} actors and backups, and near {max} it refuses new ones; add a node, delete actors, or raise the limit (--players-max)")
+        format!("this node has {count} actors and backups, and near {max} it refuses new ones; add a node, delete actors, or raise the limit (Config::actors_max, --actors-max)")
     })
 }
 

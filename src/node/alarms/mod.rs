@@ -17,6 +17,7 @@ use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
 use crate::protocol::types::{Millis, NodeName};
+use crate::runtime::disk_writer::DiskTrouble;
 use crate::runtime::shared::Shared;
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -123,8 +124,8 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared),
-        AlarmKind::DiskFull => shared.writer()?.trouble().map(|trouble| {
-            format!("the disk of this node accepts no writes: {trouble}; a power loss would cost all changes since then")
+        AlarmKind::DiskFull => shared.writer()?.trouble().map(|DiskTrouble { cause, remedy }| {
+            format!("the disk of this node accepts no writes: {cause}; a power loss would cost all changes since then; {remedy}")
         }),
         AlarmKind::DiskBehind => {
             let standings = shared.standings.borrow();

@@ -74,7 +74,7 @@ pub(super) async fn close(
     writer.send(WriterCommand::End(last, reply_tx));
     let ended = timeout_at(until, ended).await;
     if ended.is_err() {
-        warn!(target: TARGET, node = %shared.name, "the disk of this node is too slow, and may lack the last changes");
+        warn!(target: TARGET, node = %shared.name, "the disk of this node is too slow, and may lack the last changes; keep the data directories of all nodes, since the others may have these changes");
     }
     match why {
         Stopped::Left(Ok(())) if !is_handed_over && ended != Ok(Ok(true)) => {

@@ -28,8 +28,9 @@ use crate::protocol::durability::{Checkpoint, CheckpointResult, Compaction, Inpu
 use crate::protocol::engine::CheckpointEnd;
 use crate::protocol::types::NodeName;
 use crate::storage::{
-    Damage, Error, RESCUE, RefusedMarker, Store, WriteBatch, listed, old_stores, unused_stores,
+    Damage, Error, RefusedMarker, Store, WriteBatch, listed, old_stores, rescue, unused_stores,
 };
+use crate::util::advice::{MAKE_ROOM, for_io_error, move_aside};
 use crate::util::sync::lock;
 
 use super::events::cluster_log::TARGET;
@@ -48,9 +49,15 @@ pub(crate) enum WriterCommand {
         sets_aside: bool,
     },
     Checkpoint(Box<Checkpoint>),
-    /// The manifest for the final checkpoint. A slow disk may have received no checkpoint in the
-    /// last view.
-    FinalManifest(Box<Manifest>),
+    /// The incarnation has ended, and its memory is gone. No final checkpoint is due until the next
+    /// one is a member.
+    Detach,
+    /// The incarnation and the manifest for the final checkpoint. A slow disk may have received no
+    /// checkpoint in the last view, or even in this incarnation.
+    FinalManifest {
+        incarnation: u64,
+        manifest: Box<Manifest>,
+    },
     /// Ends the thread. The reply says whether the final checkpoint was written, if there was one
     /// to write.
     End(FinalAction, oneshot::Sender<bool>),
@@ -84,11 +91,18 @@ pub(crate) struct DiskWriter {
 struct Gauges {
     bytes: AtomicU64,
     /// Why the last checkpoint failed.
-    trouble: Mutex<Option<String>>,
+    trouble: Mutex<Option<DiskTrouble>>,
     /// See [`Manifest::types`].
     types: Mutex<Vec<SmolStr>>,
     /// Whether a test has simulated a power loss.
     is_off: AtomicBool,
+}
+
+/// Why a disk accepts no writes, and what to do.
+#[derive(Clone, Debug)]
+pub(crate) struct DiskTrouble {
+    pub(crate) cause: String,
+    pub(crate) remedy: String,
 }
 
 impl DiskWriter {
@@ -116,6 +130,7 @@ impl DiskWriter {
             members,
             gauges: Arc::clone(&gauges),
             last_checkpoint: None,
+            is_attached: false,
             to_clear: None,
             unwritten: VecDeque::new(),
             spare: Vec::new(),
@@ -167,7 +182,7 @@ impl DiskWriter {
     }
 
     /// The error of the last checkpoint, if it failed.
-    pub(crate) fn trouble(&self) -> Option<String> {
+    pub(crate) fn trouble(&self) -> Option<DiskTrouble> {
         lock(&self.gauges.trouble).clone()
     }
 
@@ -196,6 +211,8 @@ struct WriterThread {
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
+    /// Whether the shards have memory that belongs on the disk.
+    is_attached: bool,
     /// The manifest of a [`WriterCommand::Clear`] that has not succeeded yet, and whether to set
     /// the records aside.
     to_clear: Option<(Box<Manifest>, bool)>,
@@ -231,18 +248,27 @@ impl WriterThread {
                 } => {
                     let was_to_be = self.to_clear.as_ref().is_some_and(|(_, aside)| *aside);
                     self.to_clear = Some((manifest, sets_aside || was_to_be));
+                    self.is_attached = true;
                     continue;
                 }
-                WriterCommand::FinalManifest(manifest) => {
-                    self.last_checkpoint
-                        .iter_mut()
-                        .for_each(|checkpoint| checkpoint.manifest.clone_from(&manifest));
+                WriterCommand::Detach => {
+                    self.is_attached = false;
+                    continue;
+                }
+                WriterCommand::FinalManifest {
+                    incarnation,
+                    manifest,
+                } => {
+                    if let Some(checkpoint) = &mut self.last_checkpoint {
+                        (checkpoint.incarnation, checkpoint.manifest) = (incarnation, *manifest);
+                    }
+                    self.is_attached = true;
                     continue;
                 }
                 WriterCommand::Read => self.load(),
                 WriterCommand::Checkpoint(checkpoint) => {
                     let written = self.write_checkpoint(&checkpoint);
-                    self.last_checkpoint = Some(checkpoint);
+                    (self.last_checkpoint, self.is_attached) = (Some(checkpoint), true);
                     ToDisks::Input(match self.report(written).flatten() {
                         Some(written) => Input::Written(Box::new(written)),
                         None => Input::NotWritten,
@@ -273,7 +299,7 @@ impl WriterThread {
         self.inject_faults()?;
         if self.store.detect_external_change()? {
             let dir = self.store.store_dir().dir().display();
-            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again");
+            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again; if another node uses this directory, as on NFS with nolock, give each node its own");
         }
         self.clear()?;
         self.write_unwritten()?;
@@ -387,7 +413,7 @@ impl WriterThread {
         let aside = self.store.replace(&manifest, sets_aside)?;
         if !aside.is_empty() {
             let aside = listed(&aside);
-            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, run {RESCUE}");
+            warn!(target: TARGET, node = %self.node, "the cluster has gone on without the records of this node: they are set aside in {aside}, until you remove them; if actors are missing, {}", rescue());
         }
         self.unwritten.clear();
         (self.compaction, self.lacks_records) = (None, false);
@@ -399,13 +425,14 @@ impl WriterThread {
     /// Updates the gauges, and logs when writes start or stop failing.
     fn report<T>(&mut self, result: Result<T, Error>) -> Option<T> {
         self.gauges.bytes.store(self.store.bytes(), Relaxed);
-        let trouble = result.as_ref().err().map(Error::to_string);
+        let trouble = result.as_ref().err().map(|error| DiskTrouble {
+            cause: error.to_string(),
+            remedy: self.remedy(error),
+        });
         let before = std::mem::replace(&mut *lock(&self.gauges.trouble), trouble.clone());
         match (before, trouble) {
-            (None, Some(trouble)) => {
-                let remedy = result.as_ref().err().map(|error| self.remedy(error));
-                let remedy = remedy.unwrap_or_default();
-                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {trouble}; calls are still answered; {remedy}")
+            (None, Some(DiskTrouble { cause, remedy })) => {
+                warn!(target: TARGET, node = %self.node, "the disk of this node accepts no writes: {cause}; calls are still answered; {remedy}")
             }
             (Some(_), None) => {
                 info!(target: TARGET, node = %self.node, "the disk of this node has caught up");
@@ -422,11 +449,18 @@ impl WriterThread {
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
             // store.
             Error::AtLimit(_) => "restart this node, with a higher limit if its actors take more than half of this one".into(),
-            Error::Replaced(_) => "move that directory away, and this node writes its own again; to restore a backup, stop all nodes first".into(),
+            Error::Replaced(dir) => format!(
+                "run '{}', and this node writes its own again; to restore a backup, stop all nodes first",
+                move_aside(dir)
+            ),
             _ if error.is_full() && !old.is_empty() => format!(
                 "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
                 listed(&old)
             ),
+            Error::LowSpace(_) => format!("{MAKE_ROOM}; then the disk catches up"),
+            Error::Io { source, .. } => {
+                format!("{}; then the disk catches up", for_io_error(source))
+            }
             _ => "the disk catches up when it can".into(),
         }
     }
@@ -442,13 +476,13 @@ impl WriterThread {
             },
         };
         if let Err(error) = &ended {
-            warn!(target: TARGET, node = %self.node, "the disk of this node lacks the last changes: {error}");
+            warn!(target: TARGET, node = %self.node, "the disk of this node lacks the last changes: {error}; keep the data directories of all nodes, since the others may have these changes");
         }
         ended.is_ok()
     }
 
     /// Writes a final checkpoint, with the manifest of the previous one. A node that never was a
-    /// member has nothing to write.
+    /// member, or was evicted and has not rejoined, has nothing to write.
     fn close(&mut self) -> Result<(), Error> {
         let Some(mut checkpoint) = self.last_checkpoint.take() else {
             return Ok(());
@@ -464,14 +498,18 @@ impl WriterThread {
                 return Ok(());
             }
         }
-        Ok(())
+        if !self.is_attached {
+            return Ok(());
+        }
+        self.store.set_refused(true);
+        Err(Error::Interrupted)
     }
 
     fn set_aside(&mut self) -> Result<(), Error> {
         let aside = self.store.set_aside()?;
         if !aside.is_empty() {
             let aside = listed(&aside);
-            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; remove that when 'wait_safe' has ended on a node that stays, and its view reports no loss; if actors are missing, run {RESCUE}");
+            info!(target: TARGET, node = %self.node, "this node has left for good: its records are set aside in {aside}; keep that until 'wait_safe' has ended on a node that stays, and its view reports no loss; if actors are missing, {}", rescue());
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Tests the writer thread without shards: what it loads, and when it marks a stall.
+//! Tests the writer thread without shards: what it loads, and when it marks a missing checkpoint.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -46,6 +46,15 @@ fn wait_for<T>(mut look: impl FnMut() -> Option<T>) -> T {
         }
         std::thread::sleep(Duration::from_millis(2));
     }
+}
+
+fn checkpoint() -> WriterCommand {
+    WriterCommand::Checkpoint(Box::new(Checkpoint {
+        number: 1,
+        incarnation: 1,
+        released: 0,
+        manifest: Manifest::default(),
+    }))
 }
 
 /// What the writer loads, and how many actors its previous stores have.
@@ -98,12 +107,7 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
 #[cfg(debug_assertions)]
 fn a_stall_is_marked_while_the_writer_hangs() {
     let (data, writer, _) = start("slow");
-    writer.send(WriterCommand::Checkpoint(Box::new(Checkpoint {
-        number: 1,
-        incarnation: 1,
-        released: 0,
-        manifest: Manifest::default(),
-    })));
+    writer.send(checkpoint());
     writer.mark_stalled();
     let marker = data.path().join("a.disk/records/refused");
     wait_for(|| marker.exists().then_some(()));
@@ -111,4 +115,20 @@ fn a_stall_is_marked_while_the_writer_hangs() {
     let (reply_tx, ended) = oneshot::channel();
     writer.send(WriterCommand::End(FinalAction::Nothing, reply_tx));
     ended.blocking_recv().unwrap();
+}
+
+#[test]
+fn a_close_that_no_shard_answers_fails_unless_the_memory_is_gone() {
+    for is_detached in [false, true] {
+        let (data, writer, _) = start("none");
+        writer.send(checkpoint());
+        if is_detached {
+            writer.send(WriterCommand::Detach);
+        }
+        let (reply_tx, ended) = oneshot::channel();
+        writer.send(WriterCommand::End(FinalAction::Close, reply_tx));
+        assert_eq!(ended.blocking_recv(), Ok(is_detached));
+        let is_marked = data.path().join("a.disk/records/refused").exists();
+        assert_eq!(is_marked, !is_detached);
+    }
 }

@@ -33,7 +33,7 @@ use crate::protocol::durability;
 use crate::protocol::membership::{Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
-use crate::storage::RESCUE;
+use crate::storage::rescue_from_earlier_cluster;
 use crate::wire::{self, DecodeError};
 
 use self::address_book::AddressBook;
@@ -406,7 +406,7 @@ impl MembersActor {
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
                     self.shared.set_me(me.id.clone());
-                    s.storage.end_incarnation();
+                    s.storage.end_incarnation(&self.shared);
                     let view = s.machine.view();
                     self.shared.set_members(view);
                     self.shared.for_all_shards(|| ToShard::Reset {
@@ -467,7 +467,7 @@ impl MembersActor {
             {
                 let store = store.display();
                 warn!(target: cluster_log::TARGET, node = %shared.name,
-                    "the new cluster does not use the records in {store}; to get them, run {RESCUE}");
+                    "the new cluster does not use the records in {store}; to get them, {}", rescue_from_earlier_cluster());
             }
         });
     }
@@ -475,7 +475,10 @@ impl MembersActor {
     /// Gives the disk writer the manifest for its last checkpoint.
     fn pass_last_manifest(&self, s: &MembersState) {
         if let (Some(writer), Some(manifest)) = (self.shared.writer(), s.machine.manifest()) {
-            writer.send(WriterCommand::FinalManifest(Box::new(manifest.clone())));
+            writer.send(WriterCommand::FinalManifest {
+                incarnation: self.shared.me().incarnation,
+                manifest: Box::new(manifest.clone()),
+            });
         }
     }
 

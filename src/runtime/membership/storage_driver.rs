@@ -155,9 +155,13 @@ impl StorageDriver {
         }
     }
 
-    /// Drops the recovered records, because the incarnation that read them has ended.
-    pub(super) fn end_incarnation(&mut self) {
+    /// Drops the recovered records, because the incarnation that read them has ended, and tells the
+    /// writer.
+    pub(super) fn end_incarnation(&mut self, shared: &Shared) {
         drop(take(&mut self.loaded));
+        if let Some(writer) = shared.writer() {
+            writer.send(WriterCommand::Detach);
+        }
     }
 }
 

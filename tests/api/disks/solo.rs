@@ -13,7 +13,8 @@ use tokio::runtime::Runtime;
 use super::{
     Counter, Res, SERVERS, add, add_to_all, flush, records_in, server, three_with_data, with_disk,
 };
-use crate::support::sandbox::Sandbox;
+use crate::support::advice::{advised, follow, shell};
+use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
 
 pub(super) fn config(name: &str, data: &Path) -> Config {
@@ -155,6 +156,29 @@ async fn a_solo_node_refuses_damaged_records_and_leaves_them_as_they_are() -> Re
     assert!(error.contains("--export-stores"), "{error}");
     fs::write(&file, whole)?;
     run("solo", data.path(), 2).await
+}
+
+#[tokio::test]
+async fn the_advice_for_a_damaged_solo_store_saves_the_intact_actors() -> Res {
+    let root = tempdir()?;
+    let (data, export) = (root.path().join("my data"), root.path().join("saved"));
+    run("solo", &data, 1).await?;
+    let file = records_in(&data).pop().ok_or("no records")?;
+    let mut damaged = fs::read(&file)?;
+    let middle = damaged.len() / 2;
+    damaged[middle] ^= 1;
+    fs::write(&file, damaged)?;
+
+    let error = refused("solo", &data).await;
+    let command = advised(&error, "--export-stores").replacen("statekeeper", PROGRAM, 1);
+    shell(&command.replace("> FILE", &format!("> {}", export.display())));
+    follow(&error, "mv ");
+    let node = start("solo", &data).await?;
+    let imported = node.import(&fs::read(export)?[..]).await;
+    assert!(imported.is_err_and(|why| why.to_string().contains("incomplete")));
+    assert!(node.names::<Counter>("").count().await? >= SERVERS - 1);
+    assert!(data.join("solo.disk.old/records").is_dir());
+    Ok(node.leave().await?)
 }
 
 #[tokio::test]

@@ -405,5 +405,7 @@ async fn alarms_rise_before_the_limits_of_a_state_of_actors_and_of_the_disk() ->
         has_alarm(&node, AlarmKind::ActorsNearLimit)
     })
     .await;
+    let alarms = node.alarms();
+    assert!(alarms.iter().any(|it| it.text.contains("--actors-max")));
     Ok(())
 }

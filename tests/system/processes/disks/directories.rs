@@ -174,7 +174,7 @@ fn a_node_whose_store_cannot_be_used_does_not_start_and_says_what_to_do() {
     fs::write(&records, "in the way").expect("a file");
     let ended = sandbox.run(&["a"], "nodes\n");
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    for text in ["a.disk/records", "--data"] {
+    for text in ["a.disk/records", "move away what is in the way"] {
         assert!(ended.stderr.contains(text), "{ended:?}");
     }
     assert_eq!(fs::read(&records).expect("a file"), b"in the way");

@@ -15,7 +15,8 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
     stage.wait_safe("a");
     stage.wait_on_disk();
     stage.break_disk("a", "full");
-    stage.wait_logged("a", "the disk of this node accepts no writes");
+    let alarm = stage.wait_logged("a", "alarm disk_full");
+    assert!(alarm.contains("make room on that disk"), "{alarm}");
     stage.work();
     let b = stage.cluster.node("b");
     wait_until("the disk is given up", || {
@@ -118,6 +119,32 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     stage.start(&["a"]);
     wait_until("a waits for d, too", || {
         awaited_by(&stage.cluster.node("a")) == ["b", "c", "d"]
+    });
+}
+
+#[test]
+fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejoined() {
+    let stage = Stage::with(&ABC, |spec| {
+        spec.option("--lease", "2000").option("--suspicion", "3000")
+    });
+    stage.fill("imported", 60);
+    stage.wait_safe("a");
+    stage.without_client(|| {
+        stage.break_disk("a", "slow");
+        let marker = stage.store_dir("a").join("records/refused");
+        wait_until("a checkpoint hangs", || marker.exists());
+        stage.cluster.stop("a");
+        let b = stage.cluster.node("b");
+        wait_until("a is evicted", || b.view().members == ["b", "c"]);
+        stage.cluster.cont("a");
+        wait_until("a is back", || b.view().members == ABC);
+        stage.cluster.wait_serving();
+        let a = stage.cluster.take("a");
+        a.signal(Signal::SIGTERM);
+        stage.cluster.wait_serving();
+        stage.fix_disk("a");
+        assert!(a.wait_for_end().success());
+        assert!(!marker.exists(), "the store lacks its final checkpoint");
     });
 }
 

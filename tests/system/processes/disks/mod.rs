@@ -11,6 +11,7 @@
 mod ledger;
 mod stage;
 
+mod advice;
 mod directories;
 mod faults;
 mod hosts;

@@ -2,9 +2,9 @@
 //! restore.
 
 use std::fs;
-use std::process::Command;
 
 use super::stage::{ABC, Stage, copy, files};
+use crate::support::advice::follow;
 use crate::support::sandbox::run;
 use crate::support::wait_until;
 
@@ -73,7 +73,7 @@ fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
 }
 
 #[test]
-fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_counts_in_an_empty_directory() {
+fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_the_advice_keeps_both() {
     let stage = Stage::new();
     let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
     stage.without_client(|| {
@@ -85,15 +85,22 @@ fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_counts_in_an_empt
         stage.wait_safe("a");
         stage.stop_all();
     });
-    for name in ABC {
+    let unpack = |name: &str| {
         for (path, bytes) in files(&backup(name)) {
-            fs::write(stage.data(name).join(path), bytes).expect("a file");
+            let path = stage.data(name).join(path);
+            fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
+            fs::write(path, bytes).expect("a file");
         }
+    };
+    for name in ABC {
+        unpack(name);
         let before = files(&stage.store_dir(name));
         let why = refusal(&stage, name, &ABC);
-        assert!(why.contains("empty the directory, then unpack"), "{why}");
+        assert!(why.contains("do not belong together"), "{why}");
         assert!(files(&stage.store_dir(name)) == before);
-        copy(&backup(name), &stage.data(name));
+        follow(&why, "mv ");
+        unpack(name);
+        assert!(files(&stage.store_dir(name).with_extension("disk.old")) == before);
     }
     stage.come_back(&ABC);
 }
@@ -110,11 +117,7 @@ fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
             // An earlier release has started under the new name.
             fs::create_dir_all(stage.store_dir(new).join("records")).expect("an empty store");
         }
-        let why = refusal(&stage, new, &NAMES);
-        let command = why.split('\'').find(|text| text.starts_with("mv "));
-        let mut shell = Command::new("sh");
-        shell.args(["-c", command.expect("a command")]);
-        assert!(shell.status().expect("a shell").success(), "{why}");
+        follow(&refusal(&stage, new, &NAMES), "mv ");
     }
     stage.start_as(NAMES.map(|name| stage.spec_among(name, &NAMES)).into());
     stage.check_all();

@@ -571,6 +571,10 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
         .expect("a process");
     signal::kill(Pid::from_raw(pid), Signal::SIGKILL).expect("a node of that cluster");
     assert_eq!(ask("reward_player player1 2"), "7");
+    wait_until("the log names the node in full", || {
+        let is_it = |line: &str| line.contains("app_node2@") && line.contains(" has ended; ");
+        sandbox.log("cluster").lines().any(is_it)
+    });
     assert_eq!(ask("quit"), "left");
     let status = wait_for("the cluster ends", || {
         child.0.try_wait().expect("its status")

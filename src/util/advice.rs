@@ -1,0 +1,83 @@
+//! Builds the advice in messages about files. No advice deletes data, and each command in it can be
+//! pasted into a shell.
+
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::OnceLock;
+
+static PROGRAM: OnceLock<String> = OnceLock::new();
+
+/// Records that this binary has the flags of `app::main`, and the name by which it was invoked.
+pub fn set_program(name: String) {
+    PROGRAM.get_or_init(|| name);
+}
+
+/// The binary that has `--export-stores`. An application with a `main` of its own lacks that flag,
+/// but this crate's binary exports the actors of any type.
+pub(crate) fn program() -> String {
+    let name = PROGRAM.get().map_or("statekeeper", String::as_str);
+    shell_word(Path::new(name))
+}
+
+/// Escapes a path as one shell word. It uses no quotes, because messages put commands in quotes.
+pub(crate) fn shell_word(path: &Path) -> String {
+    let mut word = String::new();
+    for char in path.to_string_lossy().chars() {
+        if !char.is_alphanumeric() && !"/._-@".contains(char) {
+            word.push('\\');
+        }
+        word.push(char);
+    }
+    word
+}
+
+/// The command that renames a file or a directory to a free name beside it, which no node uses.
+pub(crate) fn move_aside(path: &Path) -> String {
+    // An existing file would be overwritten, and an existing directory would be moved into.
+    let mut aside = path.as_os_str().to_owned();
+    aside.push(".old");
+    while Path::new(&aside).symlink_metadata().is_ok() {
+        aside.push(".old");
+    }
+    format!("mv {} {}", shell_word(path), shell_word(aside.as_ref()))
+}
+
+/// The remedy for an I/O error in the data directory.
+pub(crate) fn for_io_error(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::PermissionDenied => {
+            "let the user of this node own and write the data directory and all that is in it (chown -R, chmod -R u+rwX)"
+        }
+        ErrorKind::ReadOnlyFilesystem => "mount its volume writable",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => MAKE_ROOM,
+        ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists => {
+            "move away what is in the way there"
+        }
+        _ => {
+            "check that disk; to use another one, stop this node, copy the whole data directory there, and name the copy with --data"
+        }
+    }
+}
+
+/// The remedy for a full disk. The files of a store look like logs, but each of them is needed.
+pub(crate) const MAKE_ROOM: &str = "make room on that disk, but delete no file of a store";
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn moving_aside_overwrites_nothing_whatever_the_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("it's a $name");
+        for text in ["first", "second"] {
+            fs::write(&path, text).unwrap();
+            let moved = Command::new("sh").args(["-c", &move_aside(&path)]).status();
+            assert!(moved.unwrap().success() && !path.exists());
+        }
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
+    }
+}
