@@ -3,10 +3,10 @@
 
 use std::fs;
 use std::io::{self, Read};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::support::http::{
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{Sandbox, run};
 use crate::support::skipped::skipped;
-use crate::support::wait_until;
+use crate::support::{lock, wait_until};
 
 const NGINX: &str = include_str!("../../../../examples/deploy/nginx.conf");
 const HAPROXY: &str = include_str!("../../../../examples/deploy/haproxy.cfg");
@@ -33,6 +33,7 @@ const AROUND_NGINX: &str = "daemon off; master_process off; pid nginx.pid; event
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAIN_PORT: u16 = 8080;
 const TLS_PORT: u16 = 8443;
+const DNS_PORT: u16 = 8053;
 
 /// How many clients generate the load.
 const CLIENTS: usize = 4;
@@ -75,12 +76,39 @@ fn haproxy_passes_on_what_a_browser_needs_and_logs_no_token() {
     with_nodes(Kind::Haproxy, browse);
 }
 
+#[test]
+fn without_nodes_nginx_tells_an_event_source_to_reconnect() {
+    follow_without_nodes(Kind::Nginx);
+}
+
+#[test]
+fn without_nodes_haproxy_tells_an_event_source_to_reconnect() {
+    follow_without_nodes(Kind::Haproxy);
+}
+
+#[test]
+fn haproxy_starts_with_an_unknown_name_and_follows_its_address() {
+    with_nodes(Kind::Haproxy, |kind, cluster| {
+        let sandbox = &cluster.sandbox;
+        let (address, node) = (serve_dns(sandbox), http_addr(sandbox, "a"));
+        let closed = sandbox.addr(1).to_string();
+        let upstreams = [format!("a.test:{}", node.port()), closed.clone(), closed];
+        let balancer = Balancer::start(kind, sandbox, upstreams);
+        let status = || balancer.send(&Request::new("GET /readyz")).status;
+        assert_eq!(status(), 503);
+
+        let elsewhere = Sandbox::new();
+        for (ip, expected) in [(node.ip(), 200), (elsewhere.addr(0).ip(), 503)] {
+            *lock(&address) = ip.to_string().parse().ok();
+            wait_until(&format!("requests go to {ip}"), || status() == expected);
+        }
+    });
+}
+
 /// Runs a scenario with three nodes that share a token, if that load balancer is installed.
 fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
-    for program in [kind.program(), "openssl", "curl"] {
-        if Command::new(program).arg("-h").output().is_err() {
-            return skipped("a balancer", &format!("{program} is not installed"));
-        }
+    if !kind.is_installed() {
+        return;
     }
     // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
     let cluster = Cluster::empty(Sandbox::lenient());
@@ -197,6 +225,42 @@ fn browse(kind: Kind, cluster: &Cluster) {
     assert!(!sandbox.log("balancer").contains(TOKEN));
 }
 
+/// No node listens, or each closes its connections without a response.
+fn follow_without_nodes(kind: Kind) {
+    if !kind.is_installed() {
+        return;
+    }
+    for accepts in [false, true] {
+        let sandbox = Sandbox::new();
+        let upstreams = NODES.map(|name| http_addr(&sandbox, name));
+        for upstream in upstreams.iter().filter(|_| accepts) {
+            let listener = TcpListener::bind(upstream).expect("a port");
+            thread::spawn(move || listener.incoming().for_each(drop));
+        }
+        let balancer = Balancer::start(kind, &sandbox, upstreams);
+        let follow = Request::new("GET /servers/player/ann/changes");
+        let is_told_to_reconnect = || {
+            let mut events = balancer.send(&follow.clone().header("accept", "text/event-stream"));
+            assert_eq!(events.status, 200);
+            assert_eq!(events.header("content-type"), Some("text/event-stream"));
+            assert_eq!(events.header("cache-control"), Some("no-store"));
+            let body = events.text().expect("a stream that ends");
+            assert!(body.lines().any(|line| line == "retry: 1000"), "{body}");
+        };
+        is_told_to_reconnect();
+        if kind == Kind::Haproxy {
+            wait_until("the health checks fail", || {
+                sandbox.log("balancer").contains("has no server available")
+            });
+            is_told_to_reconnect();
+        }
+        // A call that has failed must never look like a success.
+        for other in [follow, reward("ann").header("accept", "text/event-stream")] {
+            assert!([502, 503].contains(&balancer.send(&other).status));
+        }
+    }
+}
+
 /// A running load balancer. It logs to the sandbox.
 struct Balancer {
     addr: SocketAddr,
@@ -204,7 +268,7 @@ struct Balancer {
 }
 
 impl Balancer {
-    fn start(kind: Kind, sandbox: &Sandbox, upstreams: [SocketAddr; 3]) -> Self {
+    fn start(kind: Kind, sandbox: &Sandbox, upstreams: [impl ToString; 3]) -> Self {
         make_certificate(sandbox);
         let (addr, dir) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
         let mut config = kind.config(sandbox);
@@ -223,7 +287,12 @@ impl Balancer {
                     .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
                     .arg(&dir)
             }
-            Kind::Haproxy => command.args(["-db", "-f", "statekeeper.conf"]),
+            // With no attempts, the C library asks no DNS server of this machine.
+            Kind::Haproxy => {
+                command
+                    .env("RES_OPTIONS", "attempts:0")
+                    .args(["-db", "-f", "statekeeper.conf"])
+            }
         };
         let log = sandbox.open_log("balancer");
         command.current_dir(&dir).stderr(log);
@@ -264,7 +333,19 @@ impl Kind {
         }
     }
 
-    /// The balancer's configuration, with the sandbox's own TLS port and log.
+    /// Whether it and the tests' tools are installed. If not, the test is reported as skipped.
+    fn is_installed(self) -> bool {
+        let is_missing = |program: &&str| Command::new(program).arg("-h").output().is_err();
+        let missing = [self.program(), "openssl", "curl"]
+            .into_iter()
+            .find(is_missing);
+        if let Some(program) = missing {
+            skipped("a balancer", &format!("{program} is not installed"));
+        }
+        missing.is_none()
+    }
+
+    /// The balancer's configuration, with the sandbox's own TLS port, log and DNS server.
     fn config(self, sandbox: &Sandbox) -> String {
         let tls = format!(" {} ssl", sandbox.addr(TLS_PORT));
         match self {
@@ -278,6 +359,8 @@ impl Kind {
             }
             Self::Haproxy => {
                 let config = replaced(&replaced(HAPROXY, " :443 ssl", tls), "/dev/log", "stderr");
+                let dns = format!("nameserver mock {}", sandbox.addr(DNS_PORT));
+                let config = replaced(&config, "parse-resolv-conf", dns);
                 // Only root can become another user.
                 match geteuid().is_root() {
                     true => config,
@@ -328,6 +411,38 @@ fn lose_answers(sandbox: &Sandbox, upstream: SocketAddr) -> (SocketAddr, Arc<Ato
         }
     });
     (addr, lost)
+}
+
+/// A DNS server that gives every name the returned address. While that is None, it knows no name.
+fn serve_dns(sandbox: &Sandbox) -> Arc<Mutex<Option<Ipv4Addr>>> {
+    const HEADER_LEN: usize = 12;
+    let socket = UdpSocket::bind(sandbox.addr(DNS_PORT)).expect("a port");
+    let address = Arc::new(Mutex::new(None::<Ipv4Addr>));
+    let current = Arc::clone(&address);
+    thread::spawn(move || {
+        let mut query = [0; 512];
+        while let Ok((_, client)) = socket.recv_from(&mut query) {
+            // The question is a name that ends with a zero, a type and a class (RFC 1035, 4.1).
+            let name_len = query[HEADER_LEN..].iter().position(|byte| *byte == 0);
+            let mut reply = query[..HEADER_LEN + name_len.expect("a name") + 5].to_vec();
+            let is_for_ipv4 = reply.ends_with(&[0, 1, 0, 1]);
+            // A response with one question and no records.
+            reply[2..HEADER_LEN].copy_from_slice(&[0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0]);
+            match *lock(&current) {
+                // NXDOMAIN.
+                None => reply[3] |= 3,
+                // One record for the name in the question: type A, class IN, valid for a second.
+                Some(ip) if is_for_ipv4 => {
+                    reply[7] = 1;
+                    reply.extend([0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 1, 0, 4]);
+                    reply.extend(ip.octets());
+                }
+                Some(_) => {}
+            }
+            let _ = socket.send_to(&reply, client);
+        }
+    });
+    address
 }
 
 fn reward(player: &str) -> Request {
