@@ -4,7 +4,8 @@
 #   docker compose up --wait
 #   docker compose exec game statekeeper --remsh app
 #
-# Other services of this file reach the nodes at http://game:21580, with the token.
+# Other services of this file reach the nodes at http://game:21580, with the token. In your own
+# project, name .env in .gitignore and in .dockerignore.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
 # 'down --volumes' deletes. So for a new release, 'up --detach --build' is enough, if a short
@@ -18,13 +19,23 @@
 #
 #   docker exec NEW_CONTAINER statekeeper --remsh app --eval wait_safe
 #
+# For a full shutdown, use 'docker compose stop'. After 'stop_all', Docker restarts the nodes.
+#
+# podman-compose needs two changes:
+#
+# - Secrets cannot come from the environment. Create 'cookie' and 'token' with
+#   'openssl rand -hex 32 | podman secret create NAME -', and write {external: true} in the last two
+#   lines. Write their modes as "0400", with the quotes.
+# - Set BUILDAH_FORMAT=docker, or the build drops the settings of the health check.
+#
 # Swarm does rolling updates by itself. It needs three changes:
 #
-# - There, 'game' is one virtual address for all nodes, so connect to app@tasks.game.
+# - There, 'game' is one virtual address for all nodes, so connect to app@tasks.STACK_game, with the
+#   name of your stack. Not to tasks.game: while no node runs, that is looked up on the internet.
 # - Secrets cannot come from the environment: create them with 'docker secret create', and write
 #   {external: true} in the last two lines.
 # - Delete 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
-#   under tasks.game, and kills the others.
+#   under that name, and kills the others.
 #
 # Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
 # many replicas as it had before.
@@ -44,6 +55,7 @@ services:
       # Plain HTTP: anyone who can eavesdrop on the network of these containers sees the token. So
       # publish none of their ports, only that of a proxy that terminates TLS. Between the machines
       # of a swarm, use an encrypted network.
+      # For IPv6, write "[::]:21580", and set STATEKEEPER_LISTEN to "[::]:21500".
       STATEKEEPER_HTTP: "0.0.0.0:21580"
       STATEKEEPER_HTTP_PROXY: "true"
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token

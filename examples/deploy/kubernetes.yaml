@@ -2,11 +2,20 @@
 #
 #   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
 #   kubectl create secret generic app-token --from-literal=token=$(openssl rand -hex 16)
+#   kubectl create secret generic app-metrics-token --from-literal=token=$(openssl rand -hex 16)
 #
-# Clients get app-token, never the cookie, and connect to http://game-http:21580.
+# Clients get app-token, never the cookie, and connect to http://game-http:21580. Prometheus gets
+# app-metrics-token: see servicemonitor.yaml.
+#
+# In a new cluster, rename the headless service 'game', for example to 'game-nodes': in its own
+# metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
+# missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
+#
+# A change of the pods, such as a new image, takes effect when you run rollout.sh.
 #
 # For a full shutdown, scale to 0, and later back to the same number: the actors are in the
 # volumes. For the same reason the pods have no preStop hook with 'leave', which empties a volume.
+# 'stop_all' does not keep the nodes down, because Kubernetes restarts them.
 #
 # To scale down for good, remove one pod at a time. The others expect it back until you run
 # 'forget'. From five to four:
@@ -19,17 +28,19 @@
 
 apiVersion: v1
 kind: Service
-metadata: {name: game}
+metadata: {name: game, labels: {app: game, role: nodes}}
 spec:
   clusterIP: None # a name for each pod: app-0.game
   publishNotReadyAddresses: true # nodes must find each other before they can serve
   selector: {app: game}
-  ports: [{name: nodes, port: 21500}]
+  ports:
+    - {name: nodes, port: 21500}
+    - {name: http, port: 21580, targetPort: http} # for Prometheus
 ---
 # For clients and for an Ingress. Unlike 'game', it routes only to pods that are ready.
 apiVersion: v1
 kind: Service
-metadata: {name: game-http}
+metadata: {name: game-http, labels: {app: game, role: clients}}
 spec:
   selector: {app: game}
   ports: [{name: http, port: 21580, targetPort: http}]
@@ -41,13 +52,18 @@ spec:
   serviceName: game
   replicas: 3
   podManagementPolicy: Parallel # the first node is ready only when the others are there
+  # With 'Parallel', a RollingUpdate can stop a pod while another one is down, whatever the
+  # disruption budget says. So rollout.sh replaces the pods. The null removes the default settings
+  # from a StatefulSet that had a RollingUpdate.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   selector: {matchLabels: {app: game}}
   template:
     metadata: {labels: {app: game}}
     spec:
       terminationGracePeriodSeconds: 30 # a node drains for 3 s, and then needs 9 s at most
       shareProcessNamespace: false # as process 1, the node lets its guardian report a crash
-      securityContext: {runAsNonRoot: true, fsGroup: 65532}
+      # With the container's settings, this meets the Pod Security Standard 'restricted'.
+      securityContext: {runAsNonRoot: true, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -62,6 +78,13 @@ spec:
           image: statekeeper # the name in your registry; Containerfile builds it from your program
           # The first three pods are enough as seed nodes, even with more replicas.
           args: ["app@$(POD).game", "--connect", "app@app-0.game,app@app-1.game,app@app-2.game", "--cookie-file", "/etc/statekeeper/cookie"]
+          securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
+          # Under memory pressure, pods that use more than they request are evicted first, whatever
+          # the disruption budget says. The memory limit is also the node's memory budget. There is
+          # no CPU limit, since a throttled node can miss its lease.
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             # Kubernetes 1.35 and later provide the zone. Before that it is empty, which counts as
@@ -72,14 +95,16 @@ spec:
             # Plain HTTP: anyone who can eavesdrop on the pod network sees the token. Terminate TLS
             # at an Ingress, and encrypt that network if you do not trust it. Or set
             # STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give both probes 'scheme: HTTPS'.
+            # For IPv6, write "[::]:21580", and set STATEKEEPER_LISTEN to "[::]:21500".
             - {name: STATEKEEPER_HTTP, value: "0.0.0.0:21580"}
             - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
             - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/token}
+            - {name: STATEKEEPER_HTTP_METRICS_TOKEN_FILE, value: /etc/statekeeper-metrics/token}
           ports: [{name: http, containerPort: 21580}]
-          # A pod has started when all copies are in place, and on disk. So a rolling update waits
-          # for that before it stops the next pod, and stalls while a disk accepts no writes. The
-          # command times out after a minute; a waiting node must not be killed for that. The other
-          # probes begin after this one, so they cannot kill a node that still reads its store.
+          # A pod has started when all copies are in place, and on disk. So the drain of a machine
+          # waits for that before it evicts the next pod, and stalls while a disk accepts no writes.
+          # The command times out after a minute; a waiting node must not be killed for that. The
+          # other probes begin after this one, so they cannot kill a node that reads its store.
           startupProbe:
             exec: {command: [statekeeper, --remsh, app, --eval, wait_safe]}
             periodSeconds: 2
@@ -96,13 +121,17 @@ spec:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 7
             failureThreshold: 6
+          # A node reads a token or a certificate again when its secret changes. Use no 'subPath':
+          # Kubernetes never updates such a mount.
           volumeMounts:
             - {name: cookie, mountPath: /etc/statekeeper, readOnly: true}
             - {name: token, mountPath: /etc/statekeeper-http, readOnly: true}
+            - {name: metrics-token, mountPath: /etc/statekeeper-metrics, readOnly: true}
             - {name: data, mountPath: /var/lib/statekeeper}
       volumes:
         - {name: cookie, secret: {secretName: app-cookie, defaultMode: 0440}}
         - {name: token, secret: {secretName: app-token, defaultMode: 0440}}
+        - {name: metrics-token, secret: {secretName: app-metrics-token, defaultMode: 0440}}
   # The store of each node. Request eight times the size of its actors and backups: old versions
   # stay until the next compaction.
   volumeClaimTemplates:

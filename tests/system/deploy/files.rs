@@ -10,9 +10,10 @@ use serde_json::Value;
 use serde_yaml_ng::Deserializer;
 
 pub(super) const UNIT: &str = include_str!("../../../examples/deploy/statekeeper.service");
-const IMAGE: &str = include_str!("../../../examples/deploy/Containerfile");
+pub(super) const IMAGE: &str = include_str!("../../../examples/deploy/Containerfile");
 const COMPOSE: &str = include_str!("../../../examples/deploy/compose.yaml");
 const KUBERNETES: &str = include_str!("../../../examples/deploy/kubernetes.yaml");
+const MONITOR: &str = include_str!("../../../examples/deploy/servicemonitor.yaml");
 
 /// The `PATH` that the base image sets.
 const PATH: &str = "PATH=/usr/local/bin:/usr/bin";
@@ -81,8 +82,8 @@ impl Container {
     /// The container of the pod of this name.
     pub(super) fn of_pod(name: &str) -> Self {
         let node = pod();
-        let named = |word: String| word.replace("$(POD)", name);
-        let mut container = Self::new(words(&node["args"]).into_iter().map(named).collect());
+        let for_pod = |word: String| word.replace("$(POD)", name);
+        let mut container = Self::new(words(&node["args"]).into_iter().map(for_pod).collect());
         let variables = node["env"].as_array().expect("a list");
         // The other variables come from the pod itself.
         let fixed = variables.iter().filter(|it| it["value"].is_string());
@@ -134,9 +135,29 @@ pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
 
 /// The pods' target port of the service for clients.
 pub(super) fn clients_port() -> u64 {
-    let all = documents(KUBERNETES);
-    let service = all.iter().find(|it| it["metadata"]["name"] == "game-http");
-    pod_port(&service.expect("a service")["spec"]["ports"][0]["targetPort"])
+    pod_port(&resource("Service", "game-http")["spec"]["ports"][0]["targetPort"])
+}
+
+/// The URL that Prometheus scrapes on that host, and the name of the secret with its token.
+pub(super) fn scrape(host: &str) -> (String, String) {
+    let endpoint = &resource("ServiceMonitor", "game")["spec"]["endpoints"][0];
+    let service = resource("Service", "game");
+    let port = named(&service["spec"]["ports"], &endpoint["port"]);
+    let (port, path) = (pod_port(&port["targetPort"]), word(&endpoint["path"]));
+    let secret = word(&endpoint["authorization"]["credentials"]["name"]);
+    (format!("http://{host}:{port}{path}"), secret.to_owned())
+}
+
+/// The name of each secret that the pods mount, and its directory.
+pub(super) fn secret_mounts() -> Vec<(String, String)> {
+    let (spec, node) = (pod_spec(), pod());
+    let mount = |volume: &Value| {
+        let mount = named(&node["volumeMounts"], &volume["name"]);
+        let secret = word(&volume["secret"]["secretName"]);
+        (secret.to_owned(), word(&mount["mountPath"]).to_owned())
+    };
+    let volumes = spec["volumes"].as_array().expect("a list");
+    volumes.iter().map(mount).collect()
 }
 
 /// The grace period of each platform: how long it lets a node stop before it kills the node.
@@ -198,19 +219,31 @@ fn service() -> Value {
 
 /// The number of the port that has that name in the pods.
 fn pod_port(name: &Value) -> u64 {
-    let pod = pod();
-    let mut ports = pod["ports"].as_array().expect("a list").iter();
-    let port = ports
-        .find(|it| it["name"] == *name)
-        .expect("a port of that name");
-    port["containerPort"].as_u64().expect("a number")
+    let port = named(&pod()["ports"], name)["containerPort"].as_u64();
+    port.expect("a number")
+}
+
+/// The item of a list that has that name.
+fn named<'a>(list: &'a Value, name: &Value) -> &'a Value {
+    let mut items = list.as_array().expect("a list").iter();
+    let item = items.find(|it| it["name"] == *name);
+    item.unwrap_or_else(|| panic!("no {name} in {list}"))
 }
 
 /// The container of the pods.
-fn pod() -> Value {
-    let all = documents(KUBERNETES);
-    let set = all.iter().find(|it| it["kind"] == "StatefulSet");
-    set.expect("a set")["spec"]["template"]["spec"]["containers"][0].clone()
+pub(super) fn pod() -> Value {
+    pod_spec()["containers"][0].clone()
+}
+
+pub(super) fn pod_spec() -> Value {
+    resource("StatefulSet", "app")["spec"]["template"]["spec"].clone()
+}
+
+/// The Kubernetes resource of that kind and name.
+pub(super) fn resource(kind: &str, name: &str) -> Value {
+    let mut all = [KUBERNETES, MONITOR].into_iter().flat_map(documents);
+    let found = all.find(|it| it["kind"] == kind && it["metadata"]["name"] == name);
+    found.unwrap_or_else(|| panic!("no {kind} {name}"))
 }
 
 fn documents(text: &str) -> Vec<Value> {

@@ -15,7 +15,9 @@ mod dashboard;
 mod files;
 mod machine;
 mod pods;
+mod policies;
 mod probes;
+mod rollout;
 mod systemd;
 
 use std::process::{Command, Stdio};

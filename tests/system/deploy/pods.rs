@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Platform;
-use super::files::Container;
+use super::files::{self, Container};
 use super::machine::{COOKIE, Machines, give, write, write_names};
 use crate::support::http::TOKEN;
 
@@ -30,6 +30,16 @@ impl Pods {
     }
 }
 
+/// The key and the value of a secret that the top of the file creates.
+pub(super) fn secret(name: &str) -> (&'static str, &'static str) {
+    match name {
+        "app-cookie" => ("cookie", COOKIE),
+        "app-token" => ("token", TOKEN),
+        "app-metrics-token" => ("token", "the-token-of-prometheus"),
+        _ => panic!("no secret is called {name}"),
+    }
+}
+
 impl Platform for Pods {
     fn start(&self) {
         let running = self.names();
@@ -41,11 +51,10 @@ impl Platform for Pods {
         let volume = root.join("var/lib/statekeeper");
         fs::create_dir_all(&volume).expect("a volume");
         // Mounts belong to root, and to the group of the pod.
-        for (file, secret) in [
-            ("etc/statekeeper/cookie", COOKIE),
-            ("etc/statekeeper-http/token", TOKEN),
-        ] {
-            write(&root, file, secret);
+        for (name, directory) in files::secret_mounts() {
+            let (key, value) = secret(&name);
+            let file = format!(".{directory}/{key}");
+            write(&root, &file, value);
             give(&root.join(file), 0, container.user, 0o440);
         }
         give(&volume, 0, container.user, 0o2770);

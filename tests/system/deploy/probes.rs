@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::containers::Containers;
 use super::files::{self, UNIT};
-use super::pods::Pods;
+use super::pods::{self, Pods};
 use super::systemd::Systemd;
 use super::{Platform, all_serve};
 use crate::support::http::TOKEN;
@@ -79,6 +79,25 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
         api_url: format!("http://app-0.game:{}", files::clients_port()),
     };
     first_node_is_alive_before_it_is_ready(&pods, &probes);
+}
+
+#[test]
+fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
+    let pods = match Pods::new() {
+        Ok(pods) if has(&["curl"]) => pods,
+        Ok(_) => return,
+        Err(reason) => return skipped("pods, which need root", &reason),
+    };
+    pods.start();
+    let (url, secret) = files::scrape(&pods.machines().address(0).to_string());
+    let reads = |url: &str, secret: &str| {
+        let mut request = curl(url);
+        request.extend(["--oauth2-bearer", pods::secret(secret).1].map(str::to_owned));
+        passes(&pods, "app-0", &request)
+    };
+    wait_until("it is scraped", || reads(&url, &secret));
+    let other = url.replace("/metrics", "/openapi.json");
+    assert!(reads(&other, "app-token") && !reads(&other, &secret));
 }
 
 /// Swarm uses the image's health check, and lets a container discover only those that pass it.
