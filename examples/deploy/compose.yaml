@@ -59,6 +59,8 @@ services:
       STATEKEEPER_HTTP: "0.0.0.0:21580"
       STATEKEEPER_HTTP_PROXY: "true"
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
+      # An Idempotency-Key that comes again with another call gets 422.
+      STATEKEEPER_HTTP_REFUSE_REUSED_KEYS: "true"
     secrets:
       - {source: cookie, uid: "65532", mode: 0o400}
       - {source: token, uid: "65532", mode: 0o400}

@@ -100,6 +100,8 @@ spec:
             - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
             - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/token}
             - {name: STATEKEEPER_HTTP_METRICS_TOKEN_FILE, value: /etc/statekeeper-metrics/token}
+            # An Idempotency-Key that comes again with another call gets 422.
+            - {name: STATEKEEPER_HTTP_REFUSE_REUSED_KEYS, value: "true"}
           ports: [{name: http, containerPort: 21580}]
           # A pod has started when all copies are in place, and on disk. So the drain of a machine
           # waits for that before it evicts the next pod, and stalls while a disk accepts no writes.

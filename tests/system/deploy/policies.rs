@@ -5,7 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::files::{self, IMAGE};
+use super::files::{self, Container, IMAGE, UNIT};
 use crate::support::sandbox::{Sandbox, run};
 
 #[test]
@@ -37,6 +37,15 @@ fn the_service_monitor_selects_only_the_service_that_lists_all_pods() {
     };
     assert!(is_selected(&files::resource("Service", "game")));
     assert!(!is_selected(&files::resource("Service", "game-http")));
+}
+
+#[test]
+fn each_platform_refuses_reused_idempotency_keys() {
+    let setting = "STATEKEEPER_HTTP_REFUSE_REUSED_KEYS=true".to_owned();
+    assert!(UNIT.contains(&format!("\nEnvironment={setting}\n")));
+    for container in [Container::composed(), Container::of_pod("app-0")] {
+        assert!(container.variables.contains(&setting), "{container:?}");
+    }
 }
 
 #[test]
