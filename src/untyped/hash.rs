@@ -35,7 +35,10 @@ mod tests {
         let hash = |text| of(&serde_json::from_str(text).expect("it is JSON"));
         assert_eq!(hash(r#"{"a":1,"b":[2]}"#), hash(r#"{"b":[2],"a":1}"#));
         // Stored fingerprints depend on this value.
-        assert_eq!(hash(r#"{"a":[null,true,1,-1,0.5,"b"]}"#), 1_504_994_971_939_894_422);
+        assert_eq!(
+            hash(r#"{"a":[null,true,1,-1,0.5,"b"]}"#),
+            1_504_994_971_939_894_422
+        );
         let different = [
             r#"{"a":1,"b":2}"#,
             r#"{"a":2,"b":1}"#,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{TOKEN, http_addr, with_http};
+use crate::support::http::{Request, TOKEN, http_addr, with_http};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
@@ -75,8 +75,11 @@ fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
     cluster.node("b").signal(Signal::SIGSTOP);
     browser.wait("latest[0]", json!("problem"));
     cluster.node("b").signal(Signal::SIGCONT);
+    let reward = Request::new("POST /servers/player/-?key=..").json(r#"{"Reward": 5}"#);
+    let reward = reward.header("idempotency-key", "1");
     wait_until("a reward counts", || {
-        cluster.node("b").ask("reward_player '..' 5 --id 1") == "5"
+        let response = reward.send(http_addr(sandbox, "a"));
+        response.is_ok_and(|it| it.status == 200)
     });
     browser.wait("latest", json!(["state", {"points": 5}]));
 }
