@@ -41,6 +41,11 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Whether the directory is no longer this node's, so that it must change nothing there.
+    pub(crate) fn is_foreign_dir(&self) -> bool {
+        matches!(self, Self::Replaced(_) | Self::Locked(_))
+    }
+
     /// Whether the disk is full, or the user's quota is used up.
     pub(crate) fn is_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};

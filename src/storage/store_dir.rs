@@ -93,7 +93,8 @@ impl StoreDir {
     /// directory.
     ///
     /// # Errors
-    /// Another store directory has taken its place, or an I/O error occurs.
+    /// Another store directory has taken its place, another node has taken this one, or an I/O
+    /// error occurs.
     pub(super) fn ensure_present(&mut self) -> Result<(), Error> {
         let path = self.dir.join(LOCK);
         match fs::metadata(&path) {
@@ -104,6 +105,13 @@ impl StoreDir {
                 self.lock = take_lock(&self.dir, 1)?;
             }
             Err(error) => return Err(at("read", &path)(error)),
+        }
+        // On NFS with `nolock`, a node of another machine gets the lock too, and writes its label.
+        // If both went on, each would set the other's files aside at every checkpoint.
+        let label = Label::read(&self.dir).ok().flatten();
+        let is_foreign = |it: Label| !it.node.is_empty() && it.node != self.label.node;
+        if self.is_label_written && label.is_some_and(is_foreign) {
+            return Err(Error::Locked(self.dir.clone()));
         }
         if !self.is_label_written || !self.dir.join(LABEL).is_file() {
             self.label.write(&self.dir)?;

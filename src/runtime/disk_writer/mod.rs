@@ -286,7 +286,8 @@ impl WriterThread {
         write_checkpoint: &Checkpoint,
     ) -> Result<Option<CheckpointResult>, Error> {
         let written = self.try_checkpoint(write_checkpoint);
-        if !matches!(written, Ok(None) | Err(Error::Replaced(_))) {
+        let is_foreign = written.as_ref().is_err_and(Error::is_foreign_dir);
+        if !is_foreign && !matches!(written, Ok(None)) {
             self.store.set_refused(written.is_err());
         }
         written
@@ -299,7 +300,7 @@ impl WriterThread {
         self.inject_faults()?;
         if self.store.detect_external_change()? {
             let dir = self.store.store_dir().dir().display();
-            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again; if another node uses this directory, as on NFS with nolock, give each node its own");
+            warn!(target: TARGET, node = %self.node, "files in {dir} were removed or changed while this node ran: it sets the remaining files aside, and writes all its records again; keep other programs out of that directory");
         }
         self.clear()?;
         self.write_unwritten()?;
@@ -453,6 +454,7 @@ impl WriterThread {
                 "run '{}', and this node writes its own again; to restore a backup, stop all nodes first",
                 move_aside(dir)
             ),
+            Error::Locked(_) => "locks do not work there, as on NFS with nolock: stop the node that its file 'folder' names, give that one a new data directory (--data), and restart this one".into(),
             _ if error.is_full() && !old.is_empty() => format!(
                 "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
                 listed(&old)
@@ -471,7 +473,7 @@ impl WriterThread {
             FinalAction::Nothing => Ok(()),
             FinalAction::Close => self.close(),
             FinalAction::SetAside => match self.close() {
-                Err(error @ Error::Replaced(_)) => Err(error),
+                Err(error) if error.is_foreign_dir() => Err(error),
                 closed => closed.and(self.set_aside()),
             },
         };

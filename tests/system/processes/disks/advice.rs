@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 
-use super::stage::{ABC, Stage, copy};
+use super::stage::{ABC, Stage, copy, files};
 use crate::support::advice::{advised, follow, shell};
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::skipped::skipped;
@@ -69,6 +69,25 @@ fn a_node_whose_directory_was_replaced_writes_its_store_again_and_the_other_one_
     stage.wait_safe("a");
     stage.stop_all();
     stage.come_back(&ABC);
+}
+
+#[test]
+fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
+    let stage = Stage::new();
+    stage.wait_safe("a");
+    // Where locks do not work, the other node writes its name into the label.
+    let (dir, draft) = (stage.store_dir("a"), stage.data("a").join("draft"));
+    let label = fs::read_to_string(dir.join("folder")).expect("a label");
+    fs::write(&draft, label.replace("node a@", "node a@other.")).expect("a file");
+    fs::rename(draft, dir.join("folder")).expect("another label");
+    let alarm = stage.wait_logged("a", "alarm disk_full");
+    assert!(alarm.contains("NFS"), "{alarm}");
+    let before = files(&dir);
+    stage.work();
+    stage.terminate(&["a"]);
+    assert!(files(&dir) == before);
+    stage.come_back(&["a"]);
+    stage.wait_safe("a");
 }
 
 #[test]
