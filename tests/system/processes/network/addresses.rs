@@ -159,12 +159,14 @@ fn with_a_newcomer_that_is_kept_out(member_addr: impl Fn(&Cluster) -> SocketAddr
     });
     for name in [asked, "c", "d"] {
         wait_until(&format!("{name} logs why"), || logs_why(&name));
-        let view = cluster.node(name).lines("view");
-        assert!(view.iter().any(|line| line.contains(&text)), "{view:?}");
+        // Unlike the log, the view has the reason only while the link is known to be missing.
+        wait_until(&format!("the view of {name} says why"), || {
+            cluster.node(name).lines("view").concat().contains(&text)
+        });
     }
     // At first, a joining node lets calls wait.
-    let refused = wait_for("the newcomer refuses calls", || {
-        Some(d.reward("player2", 1)).filter(|it| !it.contains("no answer within"))
+    let refused = wait_for("the newcomer says why it refuses calls", || {
+        Some(d.reward("player2", 1)).filter(|it| it.contains(&text))
     });
     let connected = cluster.node(asked).ask(&format!("connect d@{}", d.addr()));
     for error in [refused, connected] {
