@@ -1,5 +1,5 @@
-//! What the HTTP API and the HTTP server of a node count and report. Both use only the public API,
-//! so they share this through the node, whose alarms also read it.
+//! A node's HTTP statistics: responses, closed connections, and the certificate's validity. The
+//! HTTP API and the HTTP server use only the public API, so they share these through the node.
 
 use std::array;
 use std::sync::Mutex;
@@ -33,15 +33,15 @@ pub struct HttpStats {
 /// Why the HTTP server has closed a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CloseReason {
-    /// It made room for a newer one.
+    /// The server was at its connection limit.
     Limit,
-    /// It sent no request for a long time.
+    /// The client sent no request within the keep-alive timeout.
     Idle,
-    /// Its client did not read.
+    /// The client did not read its response.
     Stalled,
-    /// Its TLS handshake failed or took too long.
+    /// The TLS handshake failed or took too long.
     Handshake,
-    /// It did not send HTTP/1.
+    /// The request was not valid HTTP/1, or its head was too large.
     Malformed,
 }
 

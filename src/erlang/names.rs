@@ -38,7 +38,7 @@ type TypeHandler = dyn Fn(&Node, &str, Option<CallId>, Term) -> Work + Send + Sy
 /// The handler of a module. It receives the function's name and arguments.
 type ModuleHandler = dyn Fn(Node, String, Vec<Term>) -> Work + Send + Sync;
 
-/// What is behind a registered name.
+/// The actor type, the module or the RPC server behind a registered name.
 pub(super) enum Named {
     Type(Arc<TypeHandler>),
     Module(Arc<ModuleHandler>),

@@ -500,7 +500,7 @@ impl<G: GenServer> Server<G> {
     }
 }
 
-/// What calls from other languages need.
+/// The functions that `untyped` uses to retry a call, and to notice a reused id.
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 impl<G> Server<G> {
     /// Whether a call can be retried safely.

@@ -54,7 +54,7 @@ impl Tls {
         self.current.borrow().validity.clone()
     }
 
-    /// Follows the files until the future is dropped, and calls `polled` after each check. The
+    /// Follows the files until the future is dropped, and calls `polled` before each check. The
     /// contents are compared, because a renewal may replace a link or keep the modification time.
     pub(super) async fn follow(&self, polled: impl Fn()) -> Infallible {
         let what = format!("the certificate in {}", self.cert.display());

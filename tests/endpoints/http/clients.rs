@@ -1,5 +1,5 @@
-//! What real clients send: reused idempotency keys, awkward keys, values of other types, bodies in
-//! other encodings, and an `EventSource` during an outage.
+//! Tests the requests of real clients: reused idempotency keys, awkward keys, values of other
+//! types, other encodings, and an `EventSource` during an outage.
 
 use serde_json::{Value, json};
 use statekeeper::Node;

@@ -11,7 +11,7 @@ const KUBECTL: &str = include_str!("kubectl.sh");
 
 struct Rollout {
     ended: Ended,
-    /// What the mock has recorded, one event in each line.
+    /// The events that the mock has recorded, one in each line.
     events: String,
 }
 
