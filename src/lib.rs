@@ -118,6 +118,7 @@ pub use error::{
     AttachError, CallError, ConnectError, Crash, DiskError, Outcome, StartError, Stopped,
 };
 pub use gen_server::handle::Server;
+pub use gen_server::send::Sent;
 pub use gen_server::timer::Timer;
 pub use gen_server::{Answer, BoxError, CallFilter, Context, GenServer, ReplyTo};
 #[doc(hidden)]

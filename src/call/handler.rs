@@ -20,6 +20,8 @@ pub(crate) struct Handler {
     server: (Key, Version),
     /// Whether that version is replicated.
     is_backed_up: AtomicBool,
+    /// Whether that version must be durable too, since the actor's type is.
+    is_durable: bool,
     /// The call chain for the handler's calls. Its own actor comes last.
     waiting: CallChain,
     /// The casts to send once the state is replicated. None after the handler has ended.
@@ -29,11 +31,12 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(server: (Key, Version), waiting: CallChain) -> Arc<Self> {
+    pub(crate) fn new(server: (Key, Version), is_durable: bool, waiting: CallChain) -> Arc<Self> {
         let casts = Mutex::new(Some(Vec::new()));
         Arc::new(Self {
             is_backed_up: AtomicBool::new(server.1.number == 0),
             server,
+            is_durable,
             waiting,
             casts,
             failure: Mutex::default(),
@@ -57,9 +60,14 @@ impl Handler {
     ) -> Result<(), CallError> {
         let (key, version) = &self.server;
         if !self.is_backed_up.load(Relaxed) && !self.waiting().is_empty() {
-            transport
-                .backed_up(key.borrowed(), *version, timeout)
-                .await?;
+            match self.is_durable {
+                true => transport.durable(key.borrowed(), *version, timeout).await?,
+                false => {
+                    transport
+                        .backed_up(key.borrowed(), *version, timeout)
+                        .await?
+                }
+            }
             self.is_backed_up.store(true, Relaxed);
         }
         Ok(())

@@ -26,13 +26,13 @@ pub use id::CallId;
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 pub(crate) use outcome::NO_ANSWER;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, of_first_use,
-    read_outcome, refused, reused,
+    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, mail_reply,
+    of_first_use, read_outcome, refused, reused,
 };
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,
     asked_by, checked, delete, import, is_arrival, of_another_release, of_encoded, of_handler,
-    request, running, set_running, state, timers, without_id,
+    request, resume_sends, running, set_running, state, timers, without_id,
 };
 pub(crate) use timers::ListedTimer;
 pub(crate) use transport::{CallTransport, StartedCall};

@@ -9,6 +9,7 @@ use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::sends::MailReply;
 use crate::protocol::types::NodeName;
 
 /// The reason in [`CallError::Answer`] for a handler that has returned no answer.
@@ -188,6 +189,15 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
         },
         Some(_) | None => Err(CallError::Answer(NO_ANSWER.to_owned())),
     }
+}
+
+/// The reply in the result of a courier's request, or why there is none.
+pub(crate) fn mail_reply(outcome: Result<Blob, CallError>) -> Result<MailReply, String> {
+    let outcome = outcome.map_err(|error| error.to_string())?;
+    MailReply::read(&outcome).ok_or_else(|| match read_outcome(&outcome) {
+        Ok(_) => "another release answered".to_owned(),
+        Err(error) => error.to_string(),
+    })
 }
 
 fn error_of(failure: CallFailure) -> CallError {

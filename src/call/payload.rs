@@ -15,6 +15,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
+use crate::protocol::sends::MailRequest;
 use crate::protocol::shard::requests;
 use crate::protocol::types::RequestId;
 
@@ -25,7 +26,7 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-// 3 and 4 are the requests that a shard interprets: see `protocol/shard/requests.rs`.
+// 3, 4 and 9 are the protocol's own requests: see `protocol/shard/requests.rs`.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.
@@ -96,6 +97,8 @@ pub(crate) enum Operation<'a> {
     Timers,
     /// Return the serialized state.
     State,
+    /// A request about sends: see [`requests::mail_of`].
+    Mail,
     /// Apply the serialized content of an import. Answers whether the actor existed.
     Import {
         /// Whether to overwrite an existing actor.
@@ -120,6 +123,7 @@ impl<'a> Operation<'a> {
             DEADLOCK_PROBE => Self::DeadlockProbe,
             TIMERS => Self::Timers,
             STATE => Self::State,
+            requests::MAIL => Self::Mail,
             IMPORT => {
                 let (replaces, content) = tail.split_first()?;
                 Self::Import {
@@ -255,6 +259,11 @@ pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
     request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
 }
 
+/// The request to end the pause of an imported mailbox. Answers whether it was paused.
+pub(crate) fn resume_sends() -> Request {
+    requests::mail(&MailRequest::Resume)
+}
+
 /// The failure for a request that this release cannot parse.
 pub(crate) fn of_another_release() -> CallFailure {
     CallFailure::Codec("another release sent it".to_owned())
@@ -356,7 +365,7 @@ mod tests {
         let node = NodeName::new("a@h");
         assert_eq!(watcher(&watch(&node)), Some(node));
         assert_eq!(watcher(&timer(7, 9)), None);
-        assert_eq!(Operation::read(&[9]), None);
+        assert_eq!(Operation::read(&[99]), None);
         assert_eq!(Operation::read(&[OF_HANDLER, 9, 0, 1]), None);
     }
 

@@ -1,6 +1,7 @@
 //! The trait through which clients and handlers call actors. A real node and the simulation
 //! implement it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -11,7 +12,8 @@ use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, Epoch, KeyRef};
+use crate::protocol::sends::SendConditions;
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 use crate::util::clock;
 
 /// The transport that carries calls to their actors. It also provides the clock and the RNG for
@@ -67,6 +69,14 @@ pub(crate) trait CallTransport: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
+    /// What the rules for sends need to know about the cluster.
+    fn send_conditions(&self) -> Arc<SendConditions> {
+        Arc::default()
+    }
+
+    /// Tells the courier that a local actor has new sends, or marks to check.
+    fn wake_courier(&self, _actor: &Key, _has_marks: bool) {}
+
     /// The call metrics of that actor type. None if calls are not counted.
     fn meter(&self, _kind: ActorKind, _name: &'static str) -> Option<&meter::Meter> {
         None
@@ -90,6 +100,27 @@ pub(crate) trait CallTransport: Send + Sync {
     /// A number that no other call of this function returns.
     fn random(&self) -> u128 {
         rand::random()
+    }
+}
+
+impl dyn CallTransport + '_ {
+    /// Waits until this version of a local actor is backed up, and durable if the members have
+    /// disks.
+    ///
+    /// # Errors
+    /// The version may still be lost.
+    pub(crate) async fn durable(
+        &self,
+        key: KeyRef<'_>,
+        version: Version,
+        timeout: Option<Duration>,
+    ) -> Result<(), CallError> {
+        if !self.send_conditions().has_stores {
+            return self.backed_up(key, version, timeout).await;
+        }
+        let since = self.begin_durable()?;
+        self.backed_up(key, version, timeout).await?;
+        self.on_disk(since, timeout).await
     }
 }
 

@@ -51,8 +51,8 @@ impl<G: GenServer> Context<G> {
     ///
     /// A [`call`](Server::call) is sent once the state that this handler began with is replicated,
     /// without waiting for the handler to end. If the handler then fails, the call has still been
-    /// carried out. So record an effect that must happen in both actors or in neither here first,
-    /// and deliver it [later](crate::guide::other_servers#what-must-arrive) (the outbox pattern). A
+    /// carried out. So use [`send`](Self::send) for an effect that must happen in both actors or
+    /// in neither. A
     /// call that would deadlock, because it returns to an actor that waits for it, fails with
     /// [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this call is
     /// replicated, and is not sent if the handler fails.
@@ -63,7 +63,7 @@ impl<G: GenServer> Context<G> {
             waiting.push(self.key.hash());
             let mut before = self.version;
             before.number = before.number.saturating_sub(1);
-            Handler::new((self.key.clone(), before), waiting)
+            Handler::new((self.key.clone(), before), G::SURE, waiting)
         });
         Server {
             handler: Some(Arc::clone(handler)),

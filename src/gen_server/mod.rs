@@ -8,6 +8,7 @@
 //! | `follow.rs` | subscriptions to an actor's changes |
 //! | `filter.rs` | which calls clients outside the cluster may make |
 //! | `reply.rs` | what a handler returns |
+//! | `send.rs` | how a handler makes reliable sends |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
 mod filter;
@@ -15,6 +16,7 @@ mod follow;
 pub(crate) mod handle;
 mod reply;
 mod retry;
+pub(crate) mod send;
 pub(crate) mod timer;
 
 use std::fmt;
@@ -30,6 +32,7 @@ use smol_str::SmolStr;
 
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::error::CallError;
+use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
 use crate::supervisor::Restart;
@@ -116,6 +119,9 @@ pub trait GenServer: Sized + Send + Sync + 'static {
 
     /// Whether every call is durable: its answer waits until it is on the disks of the owner and
     /// the keepers, as with [`Server::sure`](crate::Server::sure).
+    ///
+    /// What such an actor tells others is durable first. Its casts and timers wait until their
+    /// change is on disk, and its calls until its earlier changes are.
     #[doc(alias = "durable", alias = "fsync")]
     const SURE: bool = false;
 
@@ -226,6 +232,7 @@ pub struct Context<G> {
     handler: OnceLock<Arc<Handler>>,
     deletes: AtomicBool,
     timers: Mutex<Vec<TimerChange>>,
+    sends: Mutex<Vec<QueuedSend>>,
     of: PhantomData<fn(G)>,
 }
 
@@ -246,6 +253,7 @@ impl<G: GenServer> Context<G> {
             handler: OnceLock::new(),
             deletes: AtomicBool::new(false),
             timers: Mutex::default(),
+            sends: Mutex::default(),
             of: PhantomData,
         }
     }

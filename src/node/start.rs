@@ -31,6 +31,7 @@ use crate::protocol::types::{
 };
 use crate::protocol::view::View;
 use crate::runtime::client::{NodeTransport, WeakNodeTransport};
+use crate::runtime::courier;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::membership::MembersActor;
 use crate::runtime::membership::address_book::AddressBook;
@@ -119,6 +120,7 @@ impl Node {
         let member = |addr: SocketAddr| Member {
             site,
             reports_load: true,
+            knows_sends: true,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -213,6 +215,7 @@ impl Node {
             hosts: hosts_of(&types)?,
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
+            knows_sends: true,
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;
@@ -281,6 +284,8 @@ impl Node {
             let actor = Actor::spawn_linked(None, actor, view.clone(), self.shutdown.root.clone());
             shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
+        self.shared.sends().install(view, &[]);
+        tokio::spawn(courier::run(Arc::clone(&self.shared)));
         tokio::spawn(ticker::run(Arc::clone(&self.shared), runners));
         Ok(())
     }

@@ -105,6 +105,16 @@ defects! {
     PoisonRetriedForever,
     /// A handler's casts are sent before the keepers have the state that it wrote.
     CastBeforeBackup,
+    /// A send is delivered before its entry in the outbox is stable.
+    DeliveredBeforeStable,
+    /// A send leaves the outbox before the receiver's mark is stable.
+    SettledBeforeStable,
+    /// A receiver forgets a mark before the removal of the send is stable.
+    ForgottenBeforeStable,
+    /// A receiver handles a send although it has not accepted the previous one.
+    SendOvertakes,
+    /// A receiver handles a send without a mark even if its number is below the floor.
+    NoFloor,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// A repeating timer ends when its handler fails once.
@@ -334,7 +344,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 102);
+        assert_eq!(Defect::ALL.len(), 107);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -225,7 +225,7 @@
 //!   crashed that node. It is retried *on probation*, on one more node, once all copies are in
 //!   place again. If that node dies too, the request is *quarantined*: no handler gets it again.
 //!
-//! # Casts and timers
+//! # Casts, timers and sends
 //!
 //! - **Casts** (`shard/casts.rs`). A handler's casts and calls to other actors are held back until
 //!   all keepers have the state behind them, and the node has a lease (output commit). They are
@@ -236,6 +236,14 @@
 //!   blocks the others. A repeating timer gets its next round even if its handler fails.
 //! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast. If it may have crashed a
 //!   lost node, it is retried as a possible poison message.
+//! - **Sends** (`sends/mod.rs`). A send is stored with the change that made it. It is delivered,
+//!   settled and forgotten in three steps, each of which waits until the one before is *stable*.
+//! - **Mailbox** (`sends/mailbox.rs`). A receiver handles the sends of each sender in order, and
+//!   keeps a *mark* of the latest. A *floor* rejects late duplicates when the mark is forgotten.
+//! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
+//!   actors has its own batch and backoff.
+//! - **Wake-ups** (`engine/containers/mail.rs`). The home of a key wakes a courier every second
+//!   while the actor has sends or marks.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. Meanwhile the actor is not passivated.
 //!
@@ -307,6 +315,7 @@ pub mod membership;
 pub mod memory;
 pub mod outage;
 pub mod placement;
+pub mod sends;
 pub mod shard;
 pub mod site;
 pub mod snapshot;

@@ -1,5 +1,5 @@
-//! The snapshot format: what the keepers store of an actor, namely its state, its timers and its
-//! dedup window.
+//! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
+//! mailbox and its dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,6 +7,7 @@ use smol_str::SmolStr;
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::codec::{self, UnknownFields, is_default};
 use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
+use super::sends::Mailbox;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
@@ -24,6 +25,9 @@ pub struct Snapshot {
     /// fire them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub named: Vec<StoredTimer>,
+    /// The sends of the actor, and its marks. They outlive the state.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mailbox: Option<Box<Mailbox>>,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -96,10 +100,33 @@ impl<B> SnapshotContent<B> {
     }
 }
 
-/// Whether a serialized [`Snapshot`] has no state (a tombstone), so that the next call creates the
-/// actor anew.
-pub fn is_tombstone(snapshot: &[u8]) -> bool {
+/// Whether a serialized [`Snapshot`] has no state, so that the next call creates the actor anew.
+pub fn is_stateless(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
+}
+
+/// Whether a serialized [`Snapshot`] is a tombstone: it has no state, no sends and no marks.
+pub fn is_tombstone(snapshot: &[u8]) -> bool {
+    is_stateless(snapshot) && !has_mail(snapshot)
+}
+
+/// Whether the mailbox in a serialized [`Snapshot`] has sends or marks.
+#[inline]
+pub fn has_mail(snapshot: &[u8]) -> bool {
+    let peek = || {
+        // The index of the variant is also the number of its fields.
+        let (fields, mut remaining) = snapshot.split_first()?;
+        for _ in 0..*fields {
+            codec::take_prefixed(&mut remaining)?;
+        }
+        dedup::skip(&mut remaining)?;
+        for _ in 0..codec::take_varint(&mut remaining)? {
+            codec::take_prefixed(&mut remaining)?;
+        }
+        let mailbox = codec::take_prefixed(&mut remaining.strip_prefix(&[1])?)?;
+        Some(!mailbox.starts_with(&[0, 0]))
+    };
+    peek().unwrap_or(false)
 }
 
 /// The state in a serialized [`Snapshot`].
@@ -165,6 +192,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::named`].
     #[serde(skip_serializing_if = "is_default")]
     pub named: &'a [&'a StoredTimer],
+    /// As in [`Snapshot::mailbox`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub mailbox: Option<&'a Mailbox>,
     /// As in [`Snapshot::later`].
     pub later: &'a UnknownFields,
 }
@@ -204,6 +234,7 @@ mod tests {
                 content,
                 dedup,
                 named: &[],
+                mailbox: None,
                 later,
             }
             .encode()
@@ -235,6 +266,7 @@ mod tests {
                 content,
                 dedup: &dedup,
                 named: &[],
+                mailbox: None,
                 later: &UnknownFields::default(),
             };
             let mut bytes = Vec::new();
@@ -277,6 +309,7 @@ mod tests {
                     content,
                     dedup: dedup.clone(),
                     named,
+                    mailbox: None,
                     later: UnknownFields::default(),
                 };
                 let mut bytes = Vec::new();

@@ -8,6 +8,7 @@
 //! | `handle/` | what a shard shares with its clients and actors: inbox, backpressure, lease |
 //! | `server/` | one actor: schedules and runs its handler |
 //! | `shard/` | the event loop of a shard: feeds the protocol, and executes its effects |
+//! | `courier.rs` | drives the courier, which delivers sends |
 //! | `membership/` | drives the membership and the durability rules |
 //! | `disk_writer/` | the thread that reads, writes and fsyncs the store |
 //! | `events/` | the cluster log, and statistics |
@@ -18,6 +19,7 @@
 //! `docs/ARCHITECTURE.md` follows a call through these modules, step by step.
 
 pub(crate) mod client;
+pub(crate) mod courier;
 pub(crate) mod disk_writer;
 pub(crate) mod events;
 pub(crate) mod handle;

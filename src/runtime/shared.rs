@@ -32,6 +32,7 @@ use super::handle::deadlock::OpenCalls;
 use super::handle::inbox::Inbox;
 use super::handle::lease::SharedLease;
 use super::handle::messages::{ToMembers, ToShard};
+use super::handle::sends::NodeSends;
 use super::handle::subscriptions::Subscriptions;
 use super::handle::{ShardHandle, ThisNode, Throttles};
 use super::memory::NodeMemory;
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     /// Whether the node has been told to leave. It may still answer: see
     /// [`NodeBuilder::drain`](crate::NodeBuilder::drain).
     pub(crate) drains: AtomicBool,
+    sends: NodeSends,
     writer: OnceLock<DiskWriter>,
     net: OnceLock<Net>,
     guardian: OnceLock<Guardian>,
@@ -137,6 +139,7 @@ impl Shared {
             ending: watch::Sender::default(),
             stats: NodeStats::default(),
             drains: AtomicBool::new(false),
+            sends: NodeSends::default(),
             writer: OnceLock::new(),
             net: OnceLock::new(),
             guardian: OnceLock::new(),
@@ -148,6 +151,11 @@ impl Shared {
     /// The node's memory accounting.
     pub(crate) fn memory(&self) -> &NodeMemory {
         &self.shards[0].this_node.memory
+    }
+
+    /// What the node shares with its courier.
+    pub(crate) fn sends(&self) -> &NodeSends {
+        &self.sends
     }
 
     /// The sorted names of the members that have no memory for further copies.

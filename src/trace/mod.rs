@@ -39,6 +39,8 @@ use crate::log::one_line;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
+use crate::protocol::sends::MailRequest;
+use crate::protocol::shard::requests;
 use crate::util::panics::caught;
 
 use fields::{CALL_TARGET, SpanFields, TEXT_BYTES_MAX};
@@ -222,6 +224,10 @@ impl CallSpan {
             Operation::Call { call, .. } => variant(call),
             Operation::Delete => Some("delete"),
             Operation::Timer => Some("timer"),
+            Operation::Mail => match requests::mail_of(request.call())? {
+                MailRequest::Deliver(delivery) => variant(&delivery.call),
+                _ => return None,
+            },
             Operation::DeadlockProbe
             | Operation::Version
             | Operation::Timers

@@ -38,7 +38,7 @@ use super::request::CallAnswer;
 use super::selection::{Page, Selection};
 use super::slots::{Slot, Slots};
 use crate::protocol::defect::Defect;
-use crate::protocol::snapshot::is_tombstone;
+use crate::protocol::snapshot::{is_stateless, is_tombstone};
 use crate::protocol::types::{ActorKind, NodeId};
 
 /// The page size: about how many of its own keys the scanning node has in the range that it
@@ -162,8 +162,11 @@ impl Lister<'_> {
                 .role_at(bucket)
                 .filter(|(hash, _)| hashes.contains(hash))?;
             let (key, slot) = table.content_at(bucket)?;
-            let is_wanted = selection.backups || key.kind() == kind;
-            (is_wanted && !is_tombstone(slot.data())).then(|| (key.with(hash), slot))
+            let is_wanted = match selection.backups {
+                true => !is_tombstone(slot.data()),
+                false => key.kind() == kind && !is_stateless(slot.data()),
+            };
+            is_wanted.then(|| (key.with(hash), slot))
         };
         let servers = (0..table.buckets())
             .filter_map(server_at)

@@ -1,5 +1,6 @@
-//! The backup of a running actor: its serialized state, its timers and its dedup window. The shard
-//! replicates it to the keepers, and after a crash nothing else is left of the actor.
+//! The backup of a running actor: its serialized state, its timers, its mailbox and its dedup
+//! window. The shard replicates it to the keepers, and after a crash nothing else is left of the
+//! actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -22,6 +23,7 @@ use super::super::codec::UnknownFields;
 use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
+use super::super::sends::{MailChange, Mailbox};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
 };
@@ -39,6 +41,8 @@ pub struct Backup {
     state: Option<Blob>,
     /// Only an actor with a state has timers.
     timers: Schedule,
+    /// None if the actor has never sent or received a send.
+    mailbox: Option<Box<Mailbox>>,
     /// Unknown fields that a node of a later release has written beside the state.
     later: UnknownFields,
     /// The outcome of the first timer, if the current request fires it.
@@ -109,6 +113,7 @@ impl Backup {
             dedup,
             content,
             named,
+            mailbox,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -123,6 +128,7 @@ impl Backup {
             dedup,
             state,
             timers: Schedule::new(timer, named),
+            mailbox,
             later,
             fired: None,
             ver,
@@ -195,6 +201,11 @@ impl Backup {
         self.timers.all()
     }
 
+    /// The mailbox. None if the actor has never sent or received a send.
+    pub fn mailbox(&self) -> Option<&Mailbox> {
+        self.mailbox.as_deref()
+    }
+
     /// The names of the timers that are due at `now_ms`, except the one that the current request
     /// fires.
     pub fn overdue(&self, now_ms: u64) -> Vec<SmolStr> {
@@ -263,7 +274,21 @@ impl Backup {
         timers: Vec<TimerChange>,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
-        self.record(request, reply, change, timers, false, now_ms)
+        self.write_with(request, reply, (change, timers, MailChange::None), now_ms)
+    }
+
+    /// Like [`write`](Self::write), with a change of the mailbox in the same version.
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write).
+    pub fn write_with(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        changes: (StateChange, Vec<TimerChange>, MailChange),
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        self.record(request, reply, changes, false, now_ms)
     }
 
     /// Remembers a request that changed nothing, without making a version for the id of its client.
@@ -308,7 +333,8 @@ impl Backup {
         } else if self.planted.has(Defect::FailureEndsRepeats) {
             self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
         }
-        let written = self.record(&request, reply, StateChange::None, Vec::new(), ends, now_ms);
+        let nothing = (StateChange::None, Vec::new(), MailChange::None);
+        let written = self.record(&request, reply, nothing, ends, now_ms);
         self.fired = None;
         written.ok().flatten()
     }
@@ -347,8 +373,7 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        change: StateChange,
-        timers: Vec<TimerChange>,
+        (change, timers, mail): (StateChange, Vec<TimerChange>, MailChange),
         end: bool,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
@@ -360,16 +385,16 @@ impl Backup {
             let next = self.timers.after(self.fired, timers, now_ms)?;
             schedule = (next != self.timers).then_some(next);
         }
-        let is_timed_anew = schedule.is_some();
-        let is_read = matches!(change, StateChange::None) && !request.once && !is_timed_anew;
+        let is_changed = schedule.is_some() || !mail.is_none();
+        let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
-        let has_update = is_remembered || is_timed_anew || end && self.has_unversioned_requests;
+        let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
         let (state, makes_version) = match change {
             StateChange::None if !has_update => {
                 self.fired = None;
                 return Ok(None);
             }
-            StateChange::None => (self.state.clone(), request.once || is_timed_anew || end),
+            StateChange::None => (self.state.clone(), request.once || is_changed || end),
             StateChange::State(state) => (Some(state), true),
             StateChange::Deleted => (None, true),
         };
@@ -377,7 +402,8 @@ impl Backup {
         let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
         let of_reply = if is_remembered { reply.len() } else { 0 };
         let of_dedup = self.dedup.weight_with(of_reply);
-        let len = of_state + of_timers + of_dedup + self.later.len();
+        let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
+        let len = of_state + of_timers + of_mail + of_dedup + self.later.len();
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
@@ -391,6 +417,9 @@ impl Backup {
             (self.timers, self.later) = Default::default();
         } else if let Some(schedule) = schedule {
             self.timers = schedule;
+        }
+        if !mail.is_none() {
+            self.mailbox.get_or_insert_default().apply(mail);
         }
         self.state = state;
         self.has_unversioned_requests = !makes_version;
@@ -415,6 +444,7 @@ impl Backup {
             content,
             dedup,
             named: &named,
+            mailbox: self.mailbox(),
             later: &self.later,
         }
         .encode()
@@ -546,7 +576,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0more fields"[..]].concat();
+        let added = [&data, &b"\0\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");

@@ -1,7 +1,7 @@
 //! Fires timers: calls the actors whose timers are due. `engine/timers.rs` determines which those
 //! are.
 //!
-//! Rule: **Timer firing** (casts and timers).
+//! Rule: **Timer firing** (casts, timers and sends).
 //!
 //! A timer fires as a cast. But if the call may have killed a lost node, the shard itself hands it
 //! to the engine as a possible poison message, and times it out as any client would. This file asks
@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::super::engine::Engine;
+use super::super::sends::MailRequest;
 use super::super::types::Key;
 use super::effect::{Cast, Effect};
 use super::out::{OWN_TOKENS, Out};
@@ -27,10 +28,15 @@ pub(super) struct TimerDispatcher {
 }
 
 impl TimerDispatcher {
-    /// Calls the actors whose timers are due, and whose home is this node.
+    /// Calls the actors whose timers are due, or whose courier must be woken, and whose home
+    /// is this node.
     pub(super) fn fire_due(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
         if self.is_stopped {
             return;
+        }
+        for key in engine.due_mail() {
+            let request = requests::mail(&MailRequest::Wake);
+            out.effects.push_back(Effect::Cast(Cast { key, request }));
         }
         for due in engine.due_timers(now_ms) {
             let key = due.key.clone();

@@ -1,8 +1,10 @@
-//! The two requests that a shard creates or parses itself: firing a timer, and watching an actor.
-//! All others are opaque to it, and begin with other bytes: see `call/mod.rs`.
+//! The requests that the protocol creates or parses itself: for timers, watchers and sends. All
+//! others are opaque to it, and begin with other bytes: see `call/mod.rs`.
 
 use super::super::blob::Blob;
+use super::super::codec;
 use super::super::engine::Request;
+use super::super::sends::MailRequest;
 use super::super::types::NodeName;
 
 /// Tag: fire the actor's timer. Its due time follows.
@@ -11,6 +13,9 @@ const TIMER: u8 = 3;
 /// Tag: reply with the version of the state, and notify a node of the next change. The node's name
 /// follows.
 pub(crate) const WATCH: u8 = 4;
+
+/// Tag: a [`MailRequest`] follows.
+pub(crate) const MAIL: u8 = 9;
 
 /// A request that has no id, and was never sent.
 pub fn plain(payload: Blob) -> Request {
@@ -46,4 +51,14 @@ pub fn watcher(request: &Request) -> Option<NodeName> {
         [WATCH, name @ ..] => Some(NodeName::new(str::from_utf8(name).ok()?)),
         _ => None,
     }
+}
+
+/// The request that carries one about sends.
+pub fn mail(request: &MailRequest) -> Request {
+    plain(request.tagged(MAIL))
+}
+
+/// Parses a call that [`mail`] has made. None for any other call.
+pub fn mail_of(call: &[u8]) -> Option<MailRequest> {
+    codec::read(call.strip_prefix(&[MAIL])?).ok()
 }

@@ -86,6 +86,9 @@ pub struct Member {
     /// full members. Releases up to 0.2.8 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub reports_load: bool,
+    /// Whether it supports [sends](crate::protocol::sends). Releases up to 0.2.13 do not.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub knows_sends: bool,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -105,6 +108,7 @@ impl Member {
             off_disk: Vec::new(),
             knows_outages: false,
             reports_load: false,
+            knows_sends: false,
             later: UnknownFields::default(),
         }
     }

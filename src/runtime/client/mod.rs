@@ -19,6 +19,7 @@ use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
+use crate::protocol::sends::SendConditions;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
@@ -301,6 +302,21 @@ impl WeakNodeTransport {
 }
 
 impl CallTransport for WeakNodeTransport {
+    fn send_conditions(&self) -> Arc<SendConditions> {
+        let node = self.0.upgrade();
+        node.map_or_else(Arc::default, |node| node.sends().conditions())
+    }
+
+    fn wake_courier(&self, actor: &Key, has_marks: bool) {
+        if let Some(node) = self
+            .0
+            .upgrade()
+            .filter(|it| !it.leaving.load(Ordering::Acquire))
+        {
+            node.sends().wake(actor, has_marks);
+        }
+    }
+
     fn is_leaving(&self) -> bool {
         self.upgrade()
             .ok()

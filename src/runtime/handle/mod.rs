@@ -15,6 +15,8 @@
 //! | `idle.rs` | idle timeouts for passivation |
 //! | `lease.rs` | the node's lease, readable without a lock |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
+//! | `casts.rs` | sends the casts of actors |
+//! | `sends.rs` | what a node shares with its courier |
 //! | `contain.rs` | isolates user code that panics or blocks |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
 //! | `listing.rs`, `checkpoint_job.rs` | incremental jobs of a shard: a listing, and a checkpoint |
@@ -22,6 +24,7 @@
 pub(crate) mod activation;
 pub(crate) mod backpressure;
 mod batch;
+pub(crate) mod casts;
 pub(crate) mod checkpoint_job;
 pub(crate) mod contain;
 pub(crate) mod deadlock;
@@ -32,6 +35,7 @@ pub(crate) mod listing;
 pub(crate) mod messages;
 pub(crate) mod pending_replies;
 pub(crate) mod residents;
+pub(crate) mod sends;
 pub(crate) mod subscriptions;
 
 use std::fmt;
@@ -40,6 +44,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::task;
 
 use crate::call::CallTransport;
@@ -119,6 +124,8 @@ pub(crate) struct Throttles {
     pub(crate) reused_ids: Throttle,
     /// Casts that failed.
     pub(super) casts: Throttle,
+    /// Sends that were dropped, or did not fit into their outbox.
+    pub(super) sends: Throttle,
     /// New actors and writes that were refused for lack of room.
     refused: Throttle,
 }
@@ -141,6 +148,8 @@ pub(crate) struct ShardHandle {
     /// not lag behind the resident size.
     pub(super) stored_bytes: AtomicUsize,
     pub(super) active_bytes: AtomicUsize,
+    /// Ends when the latest casts of a durable actor type have begun, so that later ones follow.
+    durable_casts: Mutex<Option<oneshot::Receiver<()>>>,
     /// The runtime on which suspended handlers resume.
     pub(super) runtime: Handle,
 }
@@ -165,6 +174,7 @@ impl ShardHandle {
             actors: Mutex::default(),
             stored_bytes: AtomicUsize::new(0),
             active_bytes: AtomicUsize::new(0),
+            durable_casts: Mutex::default(),
             runtime: Handle::current(),
         }
     }

@@ -35,7 +35,8 @@ impl WriteAdmission<'_> {
         if matches!(change, StateChange::Deleted) {
             return Ok(());
         }
-        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty();
+        let of_mail = done.map_or(0, |done| done.mail.growth());
+        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_mail > 0;
         let makes_version = is_write || request.once || backup.is_timer_firing();
         let first_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
@@ -61,7 +62,7 @@ impl WriteAdmission<'_> {
             }
             _ => 0,
         };
-        match first_copy + window + backup.growth(change, timers) {
+        match first_copy + window + of_mail + backup.growth(change, timers) {
             0 => Ok(()),
             bytes => memory.admit(&self.instance.key, bytes),
         }

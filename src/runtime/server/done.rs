@@ -2,6 +2,7 @@
 
 use crate::call;
 use crate::protocol::blob::Blob;
+use crate::protocol::sends::MailChange;
 use crate::protocol::shard::{Backup, Cast, StateChange, TimerChange};
 
 /// A request that was handled.
@@ -9,16 +10,18 @@ pub(super) struct Done {
     pub(super) reply: Blob,
     pub(super) change: StateChange,
     pub(super) timers: Vec<TimerChange>,
+    pub(super) mail: MailChange,
     pub(super) casts: Vec<Cast>,
 }
 
 impl Done {
-    /// An outcome without casts, which leaves the timers as they are.
+    /// An outcome without casts, which leaves the timers and the mailbox as they are.
     pub(super) fn plain(reply: Blob, change: StateChange) -> Self {
         Self {
             reply,
             change,
             timers: Vec::new(),
+            mail: MailChange::None,
             casts: Vec::new(),
         }
     }
@@ -28,6 +31,7 @@ impl Done {
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
         matches!(self.change, StateChange::None)
             && self.timers.is_empty()
+            && self.mail.is_none()
             && self.casts.is_empty()
             && !backup.is_timer_firing()
             && !call::is_refusal(&self.reply)

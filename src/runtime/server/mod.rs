@@ -13,6 +13,7 @@
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
+//! | `sends.rs` | commits a handler's sends, and answers the courier |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
@@ -20,6 +21,7 @@ mod done;
 pub(crate) mod hosted;
 mod import;
 pub(crate) mod poison_report;
+mod sends;
 mod slot;
 mod turns;
 
@@ -41,6 +43,7 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::sends::{Delivery, MailChange};
 use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
@@ -95,6 +98,8 @@ struct HandlerInput<'a> {
     /// The chain of actors that wait for the answer.
     waiting: CallChain,
     now_ms: u64,
+    /// The send that brings the call, if one does.
+    delivery: Option<&'a Delivery>,
 }
 
 /// The result of handling a request.
@@ -200,7 +205,8 @@ impl<G: GenServer> ActiveServer<G> {
             Ok(done) => (done, ServerHealth::Healthy),
             Err(reason) => {
                 self.write_crash_file(instance, this_node, request, &reason);
-                let (ran, health) = span.in_scope(|| self.crash(this_node, name, request, reason));
+                let (ran, health) =
+                    span.in_scope(|| self.crash(instance, this_node, request, reason));
                 ((ran, Vec::new()), health)
             }
         };
@@ -256,8 +262,12 @@ impl<G: GenServer> ActiveServer<G> {
                     encoded: call,
                     waiting,
                     now_ms: made_ms(request).unwrap_or_else(now_ms),
+                    delivery: None,
                 };
                 live.handle(&self.hosting, instance, this_node, call).await
+            }
+            Some(Operation::Mail) => {
+                return Box::pin(live.mail(&self.hosting, instance, this_node, request)).await;
             }
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
@@ -272,8 +282,16 @@ impl<G: GenServer> ActiveServer<G> {
                         encoded: &timer.call.clone(),
                         waiting: CallChain::new(),
                         now_ms: timer.time(),
+                        delivery: None,
                     };
-                    live.handle(&self.hosting, instance, this_node, call).await
+                    let durable = match G::SURE {
+                        true => Box::pin(timer_durable(&live.backup, instance, this_node)).await,
+                        false => Ok(()),
+                    };
+                    match durable {
+                        Ok(()) => live.handle(&self.hosting, instance, this_node, call).await,
+                        Err(failure) => Err(failure),
+                    }
                 }
                 None => Ok(Done::plain(Answer::NONE.outcome, StateChange::None)),
             },
@@ -282,50 +300,16 @@ impl<G: GenServer> ActiveServer<G> {
                     live.backup.skip_timer(request);
                     let crash =
                         poison_report::report(&this_node.name, G::NAME, name, (nodes, asked));
+                    let reason = crash.to_string();
+                    if let Some(ran) = live.refuse_send(instance, this_node, request, &reason) {
+                        return (ran, Vec::new());
+                    }
                     CallFailure::Crashed(crash)
                 }
                 None => call::of_another_release(),
             }),
         };
-        let admission = WriteAdmission {
-            instance,
-            this_node,
-            request,
-        };
-        if let Err(why) = admission.admit(&live.backup, done.as_ref().ok()) {
-            // The handler may have changed the state. The next call reloads it from the backup.
-            discard(live.state.take());
-            return (
-                admission.refuse(&mut live.backup, done.ok(), why),
-                Vec::new(),
-            );
-        }
-        if instance.drops_state() {
-            discard(live.state.take());
-        }
-        let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&live.backup));
-        let written = done.and_then(|done| {
-            let data = live
-                .backup
-                .write(request, &done.reply, done.change, done.timers, now_ms);
-            let data = data.map_err(|reason| state_failed(name, &reason))?;
-            Ok((done.reply, data, done.casts))
-        });
-        let (reply, data, mut casts) = match written {
-            Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
-            Ok(written) => written,
-            Err(failure) => {
-                let (reply, data) = live.failed(request, &failure, now_ms);
-                (reply, data, Vec::new())
-            }
-        };
-        if data.is_some()
-            && let Some(request) = live.backup.next_timer_request(request)
-        {
-            let key = instance.key.clone();
-            casts.push(Cast { key, request });
-        }
-        (Ran::Done { reply, data }, casts)
+        live.commit(instance, this_node, request, done)
     }
 
     /// Writes a crash file with which the panic can be replayed, at most one per second.
@@ -380,32 +364,37 @@ impl<G: GenServer> ActiveServer<G> {
     /// clients can cause long ones.
     fn crash(
         &mut self,
+        instance: &Instance,
         this_node: &ThisNode,
-        name: &str,
         request: &Request,
         reason: String,
     ) -> (Ran, ServerHealth) {
         let crash = Crash {
             kind: G::NAME.to_owned(),
-            key: name.to_owned(),
+            key: instance.key.name().to_owned(),
             node: this_node.name.to_string(),
             reason: reason.chars().take(REASON_MAX).collect(),
         };
         report(this_node, &crash);
+        let reason = crash.to_string();
         let reply = call::failed(&CallFailure::Crashed(crash));
-        let (data, health) = match &mut self.content {
-            ServerContent::Encoded(..) => (None, ServerHealth::FailedToStart),
-            ServerContent::Live(Live { backup, state, .. }) => {
-                let health = match state {
-                    Some(_) => ServerHealth::Crashed,
-                    None => ServerHealth::FailedToStart,
-                };
-                let data = backup.fail(request, &reply, FailureKind::Crash, || {
-                    this_node.transport.now_ms()
-                });
-                (data, health)
-            }
+        let ServerContent::Live(live) = &mut self.content else {
+            return (Ran::Done { reply, data: None }, ServerHealth::FailedToStart);
         };
+        let health = match live.state {
+            Some(_) => ServerHealth::Crashed,
+            None => ServerHealth::FailedToStart,
+        };
+        // If the state cannot be deserialized, a send waits for a release that can.
+        if (live.state.is_some() || live.backup.state().is_none())
+            && let Some(ran) = live.refuse_send(instance, this_node, request, &reason)
+        {
+            return (ran, health);
+        }
+        let now_ms = || this_node.transport.now_ms();
+        let data = live
+            .backup
+            .fail(request, &reply, FailureKind::Crash, now_ms);
         (Ran::Done { reply, data }, health)
     }
 
@@ -421,6 +410,61 @@ impl<G: GenServer> ActiveServer<G> {
 }
 
 impl<S: Serialize + Send + 'static> Live<S> {
+    /// Commits the result of a request, if there is memory for it.
+    #[inline]
+    fn commit(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        done: Result<Done, CallFailure>,
+    ) -> (Ran, Vec<Cast>) {
+        let (name, now_ms) = (instance.key.name(), || this_node.transport.now_ms());
+        let admission = WriteAdmission {
+            instance,
+            this_node,
+            request,
+        };
+        if let Err(why) = admission.admit(&self.backup, done.as_ref().ok()) {
+            // The handler may have changed the state. The next call reloads it from the backup.
+            discard(self.state.take());
+            return (
+                admission.refuse(&mut self.backup, done.ok(), why),
+                Vec::new(),
+            );
+        }
+        if instance.drops_state() {
+            discard(self.state.take());
+        }
+        let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&self.backup));
+        let written = done.and_then(|done| {
+            let (sends, changes) = (done.mail.has_sends(), (done.change, done.timers, done.mail));
+            let data = self
+                .backup
+                .write_with(request, &done.reply, changes, now_ms);
+            if sends {
+                this_node.transport.wake_courier(&instance.key, false);
+            }
+            let data = data.map_err(|reason| state_failed(name, &reason))?;
+            Ok((done.reply, data, done.casts))
+        });
+        let (reply, data, mut casts) = match written {
+            Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
+            Ok(written) => written,
+            Err(failure) => {
+                let (reply, data) = self.failed(request, &failure, now_ms);
+                (reply, data, Vec::new())
+            }
+        };
+        if data.is_some()
+            && let Some(request) = self.backup.next_timer_request(request)
+        {
+            let key = instance.key.clone();
+            casts.push(Cast { key, request });
+        }
+        (Ran::Done { reply, data }, casts)
+    }
+
     /// Records in the dedup window that a request failed.
     fn failed(
         &mut self,
@@ -450,6 +494,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             encoded,
             waiting,
             now_ms,
+            delivery,
         }: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Self {
@@ -500,6 +545,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             discard(state.take());
             return Ok(Done::plain(reply, StateChange::None));
         }
+        let mail = match (cx.take_sends(), delivery) {
+            (sends, None) if sends.is_empty() => MailChange::None,
+            (sends, delivery) => sends::of_handler(backup, instance, this_node, sends, delivery)?,
+        };
         if cx.deletes() {
             discard(state.take());
             let change = match backup.state() {
@@ -510,6 +559,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 reply,
                 change,
                 timers: Vec::new(),
+                mail,
                 casts,
             });
         }
@@ -519,6 +569,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 reply,
                 change: StateChange::None,
                 timers,
+                mail,
                 casts,
             });
         }
@@ -543,6 +594,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             reply,
             change,
             timers,
+            mail,
             casts,
         })
     }
@@ -604,6 +656,24 @@ impl<S: Serialize + Send + 'static> Live<S> {
         };
         let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, change))
+    }
+}
+
+/// Waits until the change that has set a timer is durable. After a failure the timer stays due.
+fn timer_durable<'a>(
+    backup: &Backup,
+    instance: &'a Instance,
+    this_node: &'a ThisNode,
+) -> impl Future<Output = Result<(), CallFailure>> + use<'a> {
+    let (generation, number) = (instance.gen_.0, backup.ver());
+    let (transport, version) = (&this_node.transport, Version { generation, number });
+    async move {
+        if !transport.send_conditions().has_stores {
+            return Ok(());
+        }
+        let durable = transport.durable(instance.key.borrowed(), version, None);
+        let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
+        durable.await.map_err(waits)
     }
 }
 

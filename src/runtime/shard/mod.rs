@@ -6,12 +6,10 @@
 //! | `runner.rs` | schedules the driver on one thread at a time |
 //! | `servers.rs` | starts, stops and restarts the active actors |
 //! | `net_events.rs`, `links.rs` | frames from and to other nodes |
-//! | `casts.rs` | sends the casts that the shard releases |
 //! | `mover.rs` | picks the actors to rebalance |
 //! | `sizes.rs` | tracks the largest state of each actor type |
 //! | `ticker.rs`, `load_sampler.rs` | the periodic work of the node, and the sampling of its load |
 
-mod casts;
 mod driver;
 mod links;
 mod load_sampler;

@@ -9,6 +9,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::CallAnswer;
+use crate::protocol::sends::Errand;
 use crate::protocol::types::{Key, NodeId};
 
 use super::event_queue::{EventKey, EventQueue};
@@ -21,6 +22,8 @@ pub(super) enum SimClient {
     /// A handler that probes for a deadlock, or waits for a backup. It is exempt from faults, and
     /// is not traced.
     Silent(SimReplySender),
+    /// The courier of the node that received the request.
+    Courier(Errand),
     /// The followers of the actor.
     Followers,
     /// No recipient: the test has cast the call.

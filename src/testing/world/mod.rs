@@ -250,6 +250,9 @@ impl World {
                     timeout_ms,
                     reply,
                 } => driver.await_backup(from, version, timeout_ms, reply),
+                WorldCommand::WakeCourier(place, has_marks) => {
+                    driver.wake_courier(place, has_marks)
+                }
                 WorldCommand::Follow(key, follower) => {
                     driver.followers.add(key.clone(), follower);
                     driver.ask_version(key);
@@ -286,7 +289,7 @@ impl World {
         let event_ms = self.driver.next_ms().unwrap_or(NEVER_MS);
         let other_ms = event_ms.min(self.sleepers.next_ms().unwrap_or(NEVER_MS));
         let mut tick_ms = self.tick_ms;
-        if tick_ms < other_ms && !is_busy && self.driver.is_idle() {
+        if tick_ms < other_ms && !is_busy && self.driver.is_idle() && !self.driver.has_mail() {
             tick_ms = tick_ms.max(self.driver.next_timer_ms().unwrap_or(NEVER_MS));
         }
         if tick_ms.min(other_ms) >= NEVER_MS {

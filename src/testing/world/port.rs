@@ -52,6 +52,8 @@ pub(crate) enum WorldCommand {
         timeout_ms: u64,
         reply: SimReplySender,
     },
+    /// An actor wakes the courier of its node, perhaps for its marks.
+    WakeCourier(ServerOnNode, bool),
     Follow(Key, watch::Sender<Version>),
     SleepUntil(u64, oneshot::Sender<()>),
     /// Stop injecting faults, and reply when the cluster is quiescent.
@@ -250,6 +252,13 @@ impl CallTransport for SimCalls {
         self.port
             .command(WorldCommand::Follow(key.to_key(), latest));
         Ok(versions)
+    }
+
+    fn wake_courier(&self, _: &Key, has_marks: bool) {
+        if let Some(place) = self.from.clone() {
+            self.port
+                .command(WorldCommand::WakeCourier(place, has_marks));
+        }
     }
 
     fn is_leaving(&self) -> bool {

@@ -12,14 +12,14 @@ use crate::protocol::types::Key;
 
 use super::nodes::Nodes;
 
-/// The actors that have ever had a timer.
+/// The actors that have ever had a timer, a send or a mark.
 #[derive(Default)]
 pub(super) struct SimTimers(BTreeSet<Key>);
 
 impl SimTimers {
-    /// Tracks an actor if its new backup has a timer.
+    /// Tracks an actor if its new backup has one of these.
     pub(super) fn track(&mut self, key: &Key, backup: &[u8]) {
-        if snapshot::due(backup).is_some() {
+        if snapshot::due(backup).is_some() || snapshot::has_mail(backup) {
             self.0.insert(key.clone());
         }
     }
@@ -30,6 +30,22 @@ impl SimTimers {
             .iter()
             .filter_map(|key| snapshot::due(nodes.backup(key)?))
             .min()
+    }
+
+    /// Whether any actor has sends or marks.
+    pub(super) fn have_mail(&self, nodes: &Nodes) -> bool {
+        let mut backups = self.0.iter().filter_map(|key| nodes.backup(key));
+        backups.any(snapshot::has_mail)
+    }
+
+    /// Whether any actor has sends.
+    pub(super) fn have_sends(&self, nodes: &Nodes) -> bool {
+        let backups = self.0.iter().filter_map(|key| nodes.backup(key));
+        let mut pending = backups.filter(|it| snapshot::has_mail(it));
+        pending.any(|backup| {
+            let backup = Backup::read(backup, 0);
+            backup.is_ok_and(|it| it.mailbox().is_some_and(|it| !it.outbox.is_empty()))
+        })
     }
 
     /// Whether any timer is due, even if its next try is postponed.

@@ -13,7 +13,8 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::shard::Backup;
+use crate::protocol::sends::MailRequest;
+use crate::protocol::shard::{Backup, requests};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
 
@@ -172,6 +173,14 @@ impl RunTrace {
                 let what = format!("{} of {}", value(&timer.call), timer_label(timer));
                 (what, hash((key, &timer.name, timer.time())))
             }
+            (Some(Operation::Mail), _) => {
+                let Some(MailRequest::Deliver(it)) = requests::mail_of(request.call()) else {
+                    return;
+                };
+                let (server, from) = (self.name(key), self.name(&it.from));
+                let (node, what) = (&node.name, value(&it.call));
+                return self.record(format!("{server} on {node} is sent {what} by {from}"));
+            }
             (_, Some(what)) => (what, identity(key, request)),
             (_, None) => return,
         };
@@ -293,6 +302,7 @@ fn asked(request: &Request) -> Option<String> {
         Operation::Timers => Some("timers()".to_owned()),
         Operation::State => Some("state()".to_owned()),
         Operation::Timer
+        | Operation::Mail
         | Operation::DeadlockProbe
         | Operation::Version
         | Operation::Import { .. } => None,

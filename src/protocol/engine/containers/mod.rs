@@ -4,6 +4,7 @@
 pub(crate) mod bases;
 pub(crate) mod index;
 pub(crate) mod lagging;
+pub(crate) mod mail;
 pub(crate) mod peer_requests;
 pub(crate) mod queue;
 pub(crate) mod table;

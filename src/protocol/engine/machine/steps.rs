@@ -188,6 +188,11 @@ impl Engine {
         self.slots.remember(key, gen_, ver, data)
     }
 
+    /// Counts a tick, and returns the actors whose courier this node must wake.
+    pub fn due_mail(&mut self) -> Vec<Key> {
+        self.slots.due_mail(&self.cx)
+    }
+
     /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
     pub fn due_timers(&mut self, now: u64) -> Vec<Due> {
         timers::due(

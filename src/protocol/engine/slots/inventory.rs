@@ -11,6 +11,7 @@ use super::retained::Retained;
 use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::containers::lagging::Lagging;
+use crate::protocol::engine::containers::mail::MailIndex;
 use crate::protocol::engine::containers::queue::Queue;
 use crate::protocol::engine::containers::table::SlotTable;
 use crate::protocol::engine::containers::timers::TimerIndex;
@@ -43,6 +44,7 @@ struct Derived {
     /// the lease. A key that only this epoch's barrier waits for is only in the repair lists.
     lagging: Lagging,
     timers: TimerIndex,
+    mail: MailIndex,
     /// None on a node without a disk.
     dirty: Option<Box<DirtyRecords>>,
 }
@@ -121,6 +123,10 @@ impl Inventory {
         self.derived.lagging.take(by)
     }
 
+    pub(super) fn mail(&mut self) -> &mut MailIndex {
+        &mut self.derived.mail
+    }
+
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
         &mut self.derived.timers
     }
@@ -128,6 +134,7 @@ impl Inventory {
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
         self.derived.timers.update(|| key.clone(), slot.data());
+        self.derived.mail.update(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
         if self.derived.dirty.is_some() {
             let before = self.table.get(key);
@@ -148,6 +155,7 @@ impl Inventory {
         if !self.derived.timers.is_empty() {
             self.derived.timers.set(key, None);
         }
+        self.derived.mail.update(|| key.clone(), &[]);
         self.derived.leave(&slot);
         if let Some(dirty) = &mut self.derived.dirty {
             dirty.drop_slot(key, &slot);
@@ -293,6 +301,7 @@ impl OwnedSlot<'_> {
     /// Stores the next version of the state.
     pub(crate) fn write(&mut self, data: Blob) {
         self.derived.timers.update(|| self.key.clone(), &data);
+        self.derived.mail.update(|| self.key.clone(), &data);
         self.own.ver += 1;
         self.remember(data);
     }
@@ -395,6 +404,7 @@ impl KeptRecord<'_> {
             self.rec.data = RecordState::from_slice(data);
         }
         self.derived.timers.update(|| self.key.to_key(), data);
+        self.derived.mail.update(|| self.key.to_key(), data);
     }
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.

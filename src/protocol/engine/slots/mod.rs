@@ -396,6 +396,14 @@ impl Slots {
         self.tombstones.first_version()
     }
 
+    /// Counts a tick, and returns the actors whose courier this node, as their home, must wake.
+    pub(super) fn due_mail(&mut self, cx: &StepContext) -> Vec<Key> {
+        let mut keys = self.inventory.mail().tick();
+        keys.retain(|key| cx.layout.is_home(key) && cx.layout.serves());
+        keys.retain(|key| !self.is_unavailable(cx, key));
+        keys
+    }
+
     /// The index of the actors' timers.
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
         self.inventory.timers()

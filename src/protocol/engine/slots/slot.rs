@@ -12,7 +12,7 @@ use crate::protocol::engine::containers::queue::Queue;
 use crate::protocol::engine::containers::table::{SlotRole, Tagged};
 use crate::protocol::engine::context::StepContext;
 use crate::protocol::engine::pending::{HeldReply, PendingRequest};
-use crate::protocol::snapshot::is_tombstone;
+use crate::protocol::snapshot::{is_stateless, is_tombstone};
 use crate::protocol::types::{Epoch, Key, NodeId};
 
 /// Which of the first nodes of a ranking have a copy: the bit `1 << rank` stands for the node of
@@ -220,7 +220,7 @@ impl Slot {
     /// Whether the slot has only a dedup window, and no state: the actor was deleted, or its calls
     /// have failed.
     pub(crate) fn has_lost_its_state(&self) -> bool {
-        !self.data().is_empty() && is_tombstone(self.data())
+        !self.data().is_empty() && is_stateless(self.data())
     }
 
     /// Whether a member that is missing in an outage may have a later version than this slot of

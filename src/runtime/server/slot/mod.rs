@@ -22,7 +22,7 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, DeadlockProbe};
+use crate::call::{self, DeadlockProbe, Version};
 use crate::gen_server::GenServer;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
@@ -33,6 +33,7 @@ use super::{ActiveServer, Served, ServerHealth};
 use crate::runtime::handle::ShardHandle;
 use crate::runtime::handle::activation::Instance;
 use crate::runtime::handle::backpressure::Queued;
+use crate::runtime::handle::casts;
 use crate::runtime::handle::contain::discard;
 use crate::runtime::handle::inbox::local_message;
 use crate::runtime::handle::messages::ToShard;
@@ -162,6 +163,15 @@ impl<G: GenServer> ServerSlot<G> {
     /// between, so that a stopping node waits for them.
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
+        let transport = &self.shard.this_node.transport;
+        if G::SURE && !casts.is_empty() && transport.send_conditions().has_stores {
+            let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
+            let (key, gen_) = self.instance.name();
+            let (generation, number) = (gen_.0, ver);
+            let version = Version { generation, number };
+            casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);
+            return reported;
+        }
         let queued = (!casts.is_empty()).then(|| self.shard.load.queue(REQUEST_BYTES));
         let reported = report();
         if let Some(queued) = queued {

@@ -35,13 +35,13 @@ use crate::util::clock;
 use crate::util::sync::lock;
 use crate::wire::{self, FrameBuffer};
 
-use super::casts;
 use super::links;
 use super::mover::Mover;
 use super::servers::Servers;
 use super::sizes::Sizes;
 use crate::runtime::handle::activation::Instance;
 use crate::runtime::handle::backpressure::Queued;
+use crate::runtime::handle::casts;
 use crate::runtime::handle::checkpoint_job::CheckpointJob;
 use crate::runtime::handle::listing::LocalListing;
 use crate::runtime::handle::messages::{ToMembers, ToShard};

@@ -2,10 +2,13 @@
 //! between them. Its counterpart in a real node is `runtime/shard/driver/mod.rs`.
 //!
 //! A shard gets no input while some of its effects are pending. So an effect that leads to an input
-//! becomes a [`DriverEvent`]. `strikes.rs` injects the faults that stop an actor or a node.
+//! becomes a [`DriverEvent`]. `strikes.rs` injects the faults that stop an actor or a node, and
+//! `couriers.rs` delivers sends.
 
+mod couriers;
 mod strikes;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::call::{DeadlockProbe, Version};
@@ -13,6 +16,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
 use crate::runtime::server::{Served, ServerHealth};
@@ -46,6 +50,7 @@ enum DriverEvent {
     Passivate(ServerOnNode, Epoch),
     Cast(NodeId, Cast),
     Answer(u64, Result<Blob, CallError>),
+    Courier(NodeId, CourierInput),
     AskVersion(Key),
     Strike(Fault, ServerOnNode),
 }
@@ -58,6 +63,8 @@ pub(super) struct SimDriver {
     nodes: Nodes,
     clients: SimClients,
     timers: SimTimers,
+    couriers: BTreeMap<NodeId, Courier>,
+    planted: Planted,
     events: EventQueue<DriverEvent>,
     ticks: u64,
     /// When the most recently lost node restarted.
@@ -82,6 +89,8 @@ impl SimDriver {
             nodes: Nodes::new(port, planted),
             clients: SimClients::new(),
             timers: SimTimers::default(),
+            couriers: BTreeMap::new(),
+            planted,
             events: EventQueue::new(),
             ticks: 0,
             returned_ms: 0,
@@ -98,13 +107,19 @@ impl SimDriver {
         self.next_ms().is_none() && self.servers.handlers.is_empty() && self.nodes.are_idle()
     }
 
-    /// Whether nothing is in flight, and no timer is due.
+    /// Whether nothing is in flight, no timer is due, and no send is under way.
     pub(super) fn is_settled(&self) -> bool {
-        self.is_idle() && !self.timers.are_due(&self.nodes, self.port.now_ms())
+        let is_due = || self.timers.are_due(&self.nodes, self.port.now_ms());
+        self.is_idle() && !is_due() && !self.timers.have_sends(&self.nodes)
     }
 
     pub(super) fn next_timer_ms(&self) -> Option<u64> {
         self.timers.next_ms(&self.nodes)
+    }
+
+    /// Whether sends or marks need the ticks of the shards or of a courier.
+    pub(super) fn has_mail(&self) -> bool {
+        self.timers.have_mail(&self.nodes) || self.couriers.values().any(|it| !it.is_idle())
     }
 
     /// The time of the next event.
@@ -142,6 +157,7 @@ impl SimDriver {
             self.port.now_ms()
         });
         self.take_notices();
+        self.tick_couriers();
         self.ticks += 1;
         if self.ticks.is_multiple_of(WATCH_POLL_MS / TICK_MS) {
             self.ask_all_versions();
@@ -310,6 +326,7 @@ impl SimDriver {
             DriverEvent::Cast(node, Cast { key, request }) => {
                 self.ask(SimRequest::plain(node, key, SimClient::Cast), request)
             }
+            DriverEvent::Courier(node, input) => self.step_courier(&node, input),
             DriverEvent::Answer(token, outcome) => self.answer(token, outcome),
             DriverEvent::AskVersion(key) if self.followers.keys().contains(&key) => {
                 self.ask_version(key)
@@ -321,8 +338,9 @@ impl SimDriver {
 
     fn ask(&mut self, open: SimRequest, request: Request) {
         let (node, key) = (open.node.clone(), open.key.clone());
-        let is_timer = requests::time_of(request.call()).is_some();
-        let is_cast = matches!(open.client, SimClient::Cast | SimClient::CastOfTest) && !is_timer;
+        let call = request.call();
+        let is_own = requests::time_of(call).is_some() || requests::mail_of(call).is_some();
+        let is_cast = matches!(open.client, SimClient::Cast | SimClient::CastOfTest) && !is_own;
         if self.servers.types.name_of(&key).is_none() {
             self.stop = Some(RunAbort::NotRegistered(key));
         } else if is_cast && self.faults.at(FaultPoint::Cast).is_some() {
@@ -373,7 +391,9 @@ impl SimDriver {
 
     fn deliver(
         &mut self,
-        SimRequest { key, client, .. }: SimRequest,
+        SimRequest {
+            node, key, client, ..
+        }: SimRequest,
         outcome: Result<Blob, CallError>,
     ) {
         match client {
@@ -382,6 +402,7 @@ impl SimDriver {
                 let _ = reply.send(outcome);
             }
             SimClient::Silent(reply) => drop(reply.send(outcome)),
+            SimClient::Courier(errand) => self.answer_courier(node, errand, outcome),
             SimClient::Followers => {
                 if self.followers.notify(&key, outcome).is_none() {
                     self.events
@@ -412,6 +433,7 @@ impl SimDriver {
                 }
                 NodeNotice::Ended => {
                     self.servers.stop_all_of(&node);
+                    self.couriers.remove(&node);
                     for open in self.clients.take_all_of(&node) {
                         self.deliver(open, Err(CallError::Lost));
                     }

@@ -1,0 +1,53 @@
+//! What the rules for sends need to know about the cluster, as one node sees it.
+
+use crate::protocol::types::{ActorKind, Epoch, NodeId, NodeName};
+use crate::protocol::view::View;
+
+/// The conditions of one view. The default is a healthy cluster without disks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct SendConditions {
+    /// The epoch of the view.
+    pub epoch: Epoch,
+    /// Whether the barrier of the view is incomplete.
+    pub is_repairing: bool,
+    /// Whether every member has a disk.
+    pub has_stores: bool,
+    /// The members whose releases have no sends.
+    pub older: Vec<NodeName>,
+    /// The last epoch that this node saw begin without a member that had not left.
+    pub died_at: Epoch,
+    members: Vec<NodeId>,
+    lost_at: Epoch,
+    restored_at: Epoch,
+    off_disk: Vec<ActorKind>,
+}
+
+impl SendConditions {
+    /// The conditions when `view` is installed. The nodes in `left` have handed over and left.
+    #[must_use]
+    pub fn next(&self, view: &View, left: &[NodeId]) -> Self {
+        let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
+        let members = view.members.iter();
+        let older = members.clone().filter(|it| !it.knows_sends);
+        Self {
+            epoch: view.epoch,
+            is_repairing: view.members.len() > 1,
+            has_stores: view.has_stores(),
+            older: older.map(|it| it.id.name.clone()).collect(),
+            died_at: match self.members.iter().any(has_died) {
+                true => view.epoch,
+                false => self.died_at.min(view.epoch),
+            },
+            members: view.ids().cloned().collect(),
+            lost_at: view.lost_at(),
+            restored_at: view.restored().map(|it| it.epoch).unwrap_or_default(),
+            off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
+        }
+    }
+
+    /// Whether an actor of one of these types may have lost stable state since that epoch.
+    pub(super) fn may_have_lost(&self, since: Epoch, kinds: [ActorKind; 2]) -> bool {
+        let is_off_disk = kinds.iter().any(|kind| self.off_disk.contains(kind));
+        since < self.lost_at || is_off_disk && since < self.restored_at
+    }
+}

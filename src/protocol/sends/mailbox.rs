@@ -1,0 +1,452 @@
+//! The mailbox of an actor: the *outbox* with its unsettled sends, and a *mark* for each sender
+//! that may still repeat a send. It is stored in the actor's backup, and outlives a deletion.
+//!
+//! Rule: **Mailbox** (casts, timers and sends).
+//!
+//! - *Order.* A sender numbers its sends within its *stream*, a random id that tells it from an
+//!   earlier actor with its key. A receiver handles a send only if it has accepted the previous
+//!   one, or if that one is settled. So a mark needs only the latest number and its outcome.
+//! - *Late duplicates.* A forgotten mark raises the receiver's *floor*, and a send without a mark
+//!   must be above the floor (Liskov, Shrira and Wroclawski, 1991). If the sender still has such a
+//!   send, it was never handled, and gets a higher number. Numbers follow the clock, so that this
+//!   is rare. A wrong clock costs only that round trip.
+//! - *Refusals.* The version that settles a refused send also queues its other call, as a send of
+//!   the actor to itself.
+//! - *Poison messages.* A send may have crashed the sender's previous node, if the receiver ran
+//!   there too. The receiver then waits for all copies, and backs up that it will try the send. If
+//!   it finds that announcement after its own node has died, it refuses the send.
+//!
+//! This file touches no other state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::conditions::SendConditions;
+use super::messages::{
+    Collect, Collected, Delivery, MailReply, MarkId, Receipt, ReceiptOutcome, SendBatch,
+};
+use crate::protocol::blob::Blob;
+use crate::protocol::codec::UnknownFields;
+use crate::protocol::defect::{Defect, Planted};
+use crate::protocol::types::{Epoch, Key};
+
+/// The most sends in an outbox.
+const OUTBOX_SENDS_MAX: usize = 10_000;
+
+/// The most bytes of calls in an outbox.
+const OUTBOX_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// The most sends in an outbox for one receiver.
+const RECEIVER_SENDS_MAX: usize = 1_000;
+
+/// The most bytes of calls in an outbox for one receiver.
+pub const RECEIVER_BYTES_MAX: usize = 512 * 1024;
+
+/// The most marks of a receiver. Further senders wait.
+const MARKS_MAX: usize = 10_000;
+
+/// The most sends in a batch.
+const BATCH_MAX: usize = 64;
+
+/// The most bytes that a serialized send or mark takes, without its key and its calls.
+const ENTRY_BYTES: usize = 56;
+
+/// The mailbox of one actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Mailbox {
+    /// The unsettled sends, in order for each receiver. This must be the first field, and `marks`
+    /// the second, for [`has_mail`](crate::protocol::snapshot::has_mail).
+    pub outbox: Vec<QueuedSend>,
+    /// One mark for each stream that may repeat a send.
+    pub marks: Vec<SenderMark>,
+    /// The id of this actor's stream. 0 before its first send.
+    pub stream: u64,
+    /// The number of its last send.
+    pub last: u64,
+    /// The highest number of a forgotten mark.
+    pub floor: u64,
+    /// Whether an import has not ended yet, so that other actors may still be missing.
+    pub is_paused: bool,
+    /// Unknown fields of later releases.
+    #[serde(default)]
+    pub later: UnknownFields,
+}
+
+/// A send in an outbox.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct QueuedSend {
+    /// The receiver.
+    pub to: Key,
+    /// Its number in the stream.
+    pub number: u64,
+    /// The time that the sender's handler saw.
+    pub made_ms: u64,
+    /// The epoch in which it was queued.
+    pub epoch: Epoch,
+    /// The call, as the layer above serializes it.
+    pub call: Blob,
+    /// The call that the sender gets if the receiver refuses.
+    pub or_else: Option<Blob>,
+}
+
+/// The latest send that a receiver has got from one stream.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct SenderMark {
+    /// The sender.
+    pub from: Key,
+    /// Its stream.
+    pub stream: u64,
+    /// The number of the send.
+    pub number: u64,
+    /// The epoch in which the mark was written.
+    pub epoch: Epoch,
+    /// What became of the send.
+    pub outcome: MarkOutcome,
+}
+
+/// What became of the send of a mark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum MarkOutcome {
+    /// Its handler has succeeded.
+    Accepted,
+    /// Its handler has refused or failed.
+    Refused,
+    /// Its handler is about to run, on probation.
+    Announced,
+}
+
+/// What a receiver does with a delivery.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Screening {
+    /// It runs the handler, and commits a mark with the outcome.
+    Handle,
+    /// It gives this reply, and changes nothing.
+    Reply(MailReply),
+    /// It commits an announcement, and replies [`MailReply::Announced`].
+    Announce,
+    /// It refuses the send as a poison message.
+    Quarantine,
+    /// It cannot take the send now.
+    Later,
+}
+
+/// What a request does to the mailbox of its actor.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum MailChange {
+    /// Nothing.
+    #[default]
+    None,
+    /// A handler has sent, or a send has arrived.
+    Commit(Box<Committed>),
+    /// The courier of this actor settles sends and forgets marks, in this epoch.
+    Settle(Box<(Key, Collect, Epoch)>),
+    /// An import replaces the outbox and the marks.
+    Import(Box<Mailbox>),
+    /// The import has ended.
+    Resume,
+}
+
+/// See [`MailChange::Commit`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Committed {
+    /// The mark of the send that has arrived.
+    pub mark: Option<SenderMark>,
+    /// The handler's sends. Each gets at least the number that it has here.
+    pub sends: Vec<QueuedSend>,
+    /// The id of the stream, if these are the actor's first sends. Not 0.
+    pub stream: u64,
+}
+
+impl QueuedSend {
+    /// The size of its calls.
+    pub fn call_bytes(&self) -> usize {
+        self.call.len() + self.or_else.as_ref().map_or(0, |call| call.len())
+    }
+}
+
+impl SenderMark {
+    /// The mark of a delivery.
+    pub fn of(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> Self {
+        Self {
+            from: delivery.from.clone(),
+            stream: delivery.stream,
+            number: delivery.number,
+            epoch,
+            outcome,
+        }
+    }
+
+    fn is_of(&self, from: &Key, stream: u64) -> bool {
+        self.stream == stream && self.from == *from
+    }
+}
+
+impl MailChange {
+    /// Whether the mailbox stays as it is.
+    pub fn is_none(&self) -> bool {
+        matches!(self, Self::None)
+    }
+
+    /// Whether a handler has made sends.
+    pub fn has_sends(&self) -> bool {
+        matches!(self, Self::Commit(it) if !it.sends.is_empty())
+    }
+
+    /// By how many bytes the mailbox grows, at most.
+    pub fn growth(&self) -> usize {
+        match self {
+            Self::None | Self::Settle(_) | Self::Resume => 0,
+            Self::Commit(it) => weight(&it.sends, it.mark.as_slice()),
+            Self::Import(mailbox) => mailbox.weight(),
+        }
+    }
+}
+
+impl Mailbox {
+    /// Whether a courier has something to do for this actor.
+    pub fn is_pending(&self) -> bool {
+        !self.outbox.is_empty() || !self.marks.is_empty()
+    }
+
+    /// How many bytes the mailbox takes in a backup, at most.
+    pub fn weight(&self) -> usize {
+        ENTRY_BYTES + weight(&self.outbox, &self.marks) + self.later.len()
+    }
+
+    /// Whether the outbox has room for these sends. The handler of a send may use twice the limits,
+    /// so that two actors with full outboxes can still answer each other.
+    pub fn has_room(&self, sends: &[QueuedSend], handles_send: bool) -> bool {
+        let scale = 1 + usize::from(handles_send);
+        let all = || self.outbox.iter().chain(sends);
+        let (count, bytes) = (
+            all().count(),
+            all().map(QueuedSend::call_bytes).sum::<usize>(),
+        );
+        if count <= RECEIVER_SENDS_MAX && bytes <= RECEIVER_BYTES_MAX {
+            return true;
+        }
+        let mut loads = BTreeMap::from_iter(sends.iter().map(|it| (&it.to, (0, 0))));
+        for send in all() {
+            if let Some(load) = loads.get_mut(&send.to) {
+                *load = (load.0 + 1, load.1 + send.call_bytes());
+            }
+        }
+        let fits = |(count, bytes): (usize, usize)| {
+            count <= scale * RECEIVER_SENDS_MAX && bytes <= scale * RECEIVER_BYTES_MAX
+        };
+        count <= scale * OUTBOX_SENDS_MAX
+            && bytes <= scale * OUTBOX_BYTES_MAX
+            && loads.into_values().all(fits)
+    }
+
+    /// Decides what the receiver, whose owner has the generation `gen_`, does with a delivery.
+    pub fn screen(
+        &self,
+        delivery: &Delivery,
+        gen_: Epoch,
+        conditions: &SendConditions,
+        planted: Planted,
+    ) -> Screening {
+        let decided = |outcome| Screening::Reply(MailReply::Decided(outcome));
+        let Delivery { from, number, .. } = delivery;
+        let mark = self.marks.iter().find(|it| it.is_of(from, delivery.stream));
+        match mark {
+            Some(mark) if *number < mark.number => return decided(ReceiptOutcome::Accepted),
+            Some(mark) if *number == mark.number => {
+                return match mark.outcome {
+                    MarkOutcome::Accepted => decided(ReceiptOutcome::Accepted),
+                    MarkOutcome::Refused => {
+                        decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()))
+                    }
+                    MarkOutcome::Announced if mark.epoch < gen_.min(conditions.died_at) => {
+                        Screening::Quarantine
+                    }
+                    MarkOutcome::Announced if conditions.is_repairing => Screening::Later,
+                    MarkOutcome::Announced => Screening::Handle,
+                };
+            }
+            Some(_) | None => {}
+        }
+        let accepted = mark.filter(|it| it.outcome == MarkOutcome::Accepted);
+        let is_next = delivery.after.is_none() || delivery.after == accepted.map(|it| it.number);
+        if !is_next && !planted.has(Defect::SendOvertakes) {
+            Screening::Reply(MailReply::OutOfOrder)
+        } else if mark.is_none() && *number <= self.floor && !planted.has(Defect::NoFloor) {
+            decided(ReceiptOutcome::BelowFloor(self.floor))
+        } else if mark.is_none() && self.marks.len() >= MARKS_MAX {
+            Screening::Later
+        } else if !delivery.is_on_probation {
+            Screening::Handle
+        } else if conditions.is_repairing {
+            Screening::Later
+        } else {
+            Screening::Announce
+        }
+    }
+
+    /// Answers a [`MailRequest::Query`](super::MailRequest::Query).
+    pub fn query(&self, receiver: &Key, stream: u64, number: u64) -> MailReply {
+        let is_open = |it: &QueuedSend| it.number <= number && it.to == *receiver;
+        if stream != self.stream || number > self.last {
+            MailReply::NeverSent
+        } else if self.outbox.iter().any(is_open) {
+            MailReply::Unsettled
+        } else {
+            MailReply::Settled
+        }
+    }
+
+    /// Lists what is left to do for the actor `me`, whose owner has the generation `gen_`.
+    pub fn collect(
+        &self,
+        (me, gen_): (&Key, Epoch),
+        asked: &Collect,
+        conditions: &SendConditions,
+    ) -> Collected {
+        let mut batches = BTreeMap::new();
+        let is_wanted = |it: &&QueuedSend| asked.busy.binary_search(&it.to.hash()).is_err();
+        for send in self.outbox.iter().filter(is_wanted) {
+            let batch = batches.entry(&send.to).or_insert_with(|| SendBatch {
+                to: send.to.clone(),
+                deliveries: Vec::new(),
+                count: 0,
+                since_ms: send.made_ms,
+                in_doubt: 0,
+            });
+            batch.count += 1;
+            if self.is_paused || batch.deliveries.len() == BATCH_MAX {
+                continue;
+            }
+            if conditions.may_have_lost(send.epoch, [me.kind(), send.to.kind()]) {
+                batch.in_doubt = send.number;
+            }
+            let after = batch.deliveries.last().map(|it: &Delivery| it.number);
+            batch.deliveries.push(Delivery {
+                from: me.clone(),
+                stream: self.stream,
+                number: send.number,
+                after,
+                made_ms: send.made_ms,
+                call: send.call.clone(),
+                has_or_else: send.or_else.is_some(),
+                is_on_probation: send.epoch < gen_,
+            });
+        }
+        let id = |mark: &SenderMark| MarkId {
+            from: mark.from.clone(),
+            stream: mark.stream,
+            number: mark.number,
+            predates_loss: conditions.may_have_lost(mark.epoch, [mark.from.kind(); 2]),
+        };
+        Collected {
+            batches: batches.into_values().collect(),
+            marks: match asked.wants_marks && !self.is_paused {
+                true => self.marks.iter().map(id).collect(),
+                false => Vec::new(),
+            },
+        }
+    }
+
+    /// Applies a change.
+    pub fn apply(&mut self, change: MailChange) {
+        match change {
+            MailChange::None => {}
+            MailChange::Commit(committed) => self.commit(*committed),
+            MailChange::Settle(settled) => {
+                let (me, asked, epoch) = *settled;
+                for receipt in asked.receipts {
+                    self.settle(&me, receipt, epoch);
+                }
+                self.forget(&asked.forgotten);
+            }
+            MailChange::Import(imported) => self.import(*imported),
+            MailChange::Resume => self.is_paused = false,
+        }
+    }
+
+    fn commit(&mut self, committed: Committed) {
+        if let Some(mark) = committed.mark {
+            let mut marks = self.marks.iter_mut();
+            match marks.find(|it| it.is_of(&mark.from, mark.stream)) {
+                Some(earlier) => *earlier = mark,
+                None => self.marks.push(mark),
+            }
+        }
+        if self.stream == 0 && !committed.sends.is_empty() {
+            self.stream = committed.stream;
+        }
+        committed.sends.into_iter().for_each(|it| self.queue(it));
+    }
+
+    fn queue(&mut self, mut send: QueuedSend) {
+        self.last = send.number.max(self.last.saturating_add(1));
+        send.number = self.last;
+        self.outbox.push(send);
+    }
+
+    /// Applies a receipt. A duplicate or outdated one finds no send with its number.
+    fn settle(&mut self, me: &Key, receipt: Receipt, epoch: Epoch) {
+        let Receipt { to, number, .. } = &receipt;
+        let is_it = |it: &QueuedSend| it.number == *number && it.to == *to;
+        let Some(send) = self.outbox.iter().find(|it| is_it(it)) else {
+            return;
+        };
+        if receipt.stream != self.stream {
+            return;
+        }
+        let or_else = match receipt.outcome {
+            ReceiptOutcome::Accepted => None,
+            ReceiptOutcome::Refused(_) => send.or_else.clone().map(|call| QueuedSend {
+                to: me.clone(),
+                epoch,
+                call,
+                or_else: None,
+                ..send.clone()
+            }),
+            ReceiptOutcome::BelowFloor(floor) => {
+                self.last = self.last.max(floor);
+                for send in self.outbox.iter_mut().filter(|it| it.to == *to) {
+                    self.last = self.last.saturating_add(1);
+                    send.number = self.last;
+                }
+                return;
+            }
+        };
+        self.outbox.retain(|it| it.number > *number || it.to != *to);
+        or_else.into_iter().for_each(|it| self.queue(it));
+        if self.outbox.is_empty() {
+            self.outbox = Vec::new();
+        }
+    }
+
+    fn forget(&mut self, forgotten: &[MarkId]) {
+        if forgotten.is_empty() {
+            return;
+        }
+        let ids = BTreeSet::from_iter(forgotten.iter().map(|it| (it.stream, it.number, &it.from)));
+        self.marks.retain(|mark| {
+            let goes = ids.contains(&(mark.stream, mark.number, &mark.from));
+            self.floor = self.floor.max(if goes { mark.number } else { 0 });
+            !goes
+        });
+        self.marks.shrink_to_fit();
+    }
+
+    fn import(&mut self, imported: Self) {
+        let replaced = self.marks.iter().map(|it| it.number);
+        let numbers = imported.outbox.iter().map(|it| it.number);
+        *self = Self {
+            last: numbers.fold(self.last.max(imported.last), u64::max),
+            floor: replaced.fold(self.floor.max(imported.floor), u64::max),
+            is_paused: imported.is_pending(),
+            ..imported
+        };
+    }
+}
+
+fn weight(sends: &[QueuedSend], marks: &[SenderMark]) -> usize {
+    let of_sends = sends.iter().map(|it| it.to.name().len() + it.call_bytes());
+    let of_marks = marks.iter().map(|it| it.from.name().len());
+    of_sends.chain(of_marks).map(|it| it + ENTRY_BYTES).sum()
+}

@@ -1,0 +1,53 @@
+//! Reliable sends: a call from one actor to another that leaves with the sender's change, and takes
+//! effect exactly once and in order (a transactional outbox with an idempotent receiver).
+//!
+//! ```text
+//!   sender                      courier, on the sender's node                 receiver
+//!   commit: state, outbox ─────▶ stable? ── deliver ─────────▶ commit: state, mark
+//!   commit: remove the send ◀─── settle ─── stable? ◀───────── outcome
+//!
+//!                               courier, on the receiver's node
+//!   "I no longer have it" ─────▶ stable? ── forget ──────────▶ commit: remove the mark
+//! ```
+//!
+//! Rule: **Sends** (casts, timers and sends).
+//!
+//! A fact about an actor is *stable* if every state from which the cluster can continue contains
+//! it: it is backed up, it is durable if the members have disks, and no running export can have
+//! missed it. Each of the three steps acts only on a stable fact. So whichever versions of the two
+//! actors a failover, a cold start or an export brings together:
+//!
+//! - *No effect lacks its cause.* A send is delivered only when its entry is stable.
+//! - *No send is lost.* The entry is removed only when the receiver's mark is stable.
+//! - *No send is repeated.* The mark is removed only when the removal of the entry is stable.
+//!
+//! A courier has no state that matters. If it is lost, the home of the actor's key wakes another,
+//! and two couriers may work for one actor at the same time.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `mailbox.rs` | what an actor stores: its outbox and its marks |
+//! | `courier.rs` | the three steps |
+//! | `window.rs` | limits the courier's requests in flight |
+//! | `messages.rs` | what a courier asks an actor, and the replies |
+//! | `conditions.rs` | what the rules need to know about the cluster |
+//! | `report.rs` | what a courier tells operators |
+
+mod conditions;
+mod courier;
+mod mailbox;
+mod messages;
+mod report;
+mod window;
+
+pub use conditions::SendConditions;
+pub use courier::{Courier, CourierEffect, CourierInput, Errand};
+pub use mailbox::{
+    Committed, MailChange, Mailbox, MarkOutcome, QueuedSend, RECEIVER_BYTES_MAX, Screening,
+    SenderMark,
+};
+pub use messages::{
+    Collect, Collected, Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome,
+    SendBatch,
+};
+pub use report::{CourierReport, SendCounts, WaitingPair};

@@ -1,0 +1,287 @@
+//! An actor's side of sends: prepares those of its handler for the commit, handles those that
+//! arrive, and answers its courier. The rules are in `protocol/sends/`.
+
+use std::sync::LazyLock;
+
+use serde::Serialize;
+
+use crate::call::{self, CallChain, CallFailure, Transient};
+use crate::encoding;
+use crate::gen_server::GenServer;
+use crate::log::{one_line, warn};
+use crate::protocol::balance::Caller;
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::sends::{
+    Collect, Committed, Delivery, MailChange, MailReply, MailRequest, Mailbox, MarkOutcome,
+    QueuedSend, ReceiptOutcome, Screening, SenderMark,
+};
+use crate::protocol::shard::{Backup, Cast, StateChange, requests};
+use crate::protocol::types::Epoch;
+
+use super::super::handle::ThisNode;
+use super::super::handle::activation::Instance;
+use super::super::handle::contain::discard;
+use super::done::Done;
+use super::{HandlerInput, Hosting, Live};
+
+/// A receiver has its marks checked whenever it has this many more, besides once a second.
+const MARKS_PER_CHECK: usize = 64;
+
+/// How many numbers of sends fit into a millisecond.
+const NUMBERS_PER_MS: u64 = 1_000;
+
+/// The change of the mailbox for a handler that has succeeded.
+///
+/// # Errors
+/// The outbox is full, or a member has no sends.
+pub(super) fn of_handler(
+    backup: &Backup,
+    instance: &Instance,
+    this_node: &ThisNode,
+    mut sends: Vec<QueuedSend>,
+    delivery: Option<&Delivery>,
+) -> Result<MailChange, CallFailure> {
+    let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
+    let conditions = transport.send_conditions();
+    let (epoch, mut stream) = (conditions.epoch.max(instance.gen_), mailbox.stream);
+    if !sends.is_empty() {
+        let refusal = if !conditions.older.is_empty() {
+            let why = "a member's release has no sends; upgrade all nodes";
+            Some((Transient::Suspended(conditions.older.clone()), why))
+        } else if !mailbox.has_room(&sends, delivery.is_some()) {
+            let why = "its outbox is full; 'sends' shows what it waits for";
+            Some((Transient::Overloaded, why))
+        } else {
+            None
+        };
+        if let Some((failure, why)) = refusal {
+            if let Some(suppressed) = this_node.throttles.sends.pass() {
+                let (node, key) = (&this_node.name, one_line(instance.key.name()));
+                warn!(%node, %key, suppressed, "a call that sends is not carried out: {why}");
+            }
+            return Err(CallFailure::Transient(failure));
+        }
+        let number = transport.now_ms().saturating_mul(NUMBERS_PER_MS);
+        for send in &mut sends {
+            (send.number, send.epoch) = (number, epoch);
+        }
+        if stream == 0 {
+            stream = u64::from(transport.random() as u32) + 1;
+        }
+    }
+    Ok(MailChange::Commit(Box::new(Committed {
+        mark: delivery.map(|it| SenderMark::of(it, MarkOutcome::Accepted, epoch)),
+        sends,
+        stream,
+    })))
+}
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Handles a request about sends.
+    pub(super) async fn mail<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+    ) -> (Ran, Vec<Cast>) {
+        let mailbox = mailbox_of(&self.backup);
+        let done = match requests::mail_of(request.call()) {
+            Some(MailRequest::Deliver(delivery)) => {
+                return self
+                    .receive(hosting, (instance, this_node), request, &delivery)
+                    .await;
+            }
+            Some(MailRequest::Collect(asked)) => {
+                return (
+                    self.collect(instance, this_node, request, asked),
+                    Vec::new(),
+                );
+            }
+            Some(MailRequest::Wake) => {
+                if mailbox.is_pending() {
+                    this_node.transport.wake_courier(&instance.key, true);
+                }
+                Ok(Done::plain(Blob::EMPTY, StateChange::None))
+            }
+            Some(MailRequest::Query {
+                receiver,
+                stream,
+                number,
+            }) => Ok(replying(&mailbox.query(&receiver, stream, number))),
+            Some(MailRequest::Resume) => {
+                this_node.transport.wake_courier(&instance.key, false);
+                let reply = call::answered(&mailbox.is_paused).map_err(CallFailure::Codec);
+                reply.map(|reply| Done {
+                    mail: match mailbox.is_paused {
+                        true => MailChange::Resume,
+                        false => MailChange::None,
+                    },
+                    ..Done::plain(reply, StateChange::None)
+                })
+            }
+            None => Err(call::of_another_release()),
+        };
+        self.commit(instance, this_node, request, done)
+    }
+
+    /// Commits that the send in a request has failed for good. None if the request has no send, or
+    /// if its outcome was decided before.
+    pub(super) fn refuse_send(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: &str,
+    ) -> Option<Ran> {
+        let call = request.quarantined().map_or(request.call(), |it| it.1);
+        let MailRequest::Deliver(delivery) = requests::mail_of(call)? else {
+            return None;
+        };
+        let (screening, epoch) = self.screen(instance, this_node, &delivery);
+        if matches!(screening, Screening::Reply(_)) {
+            return None;
+        }
+        // The handler may have changed the state. The next call reloads it from the backup.
+        discard(self.state.take());
+        let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
+        let mail = marking(&delivery, MarkOutcome::Refused, epoch);
+        let (changes, now_ms) = ((StateChange::None, Vec::new(), mail), || {
+            this_node.transport.now_ms()
+        });
+        let data = self.backup.write_with(request, &reply, changes, now_ms);
+        data.ok().map(|data| Ran::Done { reply, data })
+    }
+
+    /// What to do with a delivery, and the epoch for its mark.
+    fn screen(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        delivery: &Delivery,
+    ) -> (Screening, Epoch) {
+        let (conditions, gen_) = (this_node.transport.send_conditions(), instance.gen_);
+        let screening = mailbox_of(&self.backup).screen(delivery, gen_, &conditions, Planted::NONE);
+        (screening, conditions.epoch.max(gen_))
+    }
+
+    async fn receive<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        delivery: &Delivery,
+    ) -> (Ran, Vec<Cast>) {
+        let marks = mailbox_of(&self.backup).marks.len();
+        let (screening, epoch) = self.screen(instance, this_node, delivery);
+        let done = match screening {
+            Screening::Reply(reply) => Ok(replying(&reply)),
+            Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
+            Screening::Announce => Ok(Done {
+                mail: marking(delivery, MarkOutcome::Announced, epoch),
+                ..replying(&MailReply::Announced)
+            }),
+            Screening::Quarantine => Err(CallFailure::Failed(
+                "two nodes died while they had it".to_owned(),
+            )),
+            Screening::Handle => {
+                instance.record_call(Some(Caller::of(request.id)));
+                let input = HandlerInput {
+                    encoded: &delivery.call,
+                    waiting: CallChain::new(),
+                    now_ms: delivery.made_ms,
+                    delivery: Some(delivery),
+                };
+                match self.handle(hosting, instance, this_node, input).await {
+                    Ok(done) if call::is_refusal(&done.reply) => {
+                        Err(CallFailure::Failed("refused".to_owned()))
+                    }
+                    Ok(done) => Ok(Done {
+                        reply: MailReply::Decided(ReceiptOutcome::Accepted).outcome(),
+                        ..done
+                    }),
+                    // The handler has run, and has left a state that cannot be stored. If the call
+                    // or the state cannot be read, the send waits for a release that can.
+                    Err(CallFailure::Codec(reason))
+                        if self.state.is_some()
+                            && encoding::read::<G::Call>(&delivery.call).is_ok() =>
+                    {
+                        Err(CallFailure::Failed(reason))
+                    }
+                    Err(failure) => Err(failure),
+                }
+            }
+        };
+        if let Err(CallFailure::Failed(reason)) = &done
+            && let Some(ran) = self.refuse_send(instance, this_node, request, reason)
+        {
+            return (ran, Vec::new());
+        }
+        let committed = self.commit(instance, this_node, request, done);
+        let now = mailbox_of(&self.backup).marks.len();
+        if now > marks && now.is_multiple_of(MARKS_PER_CHECK) {
+            this_node.transport.wake_courier(&instance.key, true);
+        }
+        committed
+    }
+
+    /// Settles and forgets, and answers with what is left to do. A courier of another node gets no
+    /// work, since the actor has moved away from it.
+    fn collect(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        mut asked: Collect,
+    ) -> Ran {
+        let (transport, key, gen_) = (&this_node.transport, &instance.key, instance.gen_);
+        let conditions = transport.send_conditions();
+        let settled = Collect {
+            receipts: std::mem::take(&mut asked.receipts),
+            forgotten: std::mem::take(&mut asked.forgotten),
+            ..Collect::default()
+        };
+        let mut data = None;
+        if settled != Collect::default() && mailbox_of(&self.backup).is_pending() {
+            let epoch = conditions.epoch.max(gen_);
+            let mail = MailChange::Settle(Box::new((key.clone(), settled, epoch)));
+            let changes = (StateChange::None, Vec::new(), mail);
+            match self
+                .backup
+                .write_with(request, &[], changes, || transport.now_ms())
+            {
+                Ok(written) => data = written,
+                Err(reason) => {
+                    let reply = call::failed(&CallFailure::Codec(reason));
+                    return Ran::Done { reply, data };
+                }
+            }
+        }
+        let reply = if request.id.is_some() {
+            transport.wake_courier(key, false);
+            Blob::EMPTY
+        } else {
+            let collected = mailbox_of(&self.backup).collect((key, gen_), &asked, &conditions);
+            MailReply::Collected(collected).outcome()
+        };
+        Ran::Done { reply, data }
+    }
+}
+
+fn mailbox_of(backup: &Backup) -> &Mailbox {
+    static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
+    backup.mailbox().unwrap_or_else(|| &EMPTY)
+}
+
+fn replying(reply: &MailReply) -> Done {
+    Done::plain(reply.outcome(), StateChange::None)
+}
+
+fn marking(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> MailChange {
+    MailChange::Commit(Box::new(Committed {
+        mark: Some(SenderMark::of(delivery, outcome, epoch)),
+        ..Committed::default()
+    }))
+}
