@@ -52,10 +52,9 @@ impl<G: GenServer> Context<G> {
     /// A [`call`](Server::call) is sent once the state that this handler began with is replicated,
     /// without waiting for the handler to end. If the handler then fails, the call has still been
     /// carried out. So use [`send`](Self::send) for an effect that must happen in both actors or
-    /// in neither. A
-    /// call that would deadlock, because it returns to an actor that waits for it, fails with
-    /// [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this call is
-    /// replicated, and is not sent if the handler fails.
+    /// in neither. A call that would deadlock, because it returns to an actor that waits for it,
+    /// fails with [`CallError::Loop`]. A [`cast`](Server::cast) is sent once the state after this
+    /// call is replicated, and is not sent if the handler fails.
     #[doc(alias = "actor")]
     pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
         let handler = self.handler.get_or_init(|| {

@@ -110,6 +110,17 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
     is_stateless(snapshot) && !has_mail(snapshot)
 }
 
+/// Whether a serialized [`Snapshot`] has a state, but neither timers nor a mailbox.
+#[inline]
+pub fn is_plain(snapshot: &[u8]) -> bool {
+    let [1, remaining @ ..] = snapshot else {
+        return false;
+    };
+    let mut remaining = remaining;
+    let skipped = codec::take_prefixed(&mut remaining).and_then(|_| dedup::skip(&mut remaining));
+    skipped.is_some() && remaining.is_empty()
+}
+
 /// Whether the mailbox in a serialized [`Snapshot`] has sends or marks.
 #[inline]
 pub fn has_mail(snapshot: &[u8]) -> bool {

@@ -288,10 +288,10 @@ impl Mailbox {
     /// Answers a [`MailRequest::Query`](super::MailRequest::Query).
     pub fn query(&self, receiver: &Key, stream: u64, number: u64) -> MailReply {
         let is_open = |it: &QueuedSend| it.number <= number && it.to == *receiver;
-        if stream != self.stream || number > self.last {
-            MailReply::NeverSent
-        } else if self.outbox.iter().any(is_open) {
+        if stream == self.stream && self.outbox.iter().any(is_open) {
             MailReply::Unsettled
+        } else if stream != self.stream || number > self.last {
+            MailReply::NeverSent
         } else {
             MailReply::Settled
         }

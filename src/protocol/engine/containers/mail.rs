@@ -28,8 +28,11 @@ pub(crate) struct MailIndex {
 }
 
 impl MailIndex {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keys.is_empty()
+    }
+
     /// Indexes a new state of `key`.
-    #[inline]
     pub(crate) fn update(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
         if has_mail(snapshot) {
             self.keys.insert(key());

@@ -17,6 +17,7 @@ use crate::protocol::engine::containers::table::SlotTable;
 use crate::protocol::engine::containers::timers::TimerIndex;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::pending::{HeldReply, PendingRequest};
+use crate::protocol::snapshot;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 
 /// The memory of a slot without its snapshot: its box, and its buckets in the table.
@@ -50,6 +51,15 @@ struct Derived {
 }
 
 impl Derived {
+    /// Indexes the timers and the mailbox in a new state of `key`.
+    #[inline]
+    fn index(&mut self, key: impl Fn() -> Key, data: &[u8]) {
+        if !(self.timers.is_empty() && self.mail.is_empty() && snapshot::is_plain(data)) {
+            self.timers.update(&key, data);
+            self.mail.update(&key, data);
+        }
+    }
+
     /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
     #[inline]
     fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
@@ -133,8 +143,7 @@ impl Inventory {
 
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
-        self.derived.timers.update(|| key.clone(), slot.data());
-        self.derived.mail.update(|| key.clone(), slot.data());
+        self.derived.index(|| key.clone(), slot.data());
         self.derived.enter(&mut slot);
         if self.derived.dirty.is_some() {
             let before = self.table.get(key);
@@ -300,8 +309,7 @@ impl OwnedSlot<'_> {
 
     /// Stores the next version of the state.
     pub(crate) fn write(&mut self, data: Blob) {
-        self.derived.timers.update(|| self.key.clone(), &data);
-        self.derived.mail.update(|| self.key.clone(), &data);
+        self.derived.index(|| self.key.clone(), &data);
         self.own.ver += 1;
         self.remember(data);
     }
@@ -403,8 +411,7 @@ impl KeptRecord<'_> {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
             self.rec.data = RecordState::from_slice(data);
         }
-        self.derived.timers.update(|| self.key.to_key(), data);
-        self.derived.mail.update(|| self.key.to_key(), data);
+        self.derived.index(|| self.key.to_key(), data);
     }
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.
