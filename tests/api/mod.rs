@@ -12,6 +12,7 @@ mod lifecycle;
 mod memory;
 mod overload;
 mod placement;
+mod sends;
 mod simulated;
 mod transfer;
 mod upgrade;

@@ -9,14 +9,16 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
-use statekeeper::config::{Config, Millis};
-use statekeeper::testing::Cluster;
-use statekeeper::{BoxError, CallError, GenServer, Node, NodeName, ReplyTo};
+use statekeeper::testing::{Cluster, Sim, Simulation};
+use statekeeper::{BoxError, CallError, GenServer, Node, ReplyTo};
 use tempfile::TempDir;
 
 use crate::support::WAIT_TIMEOUT;
 use crate::support::depth::at_depth;
 
+#[allow(unreachable_pub, reason = "users copy it into a module of their own")]
+#[path = "../../examples/recipes/exchange.rs"]
+mod exchange;
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../examples/recipes/payments.rs"]
 mod payments;
@@ -67,6 +69,7 @@ mod database {
 }
 
 use database::{Player, Table};
+use exchange::Trader;
 use payments::Account;
 use rounds::Price;
 
@@ -74,13 +77,11 @@ use rounds::Price;
 const BACKENDS: usize = 3;
 const FRONT: usize = BACKENDS;
 
-/// Starts the nodes. `adapt` changes the configuration of each. The returned directory holds their
-/// shared table.
-async fn start(adapt: fn(&mut Config)) -> Result<(Cluster, TempDir), BoxError> {
+/// Starts the nodes. The returned directory holds their shared table.
+async fn start() -> Result<(Cluster, TempDir), BoxError> {
     let dir = tempfile::tempdir()?;
     let table = dir.path().to_path_buf();
-    let cluster = Cluster::start(BACKENDS + 1, move |mut config| {
-        adapt(&mut config);
+    let cluster = Cluster::start(BACKENDS + 1, move |config| {
         let is_front = config.name.starts_with(&format!("node{FRONT}@"));
         let builder = Node::builder(config);
         match is_front {
@@ -99,16 +100,12 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
     let account = node.server::<Account>(from).with_id((from, number));
     let begun = Instant::now();
     loop {
-        let to = to.to_owned();
-        let pay = |reply| payments::Call::Pay { to, amount, reply };
+        let pay = |reply| payments::Call::Pay(to.to_owned(), amount, reply);
         match account.call(pay).await {
             Ok(Ok(_)) | Err(CallError::Answer(_)) => return true,
             // The reason for the refusal has left the dedup window.
             Err(CallError::Failed(_)) => return false,
-            Ok(Err(refusal)) => {
-                assert_eq!(refusal, payments::Refusal::BalanceTooLow);
-                return false;
-            }
+            Ok(Err(_)) => return false,
             // Two nodes were killed while they had the call, so it is quarantined.
             Err(CallError::Crashed(_)) => return false,
             Err(error) => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{from}: {error}"),
@@ -154,14 +151,15 @@ async fn pay_each_other(node: &Node, accounts: usize, goes_on: impl Fn(u64) -> b
         let sent: u64 = paid[at].iter().sum();
         let received: u64 = paid.iter().map(|paid| paid[at]).sum();
         let due = 1_000 + received - sent;
-        let show = payments::Call::Show;
-        until::<Account, _>(node, name, show, |shown| *shown == (due, 0)).await;
+        let account = node.server::<Account>(name);
+        let is_paid = async || account.state().await == Ok(Some(due));
+        crate::support::until(&format!("{name} has {due}"), is_paid).await;
     }
 }
 
 #[tokio::test]
 async fn whichever_node_is_killed_the_recipes_hold() -> Result<(), BoxError> {
-    let (cluster, dir) = start(|_| {}).await?;
+    let (cluster, dir) = start().await?;
     let node = &cluster.node(FRONT);
     let (seen, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     let goes_on = || !is_over.load(SeqCst);
@@ -211,7 +209,7 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Result<(), BoxError> {
 #[tokio::test]
 async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end()
 -> Result<(), BoxError> {
-    let (cluster, _dir) = start(|_| {}).await?;
+    let (cluster, _dir) = start().await?;
     pay_each_other(&cluster.node(FRONT), 2, |number| {
         number < at_depth(50, 300, 300)
     })
@@ -219,70 +217,104 @@ async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end()
     Ok(())
 }
 
-/// Creates actors until the node numbers of one's owner and keeper satisfy `is_wanted`.
-async fn find<G: GenServer, T: DeserializeOwned + fmt::Debug>(
-    node: &Node,
-    show: fn(ReplyTo<T>) -> G::Call,
-    is_wanted: impl Fn([usize; 2]) -> bool,
-) -> (String, [usize; 2]) {
-    for number in 0.. {
-        let key = format!("{}{number}", G::NAME);
-        until::<G, _>(node, &key, show, |_| true).await;
-        let found = node.whereis::<G>(&key).await.expect("an answer");
-        let found = found.expect("it was just called");
-        let place = |name: &NodeName| (0..=FRONT).find(|it| format!("node{it}") == name.short());
-        let places = [found.node.as_ref(), found.keepers.first()];
-        let places = places.map(|name| name.and_then(place).expect("it is active"));
-        if is_wanted(places) {
-            return (key, places);
-        }
-    }
-    unreachable!("there are enough names")
+const NAMES: [&str; 3] = ["ann", "bob", "cy"];
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// Runs a test under simulated faults. No run may end early, as it would with a quarantined call.
+fn simulate(test: impl AsyncFn(Sim) -> Result<(), BoxError>) {
+    let (seeds, mut ended) = (at_depth(20, 60, 1_000), 0);
+    let simulation = Simulation::new().register(|| Account).register(|| Trader);
+    simulation.run(0..seeds, async |sim| {
+        test(sim).await?;
+        ended += 1;
+        Ok(())
+    });
+    assert_eq!(ended, seeds);
 }
 
-/// A payment must not arrive while the paying account can still lose its record of it.
-#[tokio::test]
-async fn a_payment_whose_node_is_lost_while_its_keeper_hangs_is_not_made_twice()
--> Result<(), BoxError> {
-    // The partitioned node must not be evicted.
-    let (cluster, _dir) = start(|config| config.timings.suspicion = Millis(60_000)).await?;
-    let node = &cluster.node(FRONT);
-    let (show, see) = (payments::Call::Show, rounds::Call::Show);
-    let (payer, [owner, keeper]) = find::<Account, _>(node, show, |[_, it]| it < FRONT).await;
-    let is_away = |places: [usize; 2]| places[0] != owner && !places.contains(&keeper);
-    let (payee, _) = find::<Account, _>(node, show, is_away).await;
-    let (clock, _) = find::<Price, _>(node, see, is_away).await;
-    let follow = node.server::<Price>(&clock);
-    follow.call(rounds::Call::Follow).await?;
-    for other in (0..=FRONT).filter(|other| *other != keeper) {
-        cluster.cut(keeper, other);
-    }
-    // The outcomes of the payments are unknown.
-    let pay = async |amount| {
-        let to = payee.clone();
-        let pay = |reply| payments::Call::Pay { to, amount, reply };
-        let _ = node.server::<Account>(&payer).call(pay).await;
-    };
-    // Other timers keep firing meanwhile.
-    let rounds = async |count| {
-        until::<Price, _>(node, &clock, see, |known| known.rounds > count).await;
-    };
-    // The keeper has not acknowledged the frame with the first payment, so the second one has not
-    // been sent yet.
-    let second = async {
-        rounds(5).await;
-        let lose = async {
-            rounds(10).await;
-            cluster.kill(owner).await;
-            cluster.heal();
+#[test]
+fn each_accepted_payment_is_credited_once_under_simulated_faults() {
+    simulate(async |sim| {
+        let client = async |from: usize| {
+            let account = sim.server::<Account>(NAMES[from]).retry_for(MINUTE);
+            let mut paid = [0; NAMES.len()];
+            for _ in 0..6 {
+                let (to, amount) = (sim.random(0..3) as usize, sim.random(1..700));
+                let pay = |reply| payments::Call::Pay(NAMES[to].into(), amount, reply);
+                if account.call(pay).await.expect("a reply").is_ok() {
+                    paid[to] += amount;
+                }
+                sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
+            }
+            paid
         };
-        tokio::join!(pay(300), lose);
-    };
-    tokio::join!(pay(1), second);
-    let (left, _) = until::<Account, _>(node, &payer, show, |(_, open)| *open == 0).await;
-    let (got, _) = until::<Account, _>(node, &payee, show, |_| true).await;
-    assert_eq!(left + got, 2_000, "{payer} has {left}, {payee} has {got}");
-    Ok(())
+        let paid = join_all((0..NAMES.len()).map(client)).await;
+        sim.settle().await;
+        for (at, name) in NAMES.iter().enumerate() {
+            let received: u64 = paid.iter().map(|paid| paid[at]).sum();
+            let due = 1_000 + received - paid[at].iter().sum::<u64>();
+            let balance = sim.server::<Account>(name).state().await?;
+            assert_eq!(balance, Some(due), "{name}");
+        }
+        Ok(())
+    });
+}
+
+/// Bids for the sword that `first_owner` began with. Returns whether the buyer made the bid.
+async fn bid(sim: &Sim, [buyer, seller, first_owner]: [&str; 3], price: u64) -> bool {
+    let item = format!("{first_owner}'s sword");
+    let buy = |to| exchange::Call::Buy(seller.into(), item, price, to);
+    let buyer = sim.server::<Trader>(buyer).retry_for(MINUTE);
+    buyer.call(buy).await.expect("a reply").is_ok()
+}
+
+/// The gold and the items of each trader, once all sends have arrived.
+async fn bags(sim: &Sim) -> Result<Vec<(u64, Vec<String>)>, BoxError> {
+    sim.settle().await;
+    let mut bags = Vec::new();
+    for name in NAMES {
+        let bag = sim.server::<Trader>(name).state().await?.ok_or(name)?;
+        bags.push((bag.gold, bag.items.into_keys().collect()));
+    }
+    Ok(bags)
+}
+
+#[test]
+fn of_two_bids_for_one_item_one_wins_and_each_refused_bid_is_refunded() {
+    simulate(async |sim| {
+        assert!(!bid(&sim, ["ann", "cy", "cy"], 101).await, "ann refuses");
+        assert!(
+            bid(&sim, ["ann", "bob", "bob"], 29).await,
+            "only bob refuses"
+        );
+        let bids = ["ann", "bob"].map(|buyer| bid(&sim, [buyer, "cy", "cy"], 40));
+        assert_eq!(join_all(bids).await, [true, true]);
+        let bags = bags(&sim).await?;
+        let mut bags = Vec::from_iter(bags.iter().map(|(gold, items)| (*gold, items.len())));
+        bags[..2].sort_unstable();
+        assert_eq!(bags, [(60, 2), (100, 1), (140, 0)]);
+        Ok(())
+    });
+}
+
+#[test]
+fn random_trades_neither_lose_nor_duplicate_gold_or_items_under_simulated_faults() {
+    simulate(async |sim| {
+        let anyone = || NAMES[sim.random(0..3) as usize];
+        let client = async |buyer| {
+            for _ in 0..8 {
+                bid(&sim, [buyer, anyone(), anyone()], sim.random(20..70)).await;
+                sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
+            }
+        };
+        join_all(NAMES.map(client)).await;
+        let (gold, items): (Vec<_>, Vec<_>) = bags(&sim).await?.into_iter().unzip();
+        assert_eq!(gold.iter().sum::<u64>(), 300);
+        let mut items = items.concat();
+        items.sort();
+        assert_eq!(items, NAMES.map(|name| format!("{name}'s sword")));
+        Ok(())
+    });
 }
 
 #[test]
@@ -290,6 +322,7 @@ fn the_guide_shows_the_recipes_as_they_are_tested() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     for (recipe, page) in [
         ("recipes/payments", "other_servers"),
+        ("recipes/exchange", "other_servers"),
         ("recipes/rounds", "timers"),
         ("recipes/database", "databases"),
         ("recipes/traces", "tracing"),

@@ -1,20 +1,10 @@
 //! Each buggy application here passes without faults, and fails within a few seeds with them.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use statekeeper::testing::Sim;
 
 use super::theatre::{By, Call, Money, hall, purse, theatre};
-use super::{HOUR, MINUTE, Res, fails_with, seeds};
-
-#[path = "../../../examples/recipes/payments.rs"]
-#[allow(
-    unreachable_pub,
-    clippy::duplicate_mod,
-    reason = "it is a page of the guide, which other tests run too"
-)]
-mod payments;
+use super::{HOUR, Res, fails_with, seeds};
 
 async fn buy_three(sim: Sim, by: By) -> Res {
     let opera = hall(&sim, "opera");
@@ -86,45 +76,6 @@ fn calls_with_ids_and_timers_that_pass_errors_on_are_right() {
     for by in [By::CallWithId, By::Timer] {
         theatre().run(seeds(), async |sim| buy_three(sim, by).await);
     }
-}
-
-/// The accounts' timers call each other in cycles, while one node after another is lost. A run with
-/// a quarantined request would end early.
-#[test]
-fn accounts_that_pay_each_other_as_the_guide_says_lose_no_money() {
-    use payments::{Account, Call};
-    let (names, mut ended) = (["ann", "bob", "cy"], 0);
-    theatre().register(|| Account).run(seeds(), async |sim| {
-        let clients = [0, 1, 2].map(|at| {
-            let (own, from) = (
-                sim.clone(),
-                sim.server::<Account>(names[at]).retry_for(MINUTE),
-            );
-            sim.spawn(async move {
-                for amount in 1..=3 {
-                    let to = names[(at + 1) % 3].to_owned();
-                    assert!(
-                        from.call(|reply| Call::Pay { to, amount, reply })
-                            .await?
-                            .is_ok()
-                    );
-                    own.sleep(Duration::from_millis(own.random(0..1_000))).await;
-                }
-                Ok(())
-            })
-        });
-        join_all(clients).await;
-        sim.settle().await;
-        for name in names {
-            assert_eq!(
-                sim.server::<Account>(name).call(Call::Show).await?,
-                (1_000, 0)
-            );
-        }
-        ended += 1;
-        Ok(())
-    });
-    assert_eq!(ended, seeds().end);
 }
 
 /// The cluster would quarantine such a call as a poison message, and the run would end early.

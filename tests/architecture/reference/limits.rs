@@ -18,6 +18,12 @@ const LIMITS: &str = "
 | Named timers | protocol/shard/schedule.rs | TIMERS_MAX |
 | Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
 | Text of a failure | call/outcome.rs | REASON_MAX |
+| Sends in an actor's outbox | protocol/sends/mailbox.rs | OUTBOX_SENDS_MAX |
+| Size of an outbox | protocol/sends/mailbox.rs | OUTBOX_BYTES_MAX |
+| Sends in an outbox for one | protocol/sends/mailbox.rs | RECEIVER_SENDS_MAX |
+| Size of the sends for one | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
+| Size of one send | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
+| Senders that one receiver | protocol/sends/mailbox.rs | MARKS_MAX |
 | Age of an id | protocol/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/dedup/mod.rs | DEDUP_WINDOW_LEN |

@@ -1,0 +1,461 @@
+//! Sends between actors on real nodes, and what the actors of a durable type tell others.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use serde::{Deserialize, Serialize};
+use statekeeper::config::{Config, Millis};
+use statekeeper::testing::{Cluster, Simulation};
+use statekeeper::{
+    Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, Outcome, ReplyTo, Server,
+};
+use tokio::time::sleep;
+
+use crate::support::depth::at_depth;
+use crate::support::{WAIT_TIMEOUT, until};
+
+use Step::{Delete, Fail, Log, Panic, Refuse, SendLate, SendOr, SendTo, Tell, Witness};
+
+type Res<T = ()> = Result<T, BoxError>;
+
+/// The limit of an outbox for one receiver.
+const RECEIVER_MAX: i64 = 1_000;
+
+/// An actor that follows the script in its call. Its state is a list of numbers.
+#[derive(Clone, Default)]
+struct Scripted<const KIND: usize> {
+    /// The greatest number of any `Witness` step. It outlives the nodes.
+    witnessed: Arc<AtomicUsize>,
+}
+
+type Plain = Scripted<0>;
+/// A type that the nodes host late, or never.
+type Late = Scripted<1>;
+type Durable = Scripted<2>;
+
+#[derive(Serialize, Deserialize)]
+struct Script(Vec<Step>, ReplyTo<Result<(), ()>>);
+
+#[derive(Clone, Serialize, Deserialize, Debug)]
+enum Step {
+    Log(i64),
+    /// Sends a script to a `Plain` actor.
+    SendTo(String, Vec<Step>),
+    /// The same, with a second script for `or_else`.
+    SendOr(String, Vec<Step>, Vec<Step>),
+    /// Sends `Log` to a `Late` actor.
+    SendLate(String, i64),
+    /// Makes the list longer, and has a length witnessed that must be durable by then.
+    Tell(Way),
+    Witness(usize),
+    Delete,
+    Refuse,
+    Fail,
+    Panic,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize, Debug)]
+enum Way {
+    Cast,
+    Timer,
+    Call,
+}
+
+impl<const KIND: usize> GenServer for Scripted<KIND> {
+    const NAME: &'static str = ["plain", "late", "durable"][KIND];
+    const SURE: bool = KIND == 2;
+    type State = Vec<i64>;
+    type Call = Script;
+
+    async fn init(&self, cx: &Context<Self>) -> Res<Vec<i64>> {
+        match cx.key() {
+            "broken" => Err("this actor cannot start".into()),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        Script(steps, to): Script,
+        list: &mut Vec<i64>,
+    ) -> Res<Answer> {
+        for step in steps {
+            match step {
+                Log(number) => list.push(number),
+                SendTo(key, steps) => _ = cx.send::<Plain>(&key, script(steps))?,
+                SendOr(key, steps, other) => {
+                    cx.send::<Plain>(&key, script(steps))?
+                        .or_else(script(other))?;
+                }
+                SendLate(key, number) => _ = cx.send::<Late>(&key, script([Log(number)]))?,
+                Tell(way) => {
+                    let before = script([Witness(list.len())]);
+                    list.push(0);
+                    let after = script([Witness(list.len())]);
+                    let witness = cx.server::<Plain>("witness");
+                    match way {
+                        Way::Cast => witness.cast(after)?,
+                        Way::Timer => cx
+                            .timer(list.len().to_string())
+                            .after(Duration::ZERO, after)?,
+                        Way::Call => _ = witness.call(|to| Script(before.0, to)).await?,
+                    }
+                }
+                Witness(length) => _ = self.witnessed.fetch_max(length, SeqCst),
+                Delete => cx.delete(),
+                Refuse => return to.refuse(()),
+                Fail => return Err("the script says so".into()),
+                Panic => panic!("the script says so"),
+            }
+        }
+        to.reply(&Ok(()))
+    }
+}
+
+fn script(steps: impl Into<Vec<Step>>) -> Script {
+    Script(steps.into(), ReplyTo::NOBODY)
+}
+
+/// A step that has another actor log this number.
+fn send(key: &str, number: i64) -> Step {
+    SendTo(key.into(), vec![Log(number)])
+}
+
+fn plain(config: Config) -> NodeBuilder {
+    Node::builder(config).register(Plain::default())
+}
+
+/// A handle that retries: on a busy machine, live nodes may be evicted too.
+fn actor<G: GenServer>(cluster: &Cluster, node: usize, key: &str) -> Server<G> {
+    cluster.node(node).server(key).retry_for(WAIT_TIMEOUT)
+}
+
+async fn run(actor: &Server<Plain>, steps: impl Into<Vec<Step>>) -> Res {
+    let steps = steps.into();
+    let reply = actor.call(|to| Script(steps, to)).await?;
+    Ok(reply.map_err(|()| "refused")?)
+}
+
+/// Waits until an actor has logged `last`, and returns its list. Sends arrive in order, so the list
+/// then has all the earlier ones of that sender.
+async fn list_with<G: GenServer<State = Vec<i64>>>(actor: &Server<G>, last: i64) -> Vec<i64> {
+    let mut list = Vec::new();
+    until(&format!("{last} arrives"), async || {
+        list = actor.state().await.ok().flatten().unwrap_or_default();
+        list.contains(&last)
+    })
+    .await;
+    list
+}
+
+/// The number of the node on which an actor is active.
+async fn owner(cluster: &Cluster, key: &str) -> Option<usize> {
+    let found = cluster.node(0).whereis::<Plain>(key).await;
+    let name = found.ok()??.node?;
+    (0..3).find(|node| *cluster.node(*node).name() == name)
+}
+
+#[tokio::test]
+async fn sends_arrive_once_and_in_order_whichever_node_is_killed() -> Res {
+    let cluster = Cluster::start(4, |config| match config.name.starts_with("node3@") {
+        true => Node::builder(config),
+        false => plain(config),
+    });
+    let cluster = cluster.await?;
+    let (ann, bob) = (actor(&cluster, 3, "ann"), actor(&cluster, 3, "bob"));
+    let mut sent = 0;
+    for node in 0..3 {
+        // The kill comes while these are under way.
+        let burst = Vec::from_iter((sent..sent + 200).map(|number| send("bob", number)));
+        run(&ann, burst).await?;
+        sent += 200;
+        cluster.kill(node).await;
+        run(&ann, [send("bob", sent)]).await?;
+        assert_eq!(
+            list_with::<Plain>(&bob, sent).await,
+            Vec::from_iter(0..=sent)
+        );
+        sent += 1;
+        cluster.restart(node).await?;
+        cluster.ready().await?;
+    }
+    Ok(())
+}
+
+/// A send must not arrive while its sender can still lose the change that made it.
+#[tokio::test]
+async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_its_cause() -> Res {
+    let cluster = Cluster::start(4, |mut config| {
+        // The partitioned node must not be evicted.
+        config.timings.suspicion = Millis(60_000);
+        plain(config)
+    });
+    let cluster = cluster.await?;
+    let places = async |node, key: &str| -> Res<[usize; 2]> {
+        run(&actor(&cluster, node, key), []).await?;
+        let found = cluster.node(node).whereis::<Plain>(key).await?;
+        let found = found.ok_or("it was just called")?;
+        let place = |name| (0..4).find(|node| Some(cluster.node(*node).name()) == name);
+        let places = place(found.node.as_ref()).zip(place(found.keepers.first()));
+        Ok(places.ok_or("it is not active")?.into())
+    };
+    let [owner, keeper] = places(0, "ann").await?;
+    let other = (0..4).find(|node| ![owner, keeper].contains(node));
+    let (other, mut key) = (other.ok_or("no third node")?, "bob".to_owned());
+    while places(other, &key).await?.contains(&keeper) {
+        key.push('+');
+    }
+    for node in (0..4).filter(|node| *node != keeper) {
+        cluster.cut(keeper, node);
+    }
+    // The keeper does not acknowledge the first change, so the second one is never sent to it.
+    let ann = cluster.node(owner).server::<Plain>("ann");
+    let ann = ann.timeout(Duration::from_millis(300));
+    for number in [1, 2] {
+        assert!(run(&ann, [Log(number), send(&key, number)]).await.is_err());
+    }
+    cluster.kill(owner).await;
+    cluster.heal();
+    let (ann, bob) = (actor(&cluster, other, "ann"), actor(&cluster, other, &key));
+    run(&ann, [Log(3), send(&key, 3)]).await?;
+    assert_eq!(list_with::<Plain>(&bob, 3).await, list_with(&ann, 3).await);
+    Ok(())
+}
+
+#[tokio::test]
+async fn sends_arrive_once_and_in_order_although_both_actors_are_passivated() -> Res {
+    let cluster = Cluster::start(3, |mut config| {
+        config.idle = Duration::from_millis(100);
+        plain(config)
+    });
+    let cluster = cluster.await?;
+    for node in 0..3 {
+        let (ann, bob) = (actor(&cluster, node, "ann"), actor(&cluster, node, "bob"));
+        let last = 2 * node as i64 + 1;
+        run(&ann, [send("bob", last - 1), send("bob", last)]).await?;
+        assert_eq!(
+            list_with::<Plain>(&bob, last).await,
+            Vec::from_iter(0..=last)
+        );
+        until("both are passivated", async || {
+            owner(&cluster, "ann").await.is_none() && owner(&cluster, "bob").await.is_none()
+        })
+        .await;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_handler_that_refuses_or_fails_sends_nothing() -> Res {
+    let cluster = Cluster::start(3, plain).await?;
+    let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
+    for (number, end) in (0..).zip([Refuse, Fail, Panic]) {
+        assert!(run(&ann, [send("bob", -1), end]).await.is_err());
+        run(&ann, [send("bob", number)]).await?;
+    }
+    assert_eq!(list_with::<Plain>(&bob, 2).await, [0, 1, 2]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_sender_gets_its_other_call_once_if_the_receiver_refuses_or_fails() -> Res {
+    let cluster = Cluster::start(3, plain).await?;
+    let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
+    let or_log = |key: &str, steps, number| SendOr(key.into(), steps, vec![Log(number)]);
+    run(&ann, [or_log("broken", vec![Log(-1)], 0)]).await?;
+    assert_eq!(list_with(&ann, 0).await, [0]);
+    let steps = [
+        or_log("bob", vec![Log(10)], -1),
+        or_log("bob", vec![Log(-1), Refuse], 1),
+        or_log("bob", vec![Log(-1), Fail], 2),
+        or_log("bob", vec![Log(-1), Panic], 3),
+        // Without another call, a refused send is dropped.
+        SendTo("bob".into(), vec![Log(-1), Refuse]),
+        or_log("bob", vec![Log(11)], -1),
+    ];
+    run(&ann, steps).await?;
+    assert_eq!(list_with(&ann, 3).await, [0, 1, 2, 3]);
+    run(&ann, [or_log("bob", vec![Refuse], 4)]).await?;
+    assert_eq!(list_with(&ann, 4).await, [0, 1, 2, 3, 4]);
+    assert_eq!(list_with::<Plain>(&bob, 11).await, [10, 11]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bounded() -> Res {
+    let is_hosted = Arc::new(AtomicBool::new(false));
+    let hosts = Arc::clone(&is_hosted);
+    let cluster = Cluster::start(3, move |config| match hosts.load(SeqCst) {
+        true => plain(config).register(Late::default()),
+        false => plain(config),
+    });
+    let cluster = cluster.await?;
+    let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
+    let late = |number| SendLate("cy".into(), number);
+    run(&ann, Vec::from_iter((0..RECEIVER_MAX).map(late))).await?;
+
+    let once = cluster.node(0).server::<Plain>("ann");
+    let too_much = vec![Log(-1), send("bob", -1), late(-1)];
+    let refused = once.call(|to| Script(too_much, to)).await;
+    assert_eq!(refused, Err(CallError::Overloaded));
+    assert_eq!(CallError::Overloaded.outcome(), Outcome::NotDone);
+    run(&ann, [Log(1), send("bob", 1)]).await?;
+    assert_eq!(list_with(&ann, 1).await, [1]);
+    assert_eq!(list_with::<Plain>(&bob, 1).await, [1]);
+
+    // The sender loses its node, which returns as the first host of the receiver's type.
+    is_hosted.store(true, SeqCst);
+    let node = owner(&cluster, "ann").await.unwrap_or(0);
+    cluster.restart(node).await?;
+    let cy = actor::<Late>(&cluster, node, "cy");
+    let arrived = list_with(&cy, RECEIVER_MAX - 1).await;
+    assert_eq!(arrived, Vec::from_iter(0..RECEIVER_MAX));
+    run(&actor(&cluster, node, "ann"), [late(RECEIVER_MAX)]).await?;
+    let arrived = list_with(&cy, RECEIVER_MAX).await;
+    assert_eq!(arrived, Vec::from_iter(0..=RECEIVER_MAX));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_sender_that_deletes_itself_still_delivers_and_its_other_call_creates_it_anew() -> Res {
+    let cluster = Cluster::start(3, plain).await?;
+    let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
+    for number in 0..3 {
+        run(&ann, [Log(-1), send("bob", number), Delete]).await?;
+        assert_eq!(ann.state().await?, None);
+    }
+    assert_eq!(list_with::<Plain>(&bob, 2).await, [0, 1, 2]);
+    assert_eq!(ann.state().await?, None);
+
+    let refused = SendOr("bob".into(), vec![Refuse], vec![Log(7)]);
+    run(&ann, [Log(-1), refused, Delete]).await?;
+    assert_eq!(list_with(&ann, 7).await, [7]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_send_creates_a_deleted_receiver_anew_and_no_earlier_send_is_repeated() -> Res {
+    let cluster = Cluster::start(3, plain).await?;
+    let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
+    run(&ann, [send("bob", 1)]).await?;
+    assert_eq!(list_with::<Plain>(&bob, 1).await, [1]);
+    assert!(bob.delete().await?);
+    run(&ann, [send("bob", 2)]).await?;
+    assert_eq!(list_with(&bob, 2).await, [2]);
+
+    let delete = SendTo("bob".into(), vec![Delete]);
+    run(&ann, [send("bob", 3), delete, send("bob", 4)]).await?;
+    assert_eq!(list_with(&bob, 4).await, [4]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
+    let cluster = Cluster::start(3, plain).await?;
+    let solo = Node::builder("test").register(Plain::default()).solo();
+    let solo = solo.start().await?;
+    for ann in [actor(&cluster, 0, "ann"), solo.server("ann")] {
+        let again = SendTo("ann".into(), vec![Log(2), send("ann", 4)]);
+        run(&ann, [again, send("ann", 3), Log(1)]).await?;
+        assert_eq!(list_with(&ann, 4).await, [1, 2, 3, 4]);
+    }
+    Ok(())
+}
+
+/// Each actor logs a debit, and sends the credit to the next one.
+#[tokio::test]
+async fn after_a_power_loss_each_debit_has_its_credit_and_each_credit_its_debit() -> Res {
+    const KEYS: [&str; 5] = ["ann", "bob", "cy", "dee", "eve"];
+    /// Added to the number of a round, this follows all its credits.
+    const END: i64 = 1_000_000;
+    let next = |at: usize| (at + 1) % KEYS.len();
+    let cluster = Cluster::start(3, |config| plain(config).disk()).await?;
+    for round in 0..at_depth(2, 5, 20) {
+        let actors = [0, 1, 2, 3, 4].map(|at| actor::<Plain>(&cluster, at % 3, KEYS[at]));
+        let first = 1 + round * 10_000;
+        let pay = async |at: usize| {
+            for amount in first..first + 10_000 {
+                // A failed payment is all or nothing too.
+                let _ = run(&actors[at], [Log(-amount), send(KEYS[next(at)], amount)]).await;
+                sleep(Duration::from_millis(2)).await;
+            }
+        };
+        tokio::select! {
+            _ = join_all((0..KEYS.len()).map(pay)) => {}
+            _ = list_with(&actors[0], first + 20) => {}
+        }
+        cluster.power_off().await;
+        cluster.power_on().await?;
+
+        let actors = KEYS.map(|key| actor::<Plain>(&cluster, 0, key));
+        let ends = (0..KEYS.len()).map(|at| run(&actors[at], [send(KEYS[next(at)], END + round)]));
+        try_join_all(ends).await?;
+        let lists = join_all(actors.iter().map(|it| list_with(it, END + round))).await;
+        let amounts = |at: usize, sign: i64| {
+            let amounts = lists[at].iter().map(|amount| amount * sign);
+            Vec::from_iter(amounts.filter(|amount| (1..END).contains(amount)))
+        };
+        for (at, key) in KEYS.iter().enumerate() {
+            assert_eq!(amounts(at, -1), amounts(next(at), 1), "from {key}");
+        }
+        assert!(amounts(0, 1).contains(&(first + 20)), "a credit was undone");
+    }
+    Ok(())
+}
+
+/// The witness is outside the nodes, so it remembers each effect, even one that no disk has.
+#[tokio::test]
+async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_is_durable() -> Res
+{
+    let seen = Arc::new(AtomicUsize::new(0));
+    let witnessed = Arc::clone(&seen);
+    let cluster = Cluster::start(3, move |config| {
+        let witnessed = || Arc::clone(&witnessed);
+        let (plain, durable) = (witnessed(), witnessed());
+        let builder = Node::builder(config).register(Plain { witnessed: plain });
+        builder.register(Durable { witnessed: durable }).disk()
+    });
+    let cluster = cluster.await?;
+    // Timers come last, because they fire again after the power loss.
+    for way in [Way::Cast, Way::Call, Way::Timer] {
+        let key = format!("{way:?}");
+        let source = cluster.node(0).server::<Durable>(&key);
+        seen.store(0, SeqCst);
+        until("effects are seen", async || {
+            let _ = source.cast(script([Tell(way)]));
+            seen.load(SeqCst) >= 3
+        })
+        .await;
+        let length = seen.load(SeqCst);
+        cluster.power_off().await;
+        cluster.power_on().await?;
+        let list = actor::<Durable>(&cluster, 1, &key).state().await?;
+        let kept = list.unwrap_or_default().len();
+        assert!(kept >= length, "{way:?}: {length} seen, and {kept} kept");
+    }
+    Ok(())
+}
+
+#[test]
+fn sends_and_their_other_calls_arrive_once_and_in_order_under_simulated_faults() {
+    let simulation = Simulation::new().register(Plain::default);
+    simulation.run(0..at_depth(20, 60, 1_000), async |sim| {
+        let minute = Duration::from_secs(60);
+        let [ann, bob, cy] = ["ann", "bob", "cy"].map(|it| sim.server(it).retry_for(minute));
+        for number in 0..8 {
+            let refused = SendOr("bob".into(), vec![Log(-1), Refuse], vec![Log(number)]);
+            run(&ann, [send("bob", number), refused]).await?;
+            run(&cy, [send("dee", number), Delete]).await?;
+            sim.sleep(Duration::from_millis(sim.random(0..1_000))).await;
+        }
+        sim.settle().await;
+        for actor in [ann, bob, sim.server("dee")] {
+            assert_eq!(actor.state().await?, Some(Vec::from_iter(0..8)));
+        }
+        assert_eq!(cy.state().await?, None);
+        Ok(())
+    });
+}
