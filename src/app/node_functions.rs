@@ -31,7 +31,9 @@ impl Node {
     /// their number. See [export and import](statekeeper::guide::export). Needs the feature `app`.
     ///
     /// Each actor is exported as it was at some moment during the export, so the export is not a
-    /// snapshot of all actors at one moment. The writer is flushed, but not fsynced.
+    /// snapshot of all actors at one moment. But it is consistent with
+    /// [sends](statekeeper::Context::send): they pause meanwhile, and those under way are exported.
+    /// The writer is flushed, but not fsynced.
     ///
     /// ```no_run
     /// # async fn run(node: statekeeper::Node) -> Result<(), statekeeper::BoxError> {
@@ -44,7 +46,8 @@ impl Node {
     ///
     /// # Errors
     /// The writer fails, or the cluster does not serve. Or nodes are missing: then the output has
-    /// the other actors, and is marked as incomplete.
+    /// the other actors, and is marked as incomplete. Or actors use sends, and the writer blocks
+    /// for 30 seconds.
     #[doc(alias = "backup")]
     pub async fn export(
         &self,
@@ -71,7 +74,7 @@ impl Node {
     ///
     /// # Errors
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
-    /// incomplete: then all valid lines have been imported.
+    /// incomplete: then all valid lines have been imported, but their sends stay paused.
     #[doc(alias = "restore")]
     pub async fn import(
         &self,
@@ -80,8 +83,8 @@ impl Node {
         Box::pin(self.import_lines(&mut from, false)).await
     }
 
-    /// Like [`import`](Self::import), but an actor that exists gets the state and the timers of the
-    /// export.
+    /// Like [`import`](Self::import), but an actor that exists gets the state, the timers and the
+    /// sends of the export.
     ///
     /// # Errors
     /// As for [`import`](Self::import).
@@ -148,12 +151,13 @@ impl Node {
         from: &mut (dyn AsyncRead + Send + Unpin),
         replaces: bool,
     ) -> Result<ImportCounts, TransferError> {
-        let tally = import::read_all(&self.as_target(), from, replaces).await;
+        let tally = import::read_all(&self.as_target(), from, replaces, false).await;
         let tally = tally.map_err(TransferError)?;
         let gap = tally.check.gap().map(|gap| {
             format!("the input is incomplete: {gap}; import a complete export to get the rest")
         });
-        let errors = Vec::from_iter(tally.refusals().into_iter().chain(gap));
+        let errors = [tally.refusals(), gap, tally.paused()];
+        let errors = Vec::from_iter(errors.into_iter().flatten());
         let (created, existed) = (tally.new, tally.existed);
         match errors.is_empty() {
             true => Ok(ImportCounts { created, existed }),

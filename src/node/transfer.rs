@@ -1,24 +1,34 @@
 //! The node's side of `export` and `import`: see `transfer/mod.rs`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::timeout;
 
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::SHARDS;
-use crate::protocol::engine::{ListedBackup, Selection};
-use crate::protocol::types::{ActorKind, Key, KeyRef};
+use crate::protocol::engine::{ListedBackup, Request, Selection};
+use crate::protocol::sends::pause::PAUSE_TIMEOUT;
+use crate::protocol::types::{ActorKind, Key, KeyRef, Millis, NodeName};
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::handle::messages::ToShard;
 use crate::runtime::handle::shard_of;
 use crate::transfer::{
     self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, TransferReply,
-    TransferRequest,
+    TransferRequest, kind_of,
 };
 
 use super::Node;
 use super::names::next_range;
+
+/// How long the request for a first page waits for the members to pause their sends.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the pause outlasts a first page that must be retried. The retry then needs no new
+/// echoes.
+const RETRY_WINDOW: Millis = Millis(1_000);
 
 impl Node {
     /// Executes a transfer request. An error is permanent: no retry will succeed.
@@ -27,21 +37,76 @@ impl Node {
             TransferRequest::Export {
                 from,
                 allows_incomplete,
-            } => checked(self.export_page(from).await?, allows_incomplete),
-            TransferRequest::Import { servers, .. } if servers.len() > SERVERS_MAX => Err(format!(
-                "got {} actors at once; expected at most {SERVERS_MAX}",
-                servers.len()
-            )),
-            TransferRequest::Import { servers, replaces } => {
-                let imports = servers
-                    .iter()
-                    .map(|server| self.import_actor(server, replaces));
+                knows_sends,
+            } => {
+                let page = match knows_sends {
+                    true => self.export_paused(from).await,
+                    false => self.export_page(from, None).await,
+                };
+                checked(page?, allows_incomplete)
+            }
+            TransferRequest::Import { servers, replaces }
+            | TransferRequest::ImportWithSends { servers, replaces } => {
+                check_batch(servers.len())?;
+                let imports = servers.iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
+            }
+            TransferRequest::Resume { servers } => {
+                check_batch(servers.len())?;
+                let resumes = servers
+                    .iter()
+                    .map(|(server, key)| self.ask_imported(server, key, call::resume_sends()));
+                Ok(TransferReply::Imported(join_all(resumes).await))
             }
         }
     }
 
-    async fn export_page(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
+    /// Exports a page while the sends of all members are paused: see `protocol/sends/pause.rs`.
+    async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
+        let shared = &self.shared;
+        let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
+        let renew = |time| shared.change_pause(|it| it.renew(id, shared.lease.now() + time));
+        let awaited = match cursor {
+            None => self.begin_pause(id).await,
+            Some(_) => Vec::new(),
+        };
+        renew(PAUSE_TIMEOUT);
+        // The scan also runs without all echoes. It waits for the eviction of a lost member, and
+        // says why the cluster does not serve.
+        let reply = match self.export_page(cursor, Some(id)).await {
+            Ok(TransferReply::Exported { .. }) if !awaited.is_empty() => {
+                Ok(TransferReply::Later(format!(
+                    "these nodes have not paused their sends: {}",
+                    listed(&awaited)
+                )))
+            }
+            reply => reply,
+        };
+        match reply {
+            Err(_) | Ok(TransferReply::Exported { next: None, .. }) => {
+                shared.change_pause(|it| it.end(id));
+            }
+            Ok(TransferReply::Later(_)) if cursor.is_none() => renew(RETRY_WINDOW),
+            Ok(_) => renew(PAUSE_TIMEOUT),
+        }
+        reply
+    }
+
+    /// Pauses the sends for a new export. Returns the members that have not echoed that in time.
+    async fn begin_pause(&self, id: u64) -> Vec<NodeName> {
+        let until = self.shared.lease.now() + PAUSE_TIMEOUT;
+        self.shared.change_pause(|it| it.begin(id, until));
+        let mut pause = self.shared.export_pause.subscribe();
+        let _ = timeout(ECHO_TIMEOUT, pause.wait_for(|it| it.awaited().is_empty())).await;
+        self.shared.export_pause.borrow().awaited()
+    }
+
+    /// Exports a page. `pause` is the id of the export, or None if its shell does not know sends.
+    async fn export_page(
+        &self,
+        cursor: Option<ExportCursor>,
+        pause: Option<u64>,
+    ) -> Result<TransferReply, String> {
         let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
         if shard >= SHARDS || from == u64::MAX {
             return Err("this export has ended already".to_owned());
@@ -85,35 +150,67 @@ impl Node {
         let names = view.hosts.keys().map(String::as_str);
         let names = names.chain(remembered.iter().map(|name| name.as_str()));
         let types = names.map(|name| (ActorKind::of(name), name)).collect();
-        let servers = backups.iter().map(|backup| saved(backup, &types));
+        let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
+        let mut servers = Vec::with_capacity(backups.len());
+        for backup in &backups {
+            let (server, uses_sends) = saved(backup, &types)?;
+            has_met_sends |= uses_sends;
+            servers.push(server);
+        }
+        if has_met_sends {
+            self.check_pause(pause)?;
+        }
         let (shard, from) = next_range(shard, page.to);
         let next = (shard < SHARDS).then_some(ExportCursor {
             cluster,
             shard: shard as u32,
             from,
+            pause: pause.unwrap_or(0),
+            has_met_sends,
         });
         Ok(TransferReply::Exported {
-            servers: servers.collect::<Result<_, _>>()?,
+            servers,
             next,
             missing,
         })
     }
 
-    async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
-        if let Err(reason) = Key::check(&saved.key) {
-            return Imported::Refused(CallError::Key(reason).to_string());
+    /// Checks that the sends have been paused since an export began.
+    fn check_pause(&self, pause: Option<u64>) -> Result<(), String> {
+        let id = pause.ok_or("actors use sends, which this shell cannot export; export with the shell of a later release")?;
+        match self.shared.export_pause.borrow().holds(id) {
+            true => Ok(()),
+            false => Err(format!(
+                "sends resumed before the export ended, so it would be inconsistent: its reader took no page for {} s, or its node or the cluster restarted or lost data",
+                PAUSE_TIMEOUT.0 / 1_000
+            )),
         }
+    }
+
+    async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
         if saved.content.approx_bytes() > CONTENT_BYTES_MAX {
             return Imported::Refused(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
         }
-        let key = KeyRef::new(kind_of(&saved.server), &saved.key);
-        match self
-            .ask(
-                key,
-                call::import(replaces, &transfer::serialize(&saved.content)),
-            )
-            .await
-        {
+        if saved.content.mail.is_some() {
+            let older = &self.shared.sends().conditions().older;
+            if !older.is_empty() {
+                return Imported::Refused(format!(
+                    "it has sends, so upgrade these nodes first: {}",
+                    listed(older)
+                ));
+            }
+        }
+        let request = call::import(replaces, &transfer::serialize(&saved.content));
+        self.ask_imported(&saved.server, &saved.key, request).await
+    }
+
+    /// Sends a request of an import to an actor. A reply of true counts as [`Imported::Existed`].
+    async fn ask_imported(&self, server: &str, key: &str, request: Request) -> Imported {
+        if let Err(reason) = Key::check(key) {
+            return Imported::Refused(CallError::Key(reason).to_string());
+        }
+        let key = KeyRef::new(kind_of(server), key);
+        match self.ask(key, request).await {
             Ok(existed) => {
                 // The import has activated the actor. Passivate it, because a million active actors
                 // would fill this node's memory.
@@ -128,16 +225,26 @@ impl Node {
             }
             Err(CallError::NotHosted) => {
                 let hosted = self.view().hosts.into_keys().collect::<Vec<_>>().join(", ");
-                Imported::Refused(format!(
-                    "no node hosts the type '{}', only: {hosted}",
-                    saved.server
-                ))
+                Imported::Refused(format!("no node hosts the type '{server}', only: {hosted}"))
             }
             Err(error @ CallError::Full) => Imported::Refused(error.to_string()),
             Err(error) if error.is_temporary() => Imported::Later(error.to_string()),
             Err(error) => Imported::Refused(error.to_string()),
         }
     }
+}
+
+fn check_batch(actors: usize) -> Result<(), String> {
+    match actors {
+        0..=SERVERS_MAX => Ok(()),
+        _ => Err(format!(
+            "got {actors} actors at once; expected at most {SERVERS_MAX}"
+        )),
+    }
+}
+
+fn listed(nodes: &[NodeName]) -> String {
+    Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ")
 }
 
 /// Turns an incomplete page into an error for an older shell, which would mistake it for a complete
@@ -154,20 +261,15 @@ fn checked(reply: TransferReply, allows_incomplete: bool) -> Result<TransferRepl
     }
 }
 
-fn saved(backup: &ListedBackup, types: &BTreeMap<ActorKind, &str>) -> Result<Saved, String> {
+fn saved(
+    backup: &ListedBackup,
+    types: &BTreeMap<ActorKind, &str>,
+) -> Result<(Saved, bool), String> {
     let version = call::Version {
         generation: backup.gen_.0,
         number: backup.ver,
     };
     Saved::of_backup(&backup.key, version, &backup.data, types)
-}
-
-/// The kind of an actor type, from its name or from the hash that [`saved`] exports in place of an
-/// unknown name.
-fn kind_of(server: &str) -> ActorKind {
-    let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
-    let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-    hash.map_or_else(|| ActorKind::of(server), ActorKind)
 }
 
 #[cfg(test)]

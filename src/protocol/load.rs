@@ -1,9 +1,11 @@
-//! The load that a member reports in each ping, for admission control and rebalancing. No
-//! membership rule reads it. Releases up to 0.2.8 send none.
+//! The load that a member reports in each ping, for admission control, rebalancing and the export
+//! pause. No membership rule reads it. Releases up to 0.2.8 send none.
 
 use serde::{Deserialize, Serialize};
 
+use super::codec::is_default;
 use super::memory::Usage;
+use super::sends::pause::PauseReport;
 use super::types::ActorKind;
 
 /// The load of one member.
@@ -13,6 +15,9 @@ pub struct NodeLoad {
     pub memory: Usage,
     /// The activity of its actors.
     pub actors: Activity,
+    /// The exports that it runs or pauses for. None if it has nothing to report.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pause: Option<PauseReport>,
 }
 
 /// The inputs that one member gives to rebalancing.

@@ -244,6 +244,8 @@
 //!   actors has its own batch and backoff.
 //! - **Wake-ups** (`engine/containers/mail.rs`). The home of a key wakes a courier every second
 //!   while the actor has sends or marks.
+//! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
+//!   export has the cause of each send that has taken effect in it.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. Meanwhile the actor is not passivated.
 //!

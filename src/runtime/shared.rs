@@ -19,6 +19,7 @@ use crate::protocol::defect::Planted;
 use crate::protocol::durability::{DiskStatus, ShutdownMode};
 use crate::protocol::engine::SCANS_MAX;
 use crate::protocol::membership::Msg;
+use crate::protocol::sends::pause::ExportPause;
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -79,6 +80,8 @@ pub(crate) struct Shared {
     /// Whether the node has been told to leave. It may still answer: see
     /// [`NodeBuilder::drain`](crate::NodeBuilder::drain).
     pub(crate) drains: AtomicBool,
+    /// The exports that sends wait for. Only [`Self::change_pause`] changes this.
+    pub(crate) export_pause: watch::Sender<ExportPause>,
     sends: NodeSends,
     writer: OnceLock<DiskWriter>,
     net: OnceLock<Net>,
@@ -139,6 +142,7 @@ impl Shared {
             ending: watch::Sender::default(),
             stats: NodeStats::default(),
             drains: AtomicBool::new(false),
+            export_pause: watch::Sender::default(),
             sends: NodeSends::default(),
             writer: OnceLock::new(),
             net: OnceLock::new(),

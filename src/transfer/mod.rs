@@ -10,10 +10,13 @@
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
-//! `saved.rs` has the exported form of an actor, and `stores.rs` the offline export.
+//! `saved.rs` has the exported form of an actor, and `mail.rs` that of its sends. `stores.rs` has
+//! the offline export.
 
+mod mail;
 mod saved;
 pub mod stores;
+mod type_names;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -23,7 +26,9 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::codec;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
+pub use mail::{SavedMail, SavedMark, SavedSend};
 pub use saved::{Saved, SavedContent, SavedTimer};
+pub(crate) use type_names::kind_of;
 
 /// The first word of a line with a [`TransferRequest`].
 pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
@@ -32,7 +37,7 @@ pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
 /// an application that has its own commands of these names keeps them. This text must never change.
 pub const FOR_THE_SHELL: &str = "error: this command needs a shell that can read and write its file; install a later release of the program statekeeper";
 
-/// The maximum size of a state and the calls of its timers together.
+/// The maximum size of a state and the calls of its timers and sends together.
 pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 
 /// The maximum number of actors in one [`TransferRequest::Import`].
@@ -49,6 +54,9 @@ pub enum TransferRequest {
         /// nodes are missing.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         allows_incomplete: bool,
+        /// Whether the shell understands sends. Otherwise it gets an error if an actor uses them.
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_sends: bool,
     },
     /// Imports these actors.
     Import {
@@ -56,6 +64,19 @@ pub enum TransferRequest {
         servers: Vec<Saved>,
         /// Whether they replace existing actors.
         replaces: bool,
+    },
+    /// Imports actors of which some have sends or marks. An older node would drop those from an
+    /// [`Import`](Self::Import), but does not understand this.
+    ImportWithSends {
+        /// At most [`SERVERS_MAX`].
+        servers: Vec<Saved>,
+        /// Whether they replace existing actors.
+        replaces: bool,
+    },
+    /// Resumes the sends that an import has left paused. The reply is [`TransferReply::Imported`].
+    Resume {
+        /// The type and the key of at most [`SERVERS_MAX`] actors.
+        servers: Vec<(String, String)>,
     },
 }
 
@@ -79,12 +100,18 @@ pub enum TransferReply {
 }
 
 /// The pagination cursor of an export.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ExportCursor {
     pub(crate) cluster: u64,
     pub(crate) shard: u32,
     /// The lowest hash of the next range.
     pub(crate) from: u64,
+    /// The id of the export in the node's pause of sends. 0 if it has none.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub(crate) pause: u64,
+    /// Whether an actor of an earlier page uses sends.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub(crate) has_met_sends: bool,
 }
 
 /// The outcome of an import for one actor.

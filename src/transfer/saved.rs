@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::mail::SavedMail;
+use super::type_names::name_of;
 use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
+use crate::protocol::codec::is_default;
 use crate::protocol::snapshot::{self, Snapshot};
 use crate::protocol::types::{ActorKind, Key};
 
@@ -19,19 +22,22 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import ignores this.
     pub version: Version,
-    /// Its state and timers.
+    /// Its state, timers and sends.
     pub content: SavedContent,
 }
 
-/// The state and the timers of an exported actor. The ids of its requests are not exported.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+/// The state, timers and sends of an exported actor. The ids of its requests are not exported.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SavedContent {
     /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
     pub state_version: u32,
-    /// The state, in MessagePack.
+    /// The state, in MessagePack. Empty if the actor is deleted.
     pub state: Blob,
     /// Sorted by due time.
     pub timers: Vec<SavedTimer>,
+    /// None unless the actor has sends or marks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mail: Option<Box<SavedMail>>,
 }
 
 /// A timer of a [`SavedContent`].
@@ -48,33 +54,52 @@ pub struct SavedTimer {
 }
 
 impl Saved {
-    /// Decodes the backup of an actor that has a state. `types` has the names of the known types.
+    /// Decodes the backup of an actor that has a state, sends or marks. `types` has the names of
+    /// the known types. Also returns whether the actor has ever sent or received a send.
     pub(crate) fn of_backup(
         key: &Key,
         version: Version,
         backup: &[u8],
         types: &BTreeMap<ActorKind, &str>,
-    ) -> Result<Self, String> {
-        let server = match types.get(&key.kind()) {
-            Some(name) => (*name).to_owned(),
-            None => format!("#{:08x}", key.kind().0),
+    ) -> Result<(Self, bool), String> {
+        let server = name_of(key.kind(), types);
+        let unreadable = |reason| {
+            format!(
+                "the backup of {server} '{}' cannot be read: {reason}; export with the latest release",
+                key.name()
+            )
         };
-        let content = SavedContent::of_backup(backup)
-            .map_err(|reason| format!("the backup of {server} '{}' cannot be read: {reason}; export with the latest release", key.name()))?;
-        Ok(Self {
+        let snapshot = Snapshot::decode(backup).map_err(unreadable)?;
+        let uses_sends = snapshot.mailbox.is_some();
+        let content = SavedContent::of_snapshot(snapshot, types).map_err(unreadable)?;
+        let saved = Self {
             server,
             key: key.name().to_owned(),
             version,
             content,
-        })
+        };
+        Ok((saved, uses_sends))
     }
 }
 
 impl SavedContent {
-    /// Decodes the backup of an actor that has a state.
-    pub(crate) fn of_backup(backup: &[u8]) -> Result<Self, String> {
-        let Snapshot { content, named, .. } = Snapshot::decode(backup)?;
+    fn of_snapshot(snapshot: Snapshot, types: &BTreeMap<ActorKind, &str>) -> Result<Self, String> {
+        let Snapshot {
+            content,
+            named,
+            mailbox,
+            ..
+        } = snapshot;
+        let mailbox = mailbox.filter(|it| it.is_pending());
+        let is_deleted = content.state().is_none();
+        let mail = mailbox.map(|it| Box::new(SavedMail::of(*it, is_deleted, types)));
         let (unnamed, state) = match content {
+            snapshot::SnapshotContent::Nothing if mail.is_some() => {
+                return Ok(Self {
+                    mail,
+                    ..Self::default()
+                });
+            }
             snapshot::SnapshotContent::Nothing => return Err("it has no state".to_owned()),
             snapshot::SnapshotContent::State(state) => (None, state),
             snapshot::SnapshotContent::Timed(timer, state) => (Some(timer), state),
@@ -92,6 +117,7 @@ impl SavedContent {
             state_version,
             state: state.into(),
             timers,
+            mail,
         })
     }
 
@@ -101,6 +127,7 @@ impl SavedContent {
             .timers
             .iter()
             .map(|it| it.name.len() + it.call.len() + 32);
-        self.state.len() + of_timers.sum::<usize>()
+        let of_mail = self.mail.as_ref().map_or(0, |it| it.approx_bytes());
+        self.state.len() + of_timers.sum::<usize>() + of_mail
     }
 }

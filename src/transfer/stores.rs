@@ -6,8 +6,8 @@
 //!   second pass:  each store ─▶ the entries that have won ─▶ the caller
 //! ```
 //! A removal says that a record has moved to another node, so it cancels entries of its own store
-//! only. A deletion is a tombstone, which wins like any version and is not exported. Memory holds
-//! the keys, but no states.
+//! only. A deletion is a tombstone, which wins like any version and is not exported, unless it
+//! has sends or marks. Memory holds the keys, but no states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -141,7 +141,8 @@ impl Merge {
                 };
                 left -= 1;
                 if taken.is_ok() && !copy.is_tombstone && !off_disk.contains(&key.kind()) {
-                    taken = Saved::of_backup(&key, copy.version, data, &types).and_then(&mut take);
+                    taken = Saved::of_backup(&key, copy.version, data, &types)
+                        .and_then(|(saved, _)| take(saved));
                 }
             });
             taken?;

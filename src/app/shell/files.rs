@@ -106,7 +106,7 @@ pub(super) async fn import(
             "nothing was imported, {name} is incomplete: {gap}; use a complete export, or add {ALLOW_INCOMPLETE} to import what it has"
         )));
     }
-    let tally = read_all(place, &mut input, replaces).await;
+    let tally = read_all(place, &mut input, replaces, allows_incomplete).await;
     let tally = tally.map_err(|reason| render::error(&reason))?;
     let (done, check) = (tally.done(replaces), &tally.check);
     let mut errors = Vec::from_iter(tally.refusals());
@@ -120,6 +120,7 @@ pub(super) async fn import(
         )),
         None => {}
     }
+    errors.extend(tally.paused());
     match errors.is_empty() {
         true => Ok(vec![done]),
         false => Err(render::error(&format!("{done}; {}", errors.join("; ")))),

@@ -23,6 +23,7 @@ pub(crate) async fn write_all(
         let request = TransferRequest::Export {
             from,
             allows_incomplete: true,
+            knows_sends: true,
         };
         let (servers, next) = match client.send(&request).await? {
             TransferReply::Exported {

@@ -1,6 +1,9 @@
 //! Sends the actors of an export to the cluster. A bad line does not stop the others. Existing
 //! actors are left alone, so the import is idempotent, and an interrupted one can simply be
 //! repeated.
+//!
+//! Imported sends are paused until all lines have been imported. Otherwise a send could create its
+//! receiver before that receiver's line arrives.
 
 use std::collections::VecDeque;
 
@@ -38,6 +41,8 @@ pub(crate) struct ImportTally {
     refused: u64,
     /// The first lines that were refused, each with the reason.
     named: Vec<(Number, String)>,
+    /// The type and the key of each actor whose sends are still to be resumed.
+    paused: Vec<(String, String)>,
     /// Whether the input was a complete export.
     pub(crate) check: CompletenessCheck,
 }
@@ -56,20 +61,33 @@ struct LineReader<'a> {
 }
 
 /// Imports all lines. An error means that the import was interrupted, and says how far it came.
+/// `allows_incomplete`: whether sends resume although the input is incomplete.
 pub(crate) async fn read_all(
     place: &ShellTarget,
     from: ExportReader<'_>,
     replaces: bool,
+    allows_incomplete: bool,
 ) -> Result<ImportTally, String> {
-    let (client, mut lines) = (TransferClient::new(place), LineReader::new(from));
+    let (mut client, mut lines) = (TransferClient::new(place), LineReader::new(from));
     let mut tally = ImportTally::default();
-    if let Err(reason) = import_all(client, &mut lines, replaces, &mut tally).await {
+    if let Err(reason) = import_all(&mut client, &mut lines, replaces, &mut tally).await {
         let done = tally.done(replaces);
+        let paused = tally.paused().map(|it| format!("; {it}"));
+        let paused = paused.unwrap_or_default();
         return Err(format!(
-            "the import was interrupted: {reason}; so far {done}, and some more may have arrived; fix that, and the same command does the rest"
+            "the import was interrupted: {reason}; so far {done}, and some more may have arrived{paused}; fix that, and the same command does the rest"
         ));
     }
     tally.check = lines.check;
+    if tally.refused == 0
+        && (allows_incomplete || tally.check.gap().is_none())
+        && let Err(reason) = resume_all(&mut client, &mut tally.paused).await
+    {
+        let done = tally.done(replaces);
+        return Err(format!(
+            "{done}, but some sends stay paused: {reason}; fix that, and repeat the import without --replace"
+        ));
+    }
     Ok(tally)
 }
 
@@ -82,7 +100,7 @@ pub(crate) async fn find_gap(from: ExportReader<'_>) -> Option<String> {
 }
 
 async fn import_all(
-    mut client: TransferClient<'_>,
+    client: &mut TransferClient<'_>,
     lines: &mut LineReader<'_>,
     replaces: bool,
     tally: &mut ImportTally,
@@ -97,13 +115,19 @@ async fn import_all(
         let mut open = Vec::new();
         for (number, server) in read {
             match server {
-                Ok(server) => open.push((number, server)),
+                Ok(server) => {
+                    if server.content.mail.is_some() {
+                        let actor = (server.server.clone(), server.key.clone());
+                        tally.paused.push(actor);
+                    }
+                    open.push((number, server));
+                }
                 Err(reason) => tally.refuse(number, reason),
             }
         }
         while !open.is_empty() {
             let before = open.len();
-            let later = send_batch(&client, &mut open, replaces, tally).await?;
+            let later = send_batch(client, &mut open, replaces, tally).await?;
             if open.len() < before {
                 client.record_progress();
             }
@@ -123,10 +147,11 @@ async fn send_batch(
     tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
     let servers = open.iter().map(|(_, server)| server.clone()).collect();
-    let outcomes = match client
-        .send(&TransferRequest::Import { servers, replaces })
-        .await?
-    {
+    let request = match open.iter().any(|(_, it)| it.content.mail.is_some()) {
+        true => TransferRequest::ImportWithSends { servers, replaces },
+        false => TransferRequest::Import { servers, replaces },
+    };
+    let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
         TransferReply::Later(reason) => return Ok(Some(reason)),
         TransferReply::Imported(_) | TransferReply::Exported { .. } => return Err(unexpected()),
@@ -144,6 +169,45 @@ async fn send_batch(
         }
     }
     Ok(later)
+}
+
+/// Resumes the sends of these actors, and removes each actor for which that is done.
+async fn resume_all(
+    client: &mut TransferClient<'_>,
+    paused: &mut Vec<(String, String)>,
+) -> Result<(), String> {
+    while !paused.is_empty() {
+        let mut bytes = 0;
+        let batch = paused
+            .iter()
+            .rev()
+            .take(SERVERS_MAX)
+            .take_while(|(server, key)| {
+                bytes += server.len() + key.len();
+                bytes < BATCH_BYTES
+            });
+        let start = paused.len() - batch.count();
+        let servers = paused[start..].to_vec();
+        let outcomes = match client.send(&TransferRequest::Resume { servers }).await? {
+            TransferReply::Imported(outcomes) if start + outcomes.len() == paused.len() => outcomes,
+            _ => return Err(unexpected()),
+        };
+        let mut later = None;
+        for (actor, outcome) in paused.split_off(start).into_iter().zip(outcomes) {
+            match outcome {
+                Imported::New | Imported::Existed => client.record_progress(),
+                Imported::Refused(reason) => return Err(reason),
+                Imported::Later(reason) => {
+                    paused.push(actor);
+                    later = Some(reason);
+                }
+            }
+        }
+        if let Some(reason) = later {
+            client.pause(reason).await?;
+        }
+    }
+    Ok(())
 }
 
 impl<'a> LineReader<'a> {
@@ -222,6 +286,12 @@ impl ImportTally {
                 "imported {new}, and left alone {existed} that existed (--replace overwrites them)"
             ),
         }
+    }
+
+    /// That imported sends have not been resumed, for a message. None if there are none.
+    pub(crate) fn paused(&self) -> Option<String> {
+        let text = "the imported sends stay paused until the import is repeated and succeeds";
+        (!self.paused.is_empty()).then(|| text.to_owned())
     }
 
     /// The lines that were refused, for a message. None if there are none.

@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use rmpv::Value;
-use serde::{Deserialize, Serialize};
-use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedTimer};
+use serde::{Deserialize, Deserializer, Serialize};
+use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedMail, SavedTimer};
 use statekeeper::{Version, untyped};
 
+use super::mail::{ExportMark, ExportSend, ExportStream};
 use super::marks::Marks;
 use crate::http::json;
 
@@ -33,8 +34,24 @@ struct ExportLine<V> {
     #[serde(default)]
     timers: Vec<ExportTimer>,
     #[serde(default, skip_serializing_if = "is_zero")]
+    stream: ExportStream,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    last_send: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    sends: Vec<ExportSend>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    received: Vec<ExportMark>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    deleted: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
     state_version: u32,
-    state: Value,
+    /// None if the field is missing. Null is a valid state.
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    state: Option<Value>,
 }
 
 /// The field `version` as an export writes it.
@@ -68,10 +85,8 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
         version,
         content,
     } = saved;
-    let value = |bytes: &[u8]| {
-        json::of_packed(bytes)
-            .map_err(|reason| format!("{server} '{key}' cannot be read: {reason}"))
-    };
+    let unreadable = |reason| format!("{server} '{key}' cannot be read: {reason}");
+    let value = |bytes: &[u8]| json::of_packed(bytes).map_err(unreadable);
     let timer = |SavedTimer {
                      name,
                      due_ms,
@@ -85,14 +100,23 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
             call: value(&call)?,
         })
     };
+    let mail = content.mail.map(|it| *it).unwrap_or_default();
+    let sends = mail.sends.into_iter().map(ExportSend::of);
     let line = ExportLine {
         timers: content
             .timers
             .into_iter()
             .map(timer)
             .collect::<Result<_, String>>()?,
+        stream: ExportStream(mail.stream),
+        last_send: mail.last,
+        sends: sends.collect::<Result<_, _>>().map_err(unreadable)?,
+        received: mail.marks.into_iter().map(ExportMark::of).collect(),
+        deleted: mail.is_deleted,
         state_version: content.state_version,
-        state: value(&content.state)?,
+        state: (!mail.is_deleted)
+            .then(|| value(&content.state))
+            .transpose()?,
         server,
         key,
         version: MarkedVersion { version, marks },
@@ -128,9 +152,34 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         key,
         version,
         timers,
+        stream,
+        last_send,
+        sends,
+        received,
+        deleted,
         state_version,
         state,
     } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
+    let has_mail = !sends.is_empty() || !received.is_empty();
+    let state = match (state, deleted) {
+        (Some(state), false) => json::packed(state)?,
+        (None, false) => return Err("missing field `state`".to_owned()),
+        (None | Some(Value::Nil), true) if has_mail && timers.is_empty() => Vec::new(),
+        (_, true) => {
+            return Err(
+                "a deleted actor must have `sends` or `received`, and no state or timers"
+                    .to_owned(),
+            );
+        }
+    };
+    let sends = sends.into_iter().map(ExportSend::into_saved);
+    let mail = SavedMail {
+        is_deleted: deleted,
+        stream: stream.0,
+        last: last_send,
+        sends: sends.collect::<Result<_, _>>()?,
+        marks: received.into_iter().map(ExportMark::into_saved).collect(),
+    };
     if timers
         .iter()
         .map(|it| &it.name)
@@ -155,7 +204,8 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     };
     let content = SavedContent {
         state_version,
-        state: json::packed(state)?.into(),
+        state: state.into(),
+        mail: has_mail.then(|| Box::new(mail)),
         timers: timers
             .into_iter()
             .map(timer)
@@ -163,7 +213,9 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
-        return Err("its name, its state or its timers are longer than any actor's".to_owned());
+        return Err(
+            "its name, its state, its timers or its sends are longer than any actor's".to_owned(),
+        );
     }
     Ok(Some(Saved {
         server,
@@ -203,6 +255,10 @@ fn syntax(error: &serde_json::Error, first: u64) -> String {
         0 => format!("{what}, at column {column}"),
         later => format!("{what}, in line {} at column {column}", first + later),
     }
+}
+
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(from).map(Some)
 }
 
 fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
@@ -291,6 +347,14 @@ mod tests {
             (
                 r#"{"type":"a","key":"b","timers":[{"due_ms":"soon","call":1}],"state":5}"#,
                 "`timers[0].due_ms`: expected an integer",
+            ),
+            (
+                r#"{"type":"a","key":"b","deleted":true}"#,
+                "a deleted actor must have",
+            ),
+            (
+                r#"{"type":"a","key":"b","stream":"x","state":5}"#,
+                "hexadecimal",
             ),
             ("5", "expected one object of JSON in each line"),
             ("{\0\"\0", "save it as UTF-8"),

@@ -31,12 +31,14 @@
 //! | `window.rs` | limits the courier's requests in flight |
 //! | `messages.rs` | what a courier asks an actor, and the replies |
 //! | `conditions.rs` | what the rules need to know about the cluster |
+//! | `pause.rs` | stops the couriers during an export |
 //! | `report.rs` | what a courier tells operators |
 
 mod conditions;
 mod courier;
 mod mailbox;
 mod messages;
+pub mod pause;
 mod report;
 mod window;
 

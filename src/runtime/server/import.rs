@@ -1,5 +1,5 @@
-//! Applies the state and the timers of an import to an actor. No handler runs, but only what the
-//! actor type can deserialize is accepted, if necessary after an exact conversion.
+//! Applies the state, the timers and the sends of an import to an actor. No handler runs, but only
+//! what the actor type can deserialize is accepted, if necessary after an exact conversion.
 
 use serde::de::DeserializeOwned;
 
@@ -8,23 +8,38 @@ use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::sends::{MailChange, Mailbox};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
-use crate::protocol::types::Key;
-use crate::transfer::{SavedContent, SavedTimer};
+use crate::protocol::types::{Epoch, Key};
+use crate::transfer::{SavedContent, SavedMail, SavedTimer};
 
 use super::super::handle::contain::discard;
+use super::done::Done;
 
-/// The changes that an import makes. None if the actor has a state and keeps it.
+/// Whether an actor exists for an import: it has a state, sends or marks.
+pub(super) fn exists(backup: &Backup) -> bool {
+    backup.state().is_some() || backup.mailbox().is_some_and(Mailbox::is_pending)
+}
+
+/// The changes that an import makes in this epoch. The reply is empty.
 pub(super) fn changes<G: GenServer>(
     backup: &Backup,
-    replaces: bool,
     content: &[u8],
-) -> Result<Option<(StateChange, Vec<TimerChange>)>, CallFailure> {
-    if backup.state().is_some() && !replaces {
-        return Ok(None);
+    epoch: Epoch,
+) -> Result<Done, CallFailure> {
+    let mut content: SavedContent = codec::read(content).map_err(|_| call::of_another_release())?;
+    let is_deleted = content.mail.as_ref().is_some_and(|it| it.is_deleted);
+    let mail = match content.mail.take() {
+        Some(mail) => MailChange::Import(Box::new(mailbox::<G>(*mail, epoch)?)),
+        None if backup.mailbox().is_some() => MailChange::Import(Box::default()),
+        // An actor that has never used sends gets no mailbox.
+        None => MailChange::None,
+    };
+    if is_deleted {
+        let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
+        return Ok(Done { mail, ..deleted });
     }
-    let content: SavedContent = codec::read(content).map_err(|_| call::of_another_release())?;
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
     // Keep the bytes unchanged: they may have fields that only another release knows.
@@ -42,10 +57,27 @@ pub(super) fn changes<G: GenServer>(
         .iter()
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
     let timers = cancels.chain(content.timers.into_iter().map(set::<G>));
-    Ok(Some((
-        StateChange::State(state),
-        timers.collect::<Result<_, _>>()?,
-    )))
+    Ok(Done {
+        timers: timers.collect::<Result<_, _>>()?,
+        mail,
+        ..Done::plain(Blob::EMPTY, StateChange::State(state))
+    })
+}
+
+/// Only the `or_else` calls can be checked here. The others belong to the types of their receivers.
+fn mailbox<G: GenServer>(mail: SavedMail, epoch: Epoch) -> Result<Mailbox, CallFailure> {
+    let mut mailbox = mail.into_mailbox(epoch).map_err(CallFailure::Codec)?;
+    let unfit = |reason| {
+        CallFailure::Codec(format!(
+            "an 'or_else' call does not fit '{}': {reason}",
+            G::NAME
+        ))
+    };
+    for send in &mut mailbox.outbox {
+        let or_else = send.or_else.take().map(fitting_call::<G>);
+        send.or_else = or_else.transpose().map_err(unfit)?;
+    }
+    Ok(mailbox)
 }
 
 fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {
@@ -53,7 +85,7 @@ fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {
         name,
         due_ms,
         every_ms,
-        mut call,
+        call,
     } = timer;
     if !name.is_empty() {
         Key::check(&name)
@@ -65,18 +97,26 @@ fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {
             G::NAME
         ))
     };
-    match encoding::read::<G::Call>(&call) {
-        Ok(value) => discard(value),
-        Err(reason) => {
-            let write = |value: &G::Call| encoding::collect(|to| encoding::append(value, to));
-            call = converted(&call, reason, write).map_err(unfit)?;
-        }
-    }
+    let call = fitting_call::<G>(call).map_err(unfit)?;
     Ok(TimerChange::Set(StoredTimer {
         name: name.into(),
         every: every_ms,
         ..StoredTimer::new(due_ms, u64::MAX, call)
     }))
+}
+
+/// A call that the actor type can deserialize: this one, or its conversion.
+fn fitting_call<G: GenServer>(call: Blob) -> Result<Blob, String> {
+    match encoding::read::<G::Call>(&call) {
+        Ok(value) => {
+            discard(value);
+            Ok(call)
+        }
+        Err(reason) => {
+            let write = |value: &G::Call| encoding::collect(|to| encoding::append(value, to));
+            converted(&call, reason, write)
+        }
+    }
 }
 
 /// Converts a value that does not deserialize as it is, and serializes it with `write`.

@@ -272,7 +272,10 @@ impl<G: GenServer> ActiveServer<G> {
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
-            Some(Operation::Import { replaces, content }) => live.import::<G>(replaces, content),
+            Some(Operation::Import { replaces, content }) => {
+                let epoch = this_node.transport.send_conditions().epoch;
+                live.import::<G>(replaces, content, epoch.max(instance.gen_))
+            }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
@@ -604,17 +607,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
         &mut self,
         replaces: bool,
         content: &[u8],
+        epoch: Epoch,
     ) -> Result<Done, CallFailure> {
-        let reply = call::answered(&self.backup.state().is_some()).map_err(CallFailure::Codec)?;
-        let Some((change, timers)) = import::changes::<G>(&self.backup, replaces, content)? else {
+        let exists = import::exists(&self.backup);
+        let reply = call::answered(&exists).map_err(CallFailure::Codec)?;
+        if exists && !replaces {
             return Ok(Done::plain(reply, StateChange::None));
-        };
+        }
+        let done = import::changes::<G>(&self.backup, content, epoch)?;
         // The next call reloads the state from the backup.
         discard(self.state.take());
-        Ok(Done {
-            timers,
-            ..Done::plain(reply, change)
-        })
+        Ok(Done { reply, ..done })
     }
 
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.

@@ -149,6 +149,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
             content,
             dedup,
             named: &[],
+            mailbox: None,
             later: &Default::default(),
         }
         .encode()
@@ -199,6 +200,7 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
         content: SnapshotContent::State(Raw(&state)),
         dedup: &DedupWindow::default(),
         named: &timers.each_ref(),
+        mailbox: None,
         later: &Default::default(),
     };
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));

@@ -1,5 +1,6 @@
 //! Samples the load of the node periodically: sums the counters of all shards, and feeds the result
-//! to memory admission control and the rebalancer.
+//! to memory admission control and the rebalancer. It also drives the export pause, which shares
+//! the pings with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +10,10 @@ use std::time::Instant;
 use tokio::task::JoinHandle;
 
 use crate::error::DiskError;
+use crate::protocol::codec::is_default;
 use crate::protocol::load::NodeLoad;
 use crate::protocol::membership::Status;
+use crate::protocol::sends::pause::ExportPause;
 use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -52,6 +55,7 @@ impl LoadSampler {
         let is_available = status == Status::Serving && !shared.drains.load(Acquire);
         let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
         lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
+        shared.change_pause(|pause| pause.tick(shared.lease.now()));
         let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
         if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
             self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
@@ -65,6 +69,7 @@ impl Shared {
         NodeLoad {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
+            pause: Some(self.export_pause.borrow().report()).filter(|it| !is_default(it)),
         }
     }
 
@@ -72,12 +77,26 @@ impl Shared {
     pub(crate) fn record_peer_load(&self, from: &NodeId, load: NodeLoad) {
         self.memory().record_peer_usage(from, load.memory);
         lock(&self.rebalancer).record_peer_activity(from, load.actors);
+        self.change_pause(|pause| pause.record(from, &load.pause.unwrap_or_default()));
     }
 
-    /// Passes the members of a view to memory admission control and the rebalancer.
+    /// Passes the members of a view to memory admission control, the rebalancer and the export
+    /// pause.
     pub(crate) fn set_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
         lock(&self.rebalancer).install(view);
+        self.change_pause(|pause| pause.install(&self.me(), view));
+    }
+
+    /// Changes the export pause. The courier gets the result under the same lock, so no ping echoes
+    /// an export before the courier is paused.
+    pub(crate) fn change_pause(&self, change: impl FnOnce(&mut ExportPause)) {
+        self.export_pause.send_modify(|pause| {
+            change(pause);
+            let is_paused = pause.is_paused();
+            let replace = |old: &mut bool| std::mem::replace(old, is_paused) != is_paused;
+            self.sends().paused.send_if_modified(replace);
+        });
     }
 }
 

@@ -123,12 +123,14 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             state_version: 2,
             state: Blob::from(b"state"),
             timers: vec![timer],
+            mail: None,
         },
     }];
     let next = Some(ExportCursor {
         cluster: 1 << 60,
         shard: 3,
         from: 1 << 61,
+        ..ExportCursor::default()
     });
     let why = || "why".to_owned();
     let orders = [
@@ -137,6 +139,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             TransferRequest::Export {
                 from: next,
                 allows_incomplete: false,
+                knows_sends: false,
             },
         ),
         (
@@ -144,6 +147,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             TransferRequest::Export {
                 from: next,
                 allows_incomplete: true,
+                knows_sends: false,
             },
         ),
         (
@@ -189,4 +193,58 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     check_codec("transfer_orders", &orders);
     check_codec("transfer_replies", &replies);
     check_codec("transfer_words", &words);
+}
+
+#[test]
+fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
+    let (server, key) = ("account".to_owned(), "b".to_owned());
+    let mail = transfer::SavedMail {
+        is_deleted: true,
+        stream: 1 << 62,
+        last: 9,
+        sends: vec![transfer::SavedSend {
+            server: server.clone(),
+            key: key.clone(),
+            number: 8,
+            made_ms: 1_700_000_000_000,
+            call: Blob::from(b"a call"),
+            or_else: Some(Blob::from(b"another")),
+        }],
+        marks: vec![transfer::SavedMark {
+            server: server.clone(),
+            key: key.clone(),
+            stream: 7,
+            number: 6,
+            outcome: "accepted".to_owned(),
+        }],
+    };
+    let saved = Saved {
+        server: server.clone(),
+        key: "a".to_owned(),
+        version: call::Version::default(),
+        content: transfer::SavedContent {
+            mail: Some(Box::new(mail)),
+            ..transfer::SavedContent::default()
+        },
+    };
+    let export = TransferRequest::Export {
+        from: Some(ExportCursor {
+            pause: 1 << 59,
+            has_met_sends: true,
+            ..ExportCursor::default()
+        }),
+        allows_incomplete: true,
+        knows_sends: true,
+    };
+    let import = TransferRequest::ImportWithSends {
+        servers: vec![saved],
+        replaces: true,
+    };
+    let servers = vec![(server, key)];
+    let orders = [
+        ("Export", export),
+        ("ImportWithSends", import),
+        ("Resume", TransferRequest::Resume { servers }),
+    ];
+    check_codec("transfer_sends", &orders);
 }

@@ -5,6 +5,7 @@ use super::recorded::check;
 use super::samples::{id, somewhere};
 use crate::protocol::load::{Activity, NodeLoad};
 use crate::protocol::memory::Usage;
+use crate::protocol::sends::pause::PauseReport;
 use crate::protocol::types::{Member, Millis};
 use crate::protocol::view::View;
 
@@ -42,24 +43,33 @@ fn load() -> NodeLoad {
             asks: 11,
             answers: 12,
         },
+        pause: None,
     }
 }
 
 #[test]
 fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
     let epoch = Epoch(300);
-    let ping = membership::Msg::Ping {
+    let ping = |load| membership::Msg::Ping {
         epoch,
         sent: Millis(70_000),
         unheard: Vec::new(),
         pong: None,
         can_wait: false,
         disk: None,
-        load: Some(Box::new(load())),
+        load: Some(Box::new(load)),
+    };
+    let exporting = NodeLoad {
+        pause: Some(PauseReport {
+            counter: 3,
+            echoes: vec![(id("b@h"), 5)],
+        }),
+        ..load()
     };
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
-        ("Ping: load", ping),
+        ("Ping: load", ping(load())),
+        ("Ping: export pause", ping(exporting)),
         ("ViewIs: degraded", membership::Msg::ViewIs { view, asked }),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());

@@ -89,6 +89,7 @@ async fn with_missing_nodes(node: Node, question: Question) -> statekeeper::door
     let Some(Ok(TransferRequest::Export {
         from: None,
         allows_incomplete: true,
+        ..
     })) = order
     else {
         return Ok(answer);

@@ -185,6 +185,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             content,
             dedup,
             named: &[],
+            mailbox: None,
             later: &Default::default(),
         }
         .encode()

@@ -1,0 +1,115 @@
+//! The fields `sends` and `received` of an export line. As with `line.rs`, every later release must
+//! read what this one writes.
+
+use rmpv::Value;
+use serde::{Deserialize, Serialize};
+use statekeeper::transfer::{SavedMark, SavedSend};
+
+use crate::http::json;
+
+/// An element of `sends`.
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with type, key, number, made_ms and call"
+)]
+pub(super) struct ExportSend {
+    #[serde(rename = "type")]
+    server: String,
+    key: String,
+    number: u64,
+    made_ms: u64,
+    call: Value,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    or_else: Option<ExportOrElse>,
+}
+
+/// It wraps the call, since null is a valid call.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with call")]
+struct ExportOrElse {
+    call: Value,
+}
+
+/// An element of `received`.
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with type, key, stream, number and outcome"
+)]
+pub(super) struct ExportMark {
+    #[serde(rename = "type")]
+    server: String,
+    key: String,
+    stream: ExportStream,
+    number: u64,
+    outcome: String,
+}
+
+/// The id of a stream. It is written in hexadecimal, since some tools round large integers.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(super) struct ExportStream(pub(super) u64);
+
+impl ExportSend {
+    pub(super) fn of(send: SavedSend) -> Result<Self, String> {
+        let or_else = send.or_else.map(|call| json::of_packed(&call));
+        Ok(Self {
+            server: send.server,
+            key: send.key,
+            number: send.number,
+            made_ms: send.made_ms,
+            call: json::of_packed(&send.call)?,
+            or_else: or_else.transpose()?.map(|call| ExportOrElse { call }),
+        })
+    }
+
+    pub(super) fn into_saved(self) -> Result<SavedSend, String> {
+        let or_else = self.or_else.map(|it| json::packed(it.call));
+        Ok(SavedSend {
+            server: self.server,
+            key: self.key,
+            number: self.number,
+            made_ms: self.made_ms,
+            call: json::packed(self.call)?.into(),
+            or_else: or_else.transpose()?.map(Into::into),
+        })
+    }
+}
+
+impl ExportMark {
+    pub(super) fn of(mark: SavedMark) -> Self {
+        Self {
+            server: mark.server,
+            key: mark.key,
+            stream: ExportStream(mark.stream),
+            number: mark.number,
+            outcome: mark.outcome,
+        }
+    }
+
+    pub(super) fn into_saved(self) -> SavedMark {
+        SavedMark {
+            server: self.server,
+            key: self.key,
+            stream: self.stream.0,
+            number: self.number,
+            outcome: self.outcome,
+        }
+    }
+}
+
+impl From<ExportStream> for String {
+    fn from(stream: ExportStream) -> Self {
+        format!("{:016x}", stream.0)
+    }
+}
+
+impl TryFrom<String> for ExportStream {
+    type Error = &'static str;
+
+    fn try_from(digits: String) -> Result<Self, Self::Error> {
+        let id = u64::from_str_radix(&digits, 16).map(Self);
+        id.map_err(|_| "a stream must have 16 hexadecimal digits")
+    }
+}
