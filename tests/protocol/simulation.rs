@@ -122,10 +122,15 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
 /// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
-/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. The model
-/// checks or the rule's own tests find them.
+/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
+/// has reliable sends. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 44] = [
+const UNSEEN: [Defect; 49] = [
+    Defect::DeliveredBeforeStable,
+    Defect::SettledBeforeStable,
+    Defect::ForgottenBeforeStable,
+    Defect::SendOvertakes,
+    Defect::NoFloor,
     Defect::RouteIgnored,
     Defect::MoveKeepsClaims,
     Defect::ReadWithoutLoss,

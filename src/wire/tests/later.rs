@@ -60,6 +60,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     reports_load: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    knows_sends: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -76,6 +78,7 @@ fn zoned(name: &str) -> ZonedMember {
         off_disk: Vec::new(),
         knows_outages: true,
         reports_load: true,
+        knows_sends: true,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }

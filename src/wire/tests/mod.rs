@@ -11,6 +11,7 @@ mod later;
 mod load;
 pub(crate) mod recorded;
 mod samples;
+mod sends;
 mod stored;
 
 use proptest::prelude::*;

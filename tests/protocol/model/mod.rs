@@ -8,6 +8,7 @@ mod ids;
 mod lease;
 pub(crate) mod loose;
 mod outage;
+mod sends;
 mod shard;
 mod views;
 mod whole;
