@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::call::{self, StartedCall};
 use crate::log::{one_line, warn};
@@ -21,6 +21,10 @@ use super::shared::Shared;
 
 /// The least time between two sync rounds of a courier. Under load, more sends then share one.
 const SYNC_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long a courier keeps its facts during a pause. A fact must not outlive the tombstone of a
+/// receiver, since the receiver's floor goes with it.
+const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the courier until the node begins to leave. The actors' next owners continue its work.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -119,9 +123,10 @@ async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(
         let not_written = |error| format!("the disks have not confirmed it: {error}");
         durable.await.map_err(not_written)?;
     }
-    // The sender is a field of `shared`, so the wait cannot fail.
-    let _ = shared.sends().paused.subscribe().wait_for(|it| !it).await;
-    Ok(())
+    let mut paused = shared.sends().paused.subscribe();
+    let resumed = timeout(PAUSE_WAIT_MAX, paused.wait_for(|it| !it)).await;
+    let is_paused = |_| "sends are paused for an export".to_owned();
+    resumed.map(drop).map_err(is_paused)
 }
 
 fn label(shared: &Shared, key: &Key) -> String {
