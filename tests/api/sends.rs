@@ -311,8 +311,10 @@ async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bound
     let node = owner(&cluster, "ann").await.unwrap_or(0);
     cluster.restart(node).await?;
     let cy = actor::<Late>(&cluster, node, "cy");
-    let arrived = list_with(&cy, RECEIVER_MAX - 1).await;
-    assert_eq!(arrived, Vec::from_iter(0..RECEIVER_MAX));
+    // After a failover they arrive one at a time, so each hundred has a timeout of its own.
+    for last in (99..RECEIVER_MAX).step_by(100) {
+        list_with(&cy, last).await;
+    }
     run(&actor(&cluster, node, "ann"), [late(RECEIVER_MAX)]).await?;
     let arrived = list_with(&cy, RECEIVER_MAX).await;
     assert_eq!(arrived, Vec::from_iter(0..=RECEIVER_MAX));
