@@ -23,10 +23,17 @@ use tokio::time::timeout;
 const DISCARD_MAX: usize = 32 << 20;
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// An extension on each request whose unread body an outer [`respond`] will discard.
+#[derive(Clone, Copy)]
+struct DiscardedOutside;
+
 /// Answers a request with `respond`, and leaves its connection usable or announces its end.
+///
+/// Calls may nest, as when the HTTP server runs the API. Only the outermost one discards, so the
+/// limits apply once. Each checks its own `node`, since the outer one may have none.
 pub async fn respond<F, B>(
     node: Option<&Node>,
-    request: Request<Body>,
+    mut request: Request<Body>,
     respond: impl FnOnce(Request<Body>) -> F,
 ) -> Response<B>
 where
@@ -36,8 +43,10 @@ where
         return respond(request).await;
     }
     let (is_withheld, mut unread) = (request.headers().contains_key(EXPECT), None);
+    let has_body = !request.body().is_end_stream();
+    let discards = has_body && request.extensions_mut().insert(DiscardedOutside).is_none();
     let request = request.map(|body| {
-        if body.is_end_stream() {
+        if !discards {
             return body;
         }
         let (back, receiver) = oneshot::channel();
@@ -118,5 +127,34 @@ impl Drop for LentBody {
             // This fails if the response was sent meanwhile.
             let _ = back.send((!self.is_withheld).then(|| std::mem::take(&mut self.body)));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use futures_util::stream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn nested_calls_discard_no_more_than_one_does() {
+        let (piece, read) = (Bytes::from(vec![0; 1 << 20]), Arc::new(AtomicUsize::new(0)));
+        let (read_max, counter) = (DISCARD_MAX + piece.len(), read.clone());
+        let endless = stream::repeat_with(move || {
+            counter.fetch_add(piece.len(), Relaxed);
+            Ok::<_, Infallible>(piece.clone())
+        });
+        let ignore = |request: Request<Body>| {
+            drop(request);
+            std::future::ready(Response::new(()))
+        };
+        let request = Request::new(Body::from_stream(endless));
+        let response = respond(None, request, |request| respond(None, request, ignore)).await;
+        assert_eq!(response.headers()[CONNECTION], "close");
+        assert_eq!(read.load(Relaxed), read_max);
     }
 }
