@@ -129,6 +129,7 @@ pub use node::Node;
 pub use node::builder::NodeBuilder;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
+pub use node::sends::WaitingSends;
 pub use protocol::membership::{Failure, Status};
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};

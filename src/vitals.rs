@@ -89,6 +89,19 @@ pub struct Vitals {
     pub busy: u64,
     /// How many actors it has [moved](crate::guide::placement) to other nodes.
     pub moves: u64,
+    /// How many [sends](crate::Context::send) of its actors were handled by their receivers.
+    pub sends_delivered: u64,
+    /// How many were refused, or failed for good.
+    pub sends_refused: u64,
+    /// How many of the refused ones had no `or_else` call.
+    pub sends_dropped: u64,
+    /// How many were under way at a loss of data, so that they may be lost or repeated.
+    pub sends_in_doubt: u64,
+    /// How many are in the outboxes of its active actors: see
+    /// [`Node::waiting_sends`](crate::Node::waiting_sends).
+    pub sends_waiting: u64,
+    /// The age of the oldest of those. Zero if none waits.
+    pub sends_oldest_ms: u64,
 }
 
 /// The largest state of one actor type on one node. Growth on that node counts at once. Backups,
@@ -222,6 +235,8 @@ pub enum AlarmKind {
     StateNearLimit,
     /// The certificate of the HTTP server expires soon, or has expired.
     CertificateExpiry,
+    /// A [send](crate::Context::send) of an actor on this node has waited for 30 seconds.
+    SendsStuck,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -245,6 +260,7 @@ impl AlarmKind {
         Self::DiskNearLimit,
         Self::StateNearLimit,
         Self::CertificateExpiry,
+        Self::SendsStuck,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -264,6 +280,7 @@ impl AlarmKind {
             Self::DiskNearLimit => "disk_near_limit",
             Self::StateNearLimit => "state_near_limit",
             Self::CertificateExpiry => "certificate_expiry",
+            Self::SendsStuck => "sends_stuck",
             Self::Other => "other",
         }
     }

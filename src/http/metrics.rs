@@ -120,6 +120,16 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             count(it.waiting_bytes),
         ),
         (
+            "sends_waiting",
+            "Sends in the outboxes of active actors.",
+            count(it.sends_waiting),
+        ),
+        (
+            "sends_oldest_seconds",
+            "The age of the oldest waiting send.",
+            seconds(Some(it.sends_oldest_ms)),
+        ),
+        (
             "disk_behind_seconds",
             "The lag of the disk: it has all changes older than this.",
             seconds(it.disk_behind_ms),
@@ -245,6 +255,26 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "moves",
             "Actors that this node has handed to others.",
             it.moves,
+        ),
+        (
+            "sends_delivered",
+            "Sends that their receivers have handled.",
+            it.sends_delivered,
+        ),
+        (
+            "sends_refused",
+            "Sends that were refused, or failed for good.",
+            it.sends_refused,
+        ),
+        (
+            "sends_dropped",
+            "Refused sends that had no or_else call.",
+            it.sends_dropped,
+        ),
+        (
+            "sends_in_doubt",
+            "Sends that were under way at a loss of data.",
+            it.sends_in_doubt,
         ),
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;

@@ -15,12 +15,13 @@ use crate::transfer;
 use crate::vitals::Alarm;
 
 use super::Node;
+use super::sends::WaitingSends;
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 18] = [
+const COMMANDS: [(&str, &str); 19] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -41,6 +42,7 @@ const COMMANDS: [(&str, &str); 18] = [
         "timers TYPE KEY",
         "lists the timers of an actor, the next one first",
     ),
+    ("sends", "lists the sends that wait on this node, and why"),
     ("delete TYPE KEY", "deletes an actor with its state"),
     (
         "export FILE",
@@ -110,6 +112,11 @@ impl Node {
                 Ok(lines)
             }
             ["alarms"] => Ok(self.alarms().iter().map(Alarm::to_string).collect()),
+            ["sends"] => Ok(self
+                .waiting_sends()
+                .iter()
+                .map(WaitingSends::to_string)
+                .collect()),
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),
             ["counters"] => {
                 let has = [

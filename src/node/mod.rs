@@ -9,6 +9,7 @@
 //! | `disks.rs` | disk status, safe rolling restarts, and the full shutdown |
 //! | `names.rs` | key scans |
 //! | `rebalance.rs` | rebalancing on request |
+//! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `transfer.rs` | the node's side of `export` and `import` |
@@ -23,6 +24,7 @@ mod faults;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
+pub(crate) mod sends;
 mod shutdown;
 mod start;
 mod store;

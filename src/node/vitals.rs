@@ -18,6 +18,7 @@ use crate::util::sync::lock;
 use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
+use super::sends::{self, WaitingSends};
 
 /// The command with which one node requests another's vitals. An application's command function
 /// never sees it.
@@ -33,6 +34,7 @@ impl Node {
         let disk = self.own_disk();
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
         let (memory, activity) = (shared.memory(), lock(&shared.rebalancer).own().clone());
+        let report = sends::report(shared);
         let ledger = memory.ledger();
         let usage = ledger.own();
         Vitals {
@@ -71,6 +73,12 @@ impl Node {
             largest_states: shared.largest_states(),
             busy: activity.busy.iter().map(|(_, count)| count).sum(),
             moves: activity.moves,
+            sends_delivered: report.counts.delivered,
+            sends_refused: report.counts.refused,
+            sends_dropped: report.counts.dropped,
+            sends_in_doubt: report.counts.in_doubt,
+            sends_waiting: report.waiting,
+            sends_oldest_ms: sends::oldest_ms(&report, clock::now_ms()),
         }
     }
 
@@ -113,6 +121,15 @@ impl Node {
     /// raised and cleared. The guide has [the list](crate::guide::monitoring#alarms).
     pub fn alarms(&self) -> Vec<Alarm> {
         lock(&self.shared.stats.alarms).clone()
+    }
+
+    /// Lists the [sends](crate::Context::send) that wait in the outboxes of this node's active
+    /// actors, as of the last tick. Each entry is one pair of sender and receiver. The oldest comes
+    /// first, and at most 1,000 are listed. The guide explains
+    /// [the reasons](crate::guide::troubleshooting#sends-wait).
+    #[doc(alias = "outbox")]
+    pub fn waiting_sends(&self) -> Vec<WaitingSends> {
+        sends::waiting(&self.shared)
     }
 
     /// The answer to [`QUESTION`]. None for any other question.
@@ -208,17 +225,30 @@ mod tests {
             alarms: vec![alarm(&AlarmKind::CertificateExpiry)],
             ..with_memory.clone()
         };
+        let with_sends = Vitals {
+            alarms: vec![alarm(&AlarmKind::SendsStuck)],
+            sends_delivered: 37,
+            sends_refused: 38,
+            sends_dropped: 39,
+            sends_in_doubt: 40,
+            sends_waiting: 41,
+            sends_oldest_ms: 42,
+            ..with_memory.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
-            // Releases up to 0.2.8 serialize only the first fields, and skip the others when they
+            // Earlier releases serialize only the first fields, and skip the others when they
             // deserialize.
-            if let (0, rmpv::Value::Map(fields)) =
-                (vitals.state_max, encoding::read(&bytes).unwrap())
-            {
+            let first_unknown = match (vitals.state_max, vitals.sends_delivered) {
+                (0, _) => "memory_used",
+                (_, 0) => "sends_delivered",
+                _ => return bytes,
+            };
+            if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
                 let first = fields
                     .into_iter()
-                    .take_while(|it| it.0.as_str() != Some("memory_used"));
+                    .take_while(|it| it.0.as_str() != Some(first_unknown));
                 bytes.clear();
                 rmpv::encode::write_value(&mut bytes, &rmpv::Value::Map(first.collect())).unwrap();
             }
@@ -231,6 +261,7 @@ mod tests {
                 (QUESTION, vitals),
                 ("with memory", with_memory),
                 ("with a certificate", with_certificate),
+                ("with sends", with_sends),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

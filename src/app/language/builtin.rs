@@ -78,6 +78,15 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "sends",
+        example: "sends",
+        about: "lists the sends that wait on this node",
+        details: "Lists the sends that wait in the outboxes of this node's active actors, the oldest first. Each line has a sender, a receiver, the number of sends, the time of the oldest, and why they wait. Run it on each node to see all.",
+        is_read_only: true,
+        synonyms: &["outbox", "outboxes"],
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "delete",
         arguments: "TYPE KEY",
         example: "delete account ann",

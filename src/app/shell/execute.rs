@@ -123,6 +123,9 @@ impl Interpreter {
                 .to_owned(),
             ("nodes", _) => return Ok(render::nodes(&node.view(), node.name())),
             ("alarms", _) if is_interactive && node.alarms().is_empty() => "no alarms".to_owned(),
+            ("sends", _) if is_interactive && node.waiting_sends().is_empty() => {
+                "no sends wait on this node".to_owned()
+            }
             ("help", topic) => {
                 let vocabulary = self.vocabulary();
                 return Ok(

@@ -87,7 +87,9 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::CopyMissing
         | AlarmKind::DiskBehind
         | AlarmKind::TooMuchWaits
-        | AlarmKind::DiskNearLimit => DEBOUNCE,
+        | AlarmKind::DiskNearLimit
+        // After a cold start or an import, sends are old although they leave at once.
+        | AlarmKind::SendsStuck => DEBOUNCE,
         AlarmKind::PossibleLoss
         | AlarmKind::DiskFull
         | AlarmKind::OptionsDiffer
@@ -145,6 +147,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             let certificate = shared.stats.http.get()?.certificate()?;
             certificate.warning(clock::now_ms() / 1_000)
         }
+        AlarmKind::SendsStuck => super::sends::stuck(shared),
         AlarmKind::Other => None,
     }
 }

@@ -7,6 +7,7 @@ mod connections;
 mod described;
 mod exposure;
 mod guard;
+mod sends;
 mod servers;
 mod sessions;
 mod watching;

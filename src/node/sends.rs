@@ -1,0 +1,208 @@
+//! Shows the sends that wait on a node: the list for operators, and the cause of their alarm. It
+//! only reads the courier's report.
+
+use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, SystemTime};
+
+use crate::log::one_line;
+use crate::protocol::sends::{CourierReport, SendConditions, WaitingPair};
+use crate::protocol::types::{ActorKind, Key, NodeName};
+use crate::runtime::shared::Shared;
+use crate::util::clock::{self, Utc};
+use crate::util::sync::lock;
+
+/// The alarm threshold for the age of a send.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// The sends that wait in one actor's outbox for one receiver: see
+/// [`Node::waiting_sends`](crate::Node::waiting_sends).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct WaitingSends {
+    /// The sender's actor type.
+    pub sender_type: String,
+    /// The sender's key.
+    pub sender: String,
+    /// The receiver's actor type. None if no member hosts it, since a send stores only its hash.
+    pub receiver_type: Option<String>,
+    /// The receiver's key.
+    pub receiver: String,
+    /// How many sends there were at the last try.
+    pub count: u64,
+    /// When the oldest was made.
+    pub since: SystemTime,
+    /// What pauses all sends, or else why the last try has failed. None if no try has failed: the
+    /// sends are under way, or wait for a handler. The text is for people, and may change.
+    pub reason: Option<String>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for WaitingSends {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (from, to) = (one_line(&self.sender), one_line(&self.receiver));
+        let to_type = self.receiver_type.as_deref().unwrap_or("actor");
+        let (count, since) = (self.count, Utc(clock::to_ms(self.since)));
+        let reason = one_line(self.reason.as_deref().unwrap_or("under way"));
+        write!(f, "{} '{from}' to {to_type} '{to}': ", self.sender_type)?;
+        write!(f, "{count} since {since}: {reason}")
+    }
+}
+
+/// Lists the waiting sends, the oldest first.
+pub(super) fn waiting(shared: &Shared) -> Vec<WaitingSends> {
+    let describe = describer(shared);
+    report(shared).pairs.iter().map(describe).collect()
+}
+
+/// The courier's report. A node that leaves has stopped its courier, and hands its sends over.
+pub(super) fn report(shared: &Shared) -> CourierReport {
+    let mut report = lock(&shared.sends().report).clone();
+    if shared.leaving.load(Relaxed) {
+        (report.waiting, report.pairs) = (0, Vec::new());
+    }
+    report
+}
+
+/// The age of the oldest send, or zero. The clock of an earlier owner may have been ahead.
+pub(super) fn oldest_ms(report: &CourierReport, now_ms: u64) -> u64 {
+    let oldest = report.pairs.first();
+    oldest.map_or(0, |pair| now_ms.saturating_sub(pair.since_ms))
+}
+
+/// The description and the advice for the alarm, if a send has waited too long.
+pub(super) fn stuck(shared: &Shared) -> Option<String> {
+    stuck_in(&report(shared), clock::now_ms(), |pair| {
+        describer(shared)(pair)
+    })
+}
+
+fn stuck_in(
+    report: &CourierReport,
+    now_ms: u64,
+    describe: impl FnOnce(&WaitingPair) -> WaitingSends,
+) -> Option<String> {
+    let is_stuck = oldest_ms(report, now_ms) >= clock::ms_of(STUCK_AFTER);
+    let oldest = describe(report.pairs.first().filter(|_| is_stuck)?);
+    let advice = match oldest.reason {
+        Some(_) => "they continue by themselves when that cause ends",
+        None => "look for a slow handler in these two actors",
+    };
+    Some(format!(
+        "sends have waited for {STUCK_AFTER:?} or more, the oldest from {oldest}; {advice}; 'sends' lists all"
+    ))
+}
+
+/// A function that adds the current type names and the current pause to a pair.
+fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
+    let hosted = shared.info.borrow().hosts.clone().into_keys();
+    let own = shared.types.values().map(|it| it.name().to_owned());
+    let types = Vec::from_iter(own.chain(hosted).map(|name| (ActorKind::of(&name), name)));
+    let disks = shared.standings.borrow().1.clone();
+    let given_up = disks.into_iter().filter(|it| it.is_given_up);
+    let given_up = Vec::from_iter(given_up.map(|it| it.node));
+    let is_exporting = *shared.sends().paused.borrow();
+    let pause = pause(&shared.sends().conditions(), &given_up, is_exporting);
+    move |pair| {
+        let type_of = |key: &Key| {
+            let found = types.iter().find(|(kind, _)| *kind == key.kind());
+            found.map(|(_, name)| name.clone())
+        };
+        WaitingSends {
+            sender_type: type_of(&pair.from).unwrap_or_default(),
+            sender: pair.from.name().to_owned(),
+            receiver_type: type_of(&pair.to),
+            receiver: pair.to.name().to_owned(),
+            count: pair.count,
+            since: clock::from_ms(pair.since_ms),
+            reason: pause.clone().or_else(|| pair.reason.clone()),
+        }
+    }
+}
+
+/// What pauses all sends of a node, and how to end it. The courier waits for these in this order.
+fn pause(conditions: &SendConditions, given_up: &[NodeName], is_exporting: bool) -> Option<String> {
+    let list = |names: &[NodeName]| Vec::from_iter(names.iter().map(NodeName::as_str)).join(", ");
+    let (older, given_up) = (list(&conditions.older), list(given_up));
+    if !older.is_empty() {
+        Some(format!(
+            "paused by an older member: the release of {older} has no sends; upgrade or stop it"
+        ))
+    } else if conditions.has_stores && !given_up.is_empty() {
+        Some(format!(
+            "paused by a disk: that of {given_up} accepts no writes; run 'alarms' there"
+        ))
+    } else {
+        is_exporting.then(|| "paused by an export; wait for its end, or stop it".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_send_is_stuck_after_30_seconds_and_the_alarm_names_the_oldest() {
+        let key = |name| Key::new(ActorKind::of("account"), name);
+        let pair = |to, since_ms| WaitingPair {
+            from: key("ann"),
+            to: key(to),
+            count: 2,
+            since_ms,
+            reason: None,
+        };
+        let report = CourierReport {
+            pairs: vec![pair("bob\n", 1_000), pair("cy", 20_000)],
+            ..CourierReport::default()
+        };
+        let alarm = |report, now_ms, reason: Option<&str>| {
+            stuck_in(report, now_ms, |pair| WaitingSends {
+                sender_type: "account".to_owned(),
+                sender: pair.from.name().to_owned(),
+                receiver_type: None,
+                receiver: pair.to.name().to_owned(),
+                count: pair.count,
+                since: clock::from_ms(pair.since_ms),
+                reason: reason.map(str::to_owned),
+            })
+        };
+        let empty = CourierReport::default();
+        assert_eq!(alarm(&empty, 31_000, None), None);
+        assert_eq!(alarm(&report, 0, None), None, "a clock is behind");
+        assert_eq!(alarm(&report, 30_999, None), None);
+        let slow = alarm(&report, 31_000, None).unwrap();
+        assert!(slow.contains(r"account 'ann' to actor 'bob\n': 2 since 1970-"));
+        assert!(
+            slow.contains("under way; look for a slow handler"),
+            "{slow}"
+        );
+        let failed = alarm(&report, 31_000, Some("no room")).unwrap();
+        assert!(failed.contains(": no room; they continue"), "{failed}");
+    }
+
+    #[test]
+    fn a_pause_names_the_older_member_the_disk_or_the_export() {
+        let node = NodeName::new("b@host");
+        let mut conditions = SendConditions::default();
+        let given_up = [node.clone()];
+        assert_eq!(
+            pause(&conditions, &given_up, false),
+            None,
+            "no send waits for disks"
+        );
+        conditions.has_stores = true;
+        assert_eq!(pause(&conditions, &[], false), None);
+        assert!(pause(&conditions, &[], true).unwrap().contains("an export"));
+        assert!(
+            pause(&conditions, &given_up, true)
+                .unwrap()
+                .contains("a disk: that of b@host")
+        );
+        conditions.older.push(node);
+        assert!(
+            pause(&conditions, &given_up, true)
+                .unwrap()
+                .contains("the release of b@host")
+        );
+    }
+}
