@@ -1,0 +1,223 @@
+//! The test fixture: three nodes with disks, the faults that can be injected, and the check.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use serde::de::DeserializeOwned;
+
+use super::account::{Book, Totals, audit};
+use super::network::Network;
+use super::node::{NODES, Settings, TEST};
+use crate::support::process::Process;
+use crate::support::sandbox::Sandbox;
+use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
+
+/// The pause between two audits. Each reads all books, which takes time from the sends.
+const AUDIT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Dropping this ends the nodes.
+pub(super) struct Bank {
+    nodes: BTreeMap<usize, Process>,
+    /// Only a bank that can be partitioned has proxies, and the default failure detector.
+    network: Option<Network>,
+    /// How many clusters have run before this one. Each has its own data directories.
+    clusters: usize,
+    /// The totals of the latest check. They are durable.
+    pub(super) checked: Totals,
+    /// How many transfers were seen to be acknowledged since, and must survive.
+    acknowledged: u64,
+    pub(super) sandbox: Sandbox,
+}
+
+// Starts.
+impl Bank {
+    pub(super) fn new() -> Self {
+        Self::open(None)
+    }
+
+    pub(super) fn with_proxies() -> Self {
+        Self::open(Some(Network::new()))
+    }
+
+    fn open(network: Option<Network>) -> Self {
+        let mut bank = Self {
+            nodes: BTreeMap::new(),
+            network,
+            clusters: 0,
+            checked: Totals::default(),
+            acknowledged: 0,
+            sandbox: Sandbox::new(),
+        };
+        for node in 0..NODES {
+            if let Some(network) = &bank.network {
+                network.add_proxy(node, bank.public(node), bank.private(node));
+            }
+        }
+        bank.start_all();
+        for node in 0..NODES {
+            bank.ask::<()>(node, &format!("open {node}"));
+        }
+        bank.check();
+        bank
+    }
+
+    /// Starts all nodes, and waits until they serve.
+    pub(super) fn start_all(&mut self) {
+        (0..NODES).for_each(|node| self.start(node));
+        self.wait_safe();
+    }
+
+    pub(super) fn start(&mut self, node: usize) {
+        let seed = |node| format!("n{node}@{}", self.public(node));
+        let data = format!("data-{}-{node}", self.clusters);
+        let settings = Settings {
+            name: format!("n{node}@{}", self.public(node).ip()),
+            listen: self.private(node),
+            advertise: self.public(node),
+            seeds: (0..NODES).map(seed).collect(),
+            data: self.sandbox.path(&data),
+            is_lenient: self.network.is_none(),
+        };
+        let role = serde_json::to_string(&settings).expect("it is JSON");
+        let mut command = reexec::role(TEST, &role, &self.sandbox.path("home"));
+        // With more threads, the harness reports a test that runs long amid the answers.
+        command.env("RUST_TEST_THREADS", "1");
+        command.stderr(self.sandbox.open_log(&format!("n{node}")));
+        let mut process = Process::start(command).expect("the node starts");
+        process.timeout = WAIT_TIMEOUT;
+        if let Some(network) = &self.network {
+            network.set_pid(node, process.child.0.id());
+        }
+        self.nodes.insert(node, process);
+    }
+
+    fn private(&self, node: usize) -> SocketAddr {
+        self.sandbox.addr(21_500 + node as u16)
+    }
+
+    fn public(&self, node: usize) -> SocketAddr {
+        match self.network {
+            Some(_) => self.sandbox.addr(21_600 + node as u16),
+            None => self.private(node),
+        }
+    }
+}
+
+// Stops and faults.
+impl Bank {
+    /// Kills a node with SIGKILL. Its disk loses what was not fsynced.
+    pub(super) fn kill(&mut self, node: usize) {
+        let mut process = self.nodes.remove(&node).expect("it runs");
+        process.kill9().expect("a child to kill");
+    }
+
+    /// Stops a node gracefully, while its clients go on. On a busy machine the handover may time
+    /// out, which must not lose a send either.
+    pub(super) fn leave(&mut self, node: usize) {
+        if !self.ask::<bool>(node, "leave") {
+            eprintln!("n{node} has left without a handover");
+        }
+        self.nodes.remove(&node);
+    }
+
+    /// Kills all nodes at the same moment. The transfers since the latest check may be lost.
+    pub(super) fn lose_power(&mut self) {
+        self.kill_all();
+        self.acknowledged = 0;
+    }
+
+    /// Kills all nodes, and starts a new cluster with empty disks.
+    pub(super) fn replace_cluster(&mut self) {
+        self.kill_all();
+        self.clusters += 1;
+        self.start_all();
+    }
+
+    fn kill_all(&mut self) {
+        for process in self.nodes.values() {
+            process.child.signal(Signal::SIGSTOP);
+        }
+        (0..NODES).for_each(|node| self.kill(node));
+    }
+
+    /// Partitions a node from the others. `None` heals the partition.
+    pub(super) fn isolate(&self, node: Option<usize>) {
+        self.network.as_ref().expect("proxies").isolate(node);
+    }
+}
+
+// Waits and checks.
+impl Bank {
+    /// Runs the clients of all running nodes, and waits until that many more transfers have been
+    /// acknowledged and that many more sends delivered. The clients go on afterwards.
+    #[track_caller]
+    pub(super) fn work(&mut self, count: u64) {
+        self.ask_all::<()>("load");
+        let before = self.progress();
+        wait_until("transfers are acknowledged and delivered", || {
+            let now = self.progress();
+            now.0 >= before.0 + count && now.1 >= before.1 + count
+        });
+        self.acknowledged += self.progress().0 - before.0;
+    }
+
+    /// How many transfers the running processes have acknowledged, and how many sends they have
+    /// handled.
+    pub(super) fn progress(&mut self) -> (u64, u64) {
+        let all = self.ask_all::<(u64, u64)>("progress").into_iter();
+        all.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    }
+
+    /// Waits until all nodes serve, and the next one may stop.
+    #[track_caller]
+    pub(super) fn wait_safe(&mut self) {
+        self.ask_all::<()>("safe");
+    }
+
+    /// Stops the clients, and waits until the books add up. No transfer that must survive may be
+    /// missing.
+    #[track_caller]
+    pub(super) fn check(&mut self) {
+        self.ask_all::<()>("stop");
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        let totals = loop {
+            let books: Result<Vec<Book>, String> = self.ask(0, "books");
+            match books.and_then(|books| audit(&books)) {
+                Ok(totals) => break totals,
+                Err(fault) => assert!(Instant::now() < deadline, "{fault}"),
+            }
+            thread::sleep(AUDIT_INTERVAL);
+        };
+        let least = self.checked.orders + self.acknowledged;
+        assert!(totals.orders >= least, "not {least} orders: {totals:?}");
+        self.wait_safe();
+        (self.checked, self.acknowledged) = (totals, 0);
+    }
+
+    #[track_caller]
+    pub(super) fn ask<T: DeserializeOwned>(&mut self, node: usize, line: &str) -> T {
+        let process = self.nodes.get_mut(&node).expect("it runs");
+        process.tell(line).expect("the node runs");
+        answer_of(process, line)
+    }
+
+    /// Asks all running nodes at the same time.
+    #[track_caller]
+    fn ask_all<T: DeserializeOwned>(&mut self, line: &str) -> Vec<T> {
+        for process in self.nodes.values_mut() {
+            process.tell(line).expect("the node runs");
+        }
+        let processes = self.nodes.values_mut();
+        processes.map(|process| answer_of(process, line)).collect()
+    }
+}
+
+#[track_caller]
+fn answer_of<T: DeserializeOwned>(process: &mut Process, line: &str) -> T {
+    let answer = process.answer();
+    let answer = answer.unwrap_or_else(|error| panic!("{line}: {error}"));
+    serde_json::from_str(&answer).unwrap_or_else(|_| panic!("{line}: {answer}"))
+}
