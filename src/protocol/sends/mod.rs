@@ -40,6 +40,8 @@ mod mailbox;
 mod messages;
 pub mod pause;
 mod report;
+#[cfg(test)]
+mod tests;
 mod window;
 
 pub use conditions::SendConditions;
