@@ -24,7 +24,7 @@ use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::done::Done;
-use super::{HandlerInput, Hosting, Live};
+use super::{HandlerInput, Hosting, Live, poison_report};
 
 /// A receiver has its marks checked whenever it has this many more, besides once a second.
 const MARKS_PER_CHECK: usize = 64;
@@ -183,9 +183,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 mail: marking(delivery, MarkOutcome::Announced, epoch),
                 ..replying(&MailReply::Announced)
             }),
-            Screening::Quarantine => Err(CallFailure::Failed(
-                "two nodes died while they had it".to_owned(),
-            )),
+            Screening::Quarantine => {
+                let (name, asked) = (instance.key.name(), ("two nodes", request.call()));
+                let crash = poison_report::report(&this_node.name, G::NAME, name, asked);
+                Err(CallFailure::Failed(crash.to_string()))
+            }
             Screening::Handle => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let input = HandlerInput {

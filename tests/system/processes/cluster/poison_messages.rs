@@ -39,6 +39,8 @@ enum Call {
     /// Recurses a moment later, in a timer, when no caller waits for a reply.
     SetTimer(ReplyTo<u64>),
     Fire,
+    /// Sends the actor itself an `Abort`, or else an `Add` of 100.
+    SendAbort(ReplyTo<u64>),
     /// Returns the process id.
     Pid(ReplyTo<i32>),
     Hang(ReplyTo<u64>),
@@ -76,6 +78,11 @@ impl GenServer for Sum {
             Call::Fire => {
                 endless(*sum);
                 Ok(Answer::NONE)
+            }
+            Call::SendAbort(to) => {
+                cx.send::<Self>(cx.key(), Call::Abort(ReplyTo::NOBODY))?
+                    .or_else(Call::Add(100, ReplyTo::NOBODY))?;
+                to.reply(sum)
             }
             Call::Pid(to) => to.reply(&Pid::this().as_raw()),
             Call::Hang(_) => std::future::pending().await,
@@ -244,6 +251,24 @@ fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
             node.wait_for(|view| view.members.len() <= left).await;
         };
         meanwhile(node, &key, deadly).await;
+    });
+}
+
+/// The courier of the send dies with it, so no node remembers the request.
+#[test]
+fn a_send_that_ends_its_node_ends_two_nodes_and_is_refused() {
+    let test = "a_send_that_ends_its_node_ends_two_nodes_and_is_refused";
+    run_scenario(test, 2, async |node| {
+        assert_eq!(add(node, "deadly", 5).await, Ok(5));
+        // The node may end before its answer has left.
+        let _ = node.server::<Sum>("deadly").call(Call::SendAbort).await;
+        let left = HOSTS.len() - 1;
+        node.wait_for(|view| view.members.len() <= left).await;
+        let mut sum = Ok(5);
+        while sum == Ok(5) {
+            sum = add(node, "deadly", 0).await;
+        }
+        assert_eq!(sum, Ok(105));
     });
 }
 
