@@ -68,10 +68,10 @@ async fn drive(shared: &Shared) {
                 CourierEffect::Ask {
                     to,
                     request,
-                    errand,
+                    purpose,
                 } => {
                     let answered = move |outcome| CourierInput::Answered {
-                        errand,
+                        purpose,
                         since,
                         reply: call::mail_reply(outcome),
                     };

@@ -34,7 +34,7 @@ pub enum CourierInput {
     /// The reply to an [`CourierEffect::Ask`] that began in the epoch `since`, or why there is
     /// none.
     Answered {
-        errand: Errand,
+        purpose: Purpose,
         since: Epoch,
         reply: Result<MailReply, String>,
     },
@@ -52,7 +52,7 @@ pub enum CourierEffect {
     Ask {
         to: Key,
         request: MailRequest,
-        errand: Errand,
+        purpose: Purpose,
     },
     /// Wait until all replies so far are stable. The earliest request began in the epoch `since`.
     AwaitStable { since: Epoch },
@@ -65,7 +65,7 @@ pub enum CourierEffect {
 /// What a request of a courier is for.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
-pub enum Errand {
+pub enum Purpose {
     /// It collects the work of this actor.
     Collect(Key),
     /// It delivers the send at this index of a batch.
@@ -80,7 +80,7 @@ pub struct Courier {
     actors: BTreeMap<Key, Backlog>,
     /// The actors for which a collection may be due.
     due: VecDeque<Key>,
-    window: SendWindow<(MailRequest, Errand)>,
+    window: SendWindow<(MailRequest, Purpose)>,
     /// The facts for the next wait, each with its actor, and the epoch of their earliest request.
     unstable: Vec<(Key, UnstableFact)>,
     since: Option<Epoch>,
@@ -172,16 +172,16 @@ impl Courier {
                 backlog.set_due(actor, &mut self.due);
             }
             CourierInput::Answered {
-                errand,
+                purpose,
                 since,
                 reply,
-            } => match errand {
-                Errand::Collect(actor) => self.collected(actor, reply, since),
-                Errand::Deliver { from, to, index } => {
+            } => match purpose {
+                Purpose::Collect(actor) => self.collected(actor, reply, since),
+                Purpose::Deliver { from, to, index } => {
                     self.window.end(&to);
                     self.delivered((from, to), index, reply, since);
                 }
-                Errand::Query { receiver, mark } => self.queried(receiver, mark, reply, since),
+                Purpose::Query { receiver, mark } => self.queried(receiver, mark, reply, since),
             },
             CourierInput::Stable(result) => {
                 for (actor, fact) in self.awaited.take().unwrap_or_default() {
@@ -209,11 +209,11 @@ impl Courier {
         while let Some(actor) = self.due.pop_front() {
             self.collect(actor);
         }
-        let (to, (request, errand)) = self.window.pop()?;
+        let (to, (request, purpose)) = self.window.pop()?;
         Some(CourierEffect::Ask {
             to,
             request,
-            errand,
+            purpose,
         })
     }
 
@@ -264,9 +264,9 @@ impl Courier {
             }
         }
         asked.busy.sort_unstable();
-        let errand = Errand::Collect(actor.clone());
+        let purpose = Purpose::Collect(actor.clone());
         self.window
-            .push(actor, (MailRequest::Collect(asked), errand));
+            .push(actor, (MailRequest::Collect(asked), purpose));
     }
 
     /// Takes the work of an actor. If the collection has failed, the actor's home wakes a courier.
@@ -310,7 +310,7 @@ impl Courier {
                 number: mark.number,
             };
             self.window
-                .push(from, (request, Errand::Query { receiver, mark }));
+                .push(from, (request, Purpose::Query { receiver, mark }));
         }
         for to in queued {
             self.learn(actor.clone(), UnstableFact::Queued(to), since);
@@ -325,13 +325,13 @@ impl Courier {
             return;
         };
         while let Some(delivery) = pair.deliveries.get(pair.begun) {
-            let errand = Errand::Deliver {
+            let purpose = Purpose::Deliver {
                 from: from.clone(),
                 to: to.clone(),
                 index: pair.begun,
             };
             let request = MailRequest::Deliver(delivery.clone());
-            self.window.push(to.clone(), (request, errand));
+            self.window.push(to.clone(), (request, purpose));
             (pair.begun, pair.open) = (pair.begun + 1, pair.open + 1);
             if delivery.is_on_probation {
                 return;

@@ -45,7 +45,7 @@ mod tests;
 mod window;
 
 pub use conditions::SendConditions;
-pub use courier::{Courier, CourierEffect, CourierInput, Errand};
+pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
 pub use mailbox::{
     Committed, MailChange, Mailbox, MarkOutcome, QueuedSend, RECEIVER_BYTES_MAX, Screening,
     SenderMark,

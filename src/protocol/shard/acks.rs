@@ -15,7 +15,7 @@ use super::super::engine::{Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{FrameAck, FrameMessage, KeptCopies, ShardFrame};
 use super::out::Out;
-use super::outbox::Sent;
+use super::outbox::SentCopy;
 
 /// Handles a frame from the shard's own cluster. Calls `on_ack` for each key of which the engine
 /// has counted a copy.
@@ -141,7 +141,7 @@ fn read<'a, E>(
 }
 
 /// Which copies of a frame its receiver has kept. None if they are void.
-fn without_exceptions(mut copies: Vec<Sent>, answer: KeptCopies) -> Option<Vec<Sent>> {
+fn without_exceptions(mut copies: Vec<SentCopy>, answer: KeptCopies) -> Option<Vec<SentCopy>> {
     let KeptCopies::Kept { except } = answer else {
         return None;
     };

@@ -44,14 +44,14 @@ impl RequestKey {
 }
 
 /// A Put or a Hold in a frame: the key, whether it is a Hold, generation and version.
-pub(super) type Sent = (Key, (bool, Epoch, u64));
+pub(super) type SentCopy = (Key, (bool, Epoch, u64));
 
 /// A frame that the peer has not acknowledged yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct UnackedFrame {
     number: u64,
     /// The frame's copies, in order.
-    copies: Vec<Sent>,
+    copies: Vec<SentCopy>,
     /// For how many ticks the frame has been in flight.
     waited: u32,
 }
@@ -117,7 +117,7 @@ impl Outbox {
     }
 
     /// Records that a frame with these copies was sent, and awaits its acknowledgement.
-    fn sent(&mut self, number: u64, copies: Vec<Sent>) {
+    fn sent(&mut self, number: u64, copies: Vec<SentCopy>) {
         if self.unacked.len() == FRAMES_MAX {
             self.unacked.pop_front();
         }
@@ -143,7 +143,7 @@ impl Outbox {
 
     /// Records that the peer acknowledged a frame, and returns the frame's copies. An
     /// acknowledgement that arrives after the timeout still counts, since the peer has the copies.
-    pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<Sent> {
+    pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<SentCopy> {
         self.expected = true;
         let is_it =
             |flight: &UnackedFrame| flight.number == number || planted.has(Defect::AnyFrame);
@@ -154,7 +154,7 @@ impl Outbox {
 
     /// Records which copies of a frame the peer keeps, as bases for patches. None: it refused some
     /// or all.
-    pub(super) fn keep(&mut self, kept: Option<&[Sent]>) {
+    pub(super) fn keep(&mut self, kept: Option<&[SentCopy]>) {
         if self.bases.is_empty() {
             return;
         }
@@ -276,7 +276,12 @@ impl Outbox {
 
     /// Fills a frame with requests, then with copies that clients wait for, then with some repair
     /// copies. Returns the copies.
-    fn ask(&mut self, peer: &NodeId, engine: &Engine, frame: &mut impl FrameWriter) -> Vec<Sent> {
+    fn ask(
+        &mut self,
+        peer: &NodeId,
+        engine: &Engine,
+        frame: &mut impl FrameWriter,
+    ) -> Vec<SentCopy> {
         let (mut copies, mut awaited, begun) = (Vec::new(), 0, frame.len());
         while !frame.is_full()
             && let Some(request) = self.next_request()
@@ -369,11 +374,11 @@ mod tests {
     use super::super::super::types::{ActorKind, RequestId};
     use super::*;
 
-    fn put(name: &str) -> Sent {
+    fn put(name: &str) -> SentCopy {
         (Key::new(ActorKind(1), name), (false, Epoch(1), 1))
     }
 
-    fn acked(outbox: &mut Outbox, number: u64) -> Vec<Sent> {
+    fn acked(outbox: &mut Outbox, number: u64) -> Vec<SentCopy> {
         outbox.acked(number, Planted::NONE)
     }
 

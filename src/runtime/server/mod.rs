@@ -13,13 +13,15 @@
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
-//! | `sends.rs` | commits a handler's sends, and answers the courier |
+//! | `outbox.rs` | prepares a handler's sends for the commit |
+//! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
 mod done;
 pub(crate) mod hosted;
 mod import;
+mod outbox;
 pub(crate) mod poison_report;
 mod sends;
 mod slot;
@@ -550,7 +552,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         let mail = match (cx.take_sends(), delivery) {
             (sends, None) if sends.is_empty() => MailChange::None,
-            (sends, delivery) => sends::of_handler(backup, instance, this_node, sends, delivery)?,
+            (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
         if cx.deletes() {
             discard(state.take());

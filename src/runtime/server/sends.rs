@@ -1,82 +1,31 @@
-//! An actor's side of sends: prepares those of its handler for the commit, handles those that
-//! arrive, and answers its courier. The rules are in `protocol/sends/`.
-
-use std::sync::LazyLock;
+//! Handles the sends that arrive at an actor, and answers its courier. The rules are in
+//! `protocol/sends/`.
 
 use serde::Serialize;
 
 use crate::call::{self, CallChain, CallFailure, Transient};
 use crate::encoding;
 use crate::gen_server::GenServer;
-use crate::log::{one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::sends::{
-    Collect, Committed, Delivery, MailChange, MailReply, MailRequest, Mailbox, MarkOutcome,
-    QueuedSend, ReceiptOutcome, Screening, SenderMark,
+    Collect, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome, ReceiptOutcome,
+    Screening, SenderMark,
 };
-use crate::protocol::shard::{Backup, Cast, StateChange, requests};
+use crate::protocol::shard::{Cast, StateChange, requests};
 use crate::protocol::types::Epoch;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::done::Done;
+use super::outbox::mailbox_of;
 use super::{HandlerInput, Hosting, Live, poison_report};
 
 /// A receiver has its marks checked whenever it has this many more, besides once a second.
 const MARKS_PER_CHECK: usize = 64;
-
-/// How many numbers of sends fit into a millisecond.
-const NUMBERS_PER_MS: u64 = 1_000;
-
-/// The change of the mailbox for a handler that has succeeded.
-///
-/// # Errors
-/// The outbox is full, or a member has no sends.
-pub(super) fn of_handler(
-    backup: &Backup,
-    instance: &Instance,
-    this_node: &ThisNode,
-    mut sends: Vec<QueuedSend>,
-    delivery: Option<&Delivery>,
-) -> Result<MailChange, CallFailure> {
-    let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
-    let conditions = transport.send_conditions();
-    let (epoch, mut stream) = (conditions.epoch.max(instance.gen_), mailbox.stream);
-    if !sends.is_empty() {
-        let refusal = if !conditions.older.is_empty() {
-            let why = "a member's release has no sends; upgrade all nodes";
-            Some((Transient::Suspended(conditions.older.clone()), why))
-        } else if !mailbox.has_room(&sends, delivery.is_some()) {
-            let why = "its outbox is full; 'sends' shows what it waits for";
-            Some((Transient::Overloaded, why))
-        } else {
-            None
-        };
-        if let Some((failure, why)) = refusal {
-            if let Some(suppressed) = this_node.throttles.sends.pass() {
-                let (node, key) = (&this_node.name, one_line(instance.key.name()));
-                warn!(%node, %key, suppressed, "a call that sends is not carried out: {why}");
-            }
-            return Err(CallFailure::Transient(failure));
-        }
-        let number = transport.now_ms().saturating_mul(NUMBERS_PER_MS);
-        for send in &mut sends {
-            (send.number, send.epoch) = (number, epoch);
-        }
-        if stream == 0 {
-            stream = u64::from(transport.random() as u32) + 1;
-        }
-    }
-    Ok(MailChange::Commit(Box::new(Committed {
-        mark: delivery.map(|it| SenderMark::of(it, MarkOutcome::Accepted, epoch)),
-        sends,
-        stream,
-    })))
-}
 
 impl<S: Serialize + Send + 'static> Live<S> {
     /// Handles a request about sends.
@@ -270,11 +219,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
         };
         Ran::Done { reply, data }
     }
-}
-
-fn mailbox_of(backup: &Backup) -> &Mailbox {
-    static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
-    backup.mailbox().unwrap_or_else(|| &EMPTY)
 }
 
 fn replying(reply: &MailReply) -> Done {

@@ -9,7 +9,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::CallAnswer;
-use crate::protocol::sends::Errand;
+use crate::protocol::sends::Purpose;
 use crate::protocol::types::{Key, NodeId};
 
 use super::event_queue::{EventKey, EventQueue};
@@ -23,7 +23,7 @@ pub(super) enum SimClient {
     /// is not traced.
     Silent(SimReplySender),
     /// The courier of the node that received the request.
-    Courier(Errand),
+    Courier(Purpose),
     /// The followers of the actor.
     Followers,
     /// No recipient: the test has cast the call.

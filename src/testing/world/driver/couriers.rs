@@ -4,7 +4,7 @@
 use crate::call;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Errand};
+use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Purpose};
 use crate::protocol::shard::requests;
 use crate::protocol::types::{Epoch, NodeId};
 
@@ -31,14 +31,14 @@ impl SimDriver {
     pub(super) fn answer_courier(
         &mut self,
         node: NodeId,
-        errand: Errand,
+        purpose: Purpose,
         mut outcome: Result<Blob, CallError>,
     ) {
         if self.faults.at(FaultPoint::Cast).is_some() {
             outcome = Err(CallError::Lost);
         }
         let input = CourierInput::Answered {
-            errand,
+            purpose,
             since: Epoch(0),
             reply: call::mail_reply(outcome),
         };
@@ -57,9 +57,9 @@ impl SimDriver {
                 CourierEffect::Ask {
                     to,
                     request,
-                    errand,
+                    purpose,
                 } => {
-                    let open = SimRequest::plain(node.clone(), to, SimClient::Courier(errand));
+                    let open = SimRequest::plain(node.clone(), to, SimClient::Courier(purpose));
                     self.ask(open, requests::mail(&request));
                 }
                 CourierEffect::AwaitStable { .. } => {

@@ -402,7 +402,7 @@ impl SimDriver {
                 let _ = reply.send(outcome);
             }
             SimClient::Silent(reply) => drop(reply.send(outcome)),
-            SimClient::Courier(errand) => self.answer_courier(node, errand, outcome),
+            SimClient::Courier(purpose) => self.answer_courier(node, purpose, outcome),
             SimClient::Followers => {
                 if self.followers.notify(&key, outcome).is_none() {
                     self.events

@@ -16,8 +16,8 @@ use std::sync::Mutex;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::sends::{
-    Committed, Courier, CourierEffect, CourierInput, Delivery, Errand, MailChange, MailReply,
-    MailRequest, Mailbox, MarkOutcome, QueuedSend, ReceiptOutcome, Screening, SendConditions,
+    Committed, Courier, CourierEffect, CourierInput, Delivery, MailChange, MailReply, MailRequest,
+    Mailbox, MarkOutcome, Purpose, QueuedSend, ReceiptOutcome, Screening, SendConditions,
     SenderMark,
 };
 use statekeeper::protocol::types::{ActorKind, Epoch, Key};
@@ -77,7 +77,7 @@ struct Actor {
 struct Node {
     courier: Courier,
     /// The requests in flight, each with the index of its actor.
-    open: Vec<(usize, MailRequest, Errand)>,
+    open: Vec<(usize, MailRequest, Purpose)>,
     wait: Option<Wait>,
 }
 
@@ -279,10 +279,10 @@ impl Sends {
                 CourierEffect::Ask {
                     to,
                     request,
-                    errand,
+                    purpose,
                 } => {
                     let to = usize::from(to == self.keys[RECEIVER]);
-                    node.open.push((to, request, errand));
+                    node.open.push((to, request, purpose));
                 }
                 CourierEffect::AwaitStable { .. } => node.wait = Some(wait),
                 CourierEffect::Dropped { .. } | CourierEffect::InDoubt { .. } => {}
@@ -296,9 +296,9 @@ impl Sends {
         self.drive(s, at, CourierInput::Wake { actor, has_marks });
     }
 
-    fn answer(&self, s: &mut State, at: usize, errand: Errand, reply: Option<MailReply>) {
+    fn answer(&self, s: &mut State, at: usize, purpose: Purpose, reply: Option<MailReply>) {
         let answered = CourierInput::Answered {
-            errand,
+            purpose,
             since: Epoch::default(),
             reply: reply.ok_or_else(String::new),
         };
@@ -388,9 +388,9 @@ impl Sends {
         s.faults += 1;
         match fault {
             Fault::Timeout(at, index) => {
-                let (to, request, errand) = s.nodes[at].open.remove(index);
+                let (to, request, purpose) = s.nodes[at].open.remove(index);
                 s.abandon(to, request);
-                self.answer(s, at, errand, None);
+                self.answer(s, at, purpose, None);
             }
             Fault::WaitFails(at) => self.end_wait(s, at, Err(String::new())),
             Fault::Crash(at) => {
@@ -513,9 +513,9 @@ impl Model for Sends {
         match action {
             Action::Send => self.send(&mut s),
             Action::Arrive(at, index, accepts) => {
-                let (to, request, errand) = s.nodes[at].open.remove(index);
+                let (to, request, purpose) = s.nodes[at].open.remove(index);
                 let reply = self.serve(&mut s, to, request, accepts);
-                self.answer(&mut s, at, errand, reply);
+                self.answer(&mut s, at, purpose, reply);
             }
             Action::ArriveLate(index, accepts) => {
                 let (to, request) = s.late[index].clone();
