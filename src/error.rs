@@ -292,7 +292,8 @@ pub enum CallError {
         "the answer got lost: the outcome is unknown; ask again, with the same request id to be safe"
     )]
     Lost,
-    /// Too many requests are already waiting (backpressure). Not carried out.
+    /// Too many requests are already waiting (backpressure), or the actor's outbox has no room for
+    /// the handler's [sends](crate::Context::send). Not carried out.
     #[doc(alias = "backpressure")]
     #[error("overloaded, try again: too many requests wait on this node")]
     Overloaded,

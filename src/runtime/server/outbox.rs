@@ -46,7 +46,7 @@ pub(super) fn of_handler(
             }
             return Err(CallFailure::Transient(failure));
         }
-        let number = transport.now_ms().saturating_mul(NUMBERS_PER_MS);
+        let number = number_now(this_node);
         for send in &mut sends {
             (send.number, send.epoch) = (number, epoch);
         }
@@ -65,4 +65,9 @@ pub(super) fn of_handler(
 pub(super) fn mailbox_of(backup: &Backup) -> &Mailbox {
     static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
     backup.mailbox().unwrap_or_else(|| &EMPTY)
+}
+
+/// The number of a send that is made now.
+pub(super) fn number_now(this_node: &ThisNode) -> u64 {
+    this_node.transport.now_ms().saturating_mul(NUMBERS_PER_MS)
 }

@@ -21,7 +21,7 @@ use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::done::Done;
-use super::outbox::mailbox_of;
+use super::outbox::{mailbox_of, number_now};
 use super::{HandlerInput, Hosting, Live, poison_report};
 
 /// A receiver has its marks checked whenever it has this many more, besides once a second.
@@ -126,6 +126,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let marks = mailbox_of(&self.backup).marks.len();
         let (screening, epoch) = self.screen(instance, this_node, delivery);
         let done = match screening {
+            // The floor of a busy receiver keeps rising, so ask for a number of the present.
+            Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
+                let outcome = ReceiptOutcome::BelowFloor(floor.max(number_now(this_node)));
+                Ok(replying(&MailReply::Decided(outcome)))
+            }
             Screening::Reply(reply) => Ok(replying(&reply)),
             Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
             Screening::Announce => Ok(Done {
