@@ -1,4 +1,4 @@
-//! What the rules for sends need to know about the cluster, as one node sees it.
+//! The facts about the cluster that the rules for sends depend on, as one node sees them.
 
 use crate::protocol::types::{ActorKind, Epoch, NodeId, NodeName};
 use crate::protocol::view::View;

@@ -95,7 +95,7 @@ pub struct Courier {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Backlog {
     pairs: BTreeMap<Key, PairProgress>,
-    /// What the next collection brings to the actor.
+    /// The receipts and the forgotten marks for the actor's next collection.
     next: Collect,
     is_due: bool,
     is_collecting: bool,

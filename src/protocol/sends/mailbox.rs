@@ -105,7 +105,7 @@ pub struct SenderMark {
     pub outcome: MarkOutcome,
 }
 
-/// What became of the send of a mark.
+/// The outcome that a mark records for its send.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum MarkOutcome {
     /// Its handler has succeeded.
@@ -119,19 +119,19 @@ pub enum MarkOutcome {
 /// What a receiver does with a delivery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Screening {
-    /// It runs the handler, and commits a mark with the outcome.
+    /// The receiver runs the handler, and commits a mark with the outcome.
     Handle,
-    /// It gives this reply, and changes nothing.
+    /// The receiver gives this reply, and changes nothing.
     Reply(MailReply),
-    /// It commits an announcement, and replies [`MailReply::Announced`].
+    /// The receiver commits an announcement, and replies [`MailReply::Announced`].
     Announce,
-    /// It refuses the send as a poison message.
+    /// The receiver refuses the send as a poison message.
     Quarantine,
-    /// It cannot take the send now.
+    /// The receiver cannot take the send now.
     Later,
 }
 
-/// What a request does to the mailbox of its actor.
+/// The change that a request makes to its actor's mailbox.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum MailChange {
     /// Nothing.

@@ -1,5 +1,5 @@
-//! What a node shares with its courier: the wake-ups of actors, the conditions of the cluster, and
-//! the courier's report.
+//! The state that a node shares with its courier: the wake-ups of actors, the conditions of the
+//! cluster, and the courier's report.
 
 use std::sync::{Arc, Mutex};
 

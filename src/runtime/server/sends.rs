@@ -104,7 +104,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         data.ok().map(|data| Ran::Done { reply, data })
     }
 
-    /// What to do with a delivery, and the epoch for its mark.
+    /// Decides how to treat a delivery. Also returns the epoch for its mark.
     fn screen(
         &self,
         instance: &Instance,
