@@ -295,7 +295,9 @@ pub enum CallError {
     /// Too many requests are already waiting (backpressure), or the actor's outbox has no room for
     /// the handler's [sends](crate::Context::send). Not carried out.
     #[doc(alias = "backpressure")]
-    #[error("overloaded, try again: too many requests wait on this node")]
+    #[error(
+        "overloaded, try again: too many requests wait on this node, or too many sends in the actor's outbox"
+    )]
     Overloaded,
     /// The call would create an actor or grow a state, and there is no room: a node is out of
     /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and

@@ -275,7 +275,7 @@ impl<G: GenServer> Context<G> {
     ///
     /// The time is sent with the call. So a handler that runs again sees the same time: after a
     /// crash or the loss of its node, and in retries through one [handle](crate::Server::with_id).
-    /// A timer's call has the time at which the timer was due.
+    /// A timer's call has the time at which the timer was due, and a send the time of sending.
     ///
     /// The time comes from the wall clock of the caller's node, and calls can be reordered. So it
     /// can be earlier than in the previous call: compute differences with

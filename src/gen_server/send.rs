@@ -74,7 +74,7 @@ impl<G: GenServer> Sent<'_, G> {
     ///
     /// # Errors
     /// The call cannot be serialized, or both calls together have more than 512 KiB. The send then
-    /// has no other call, so let the handler fail.
+    /// has no `or_else` call, so let the handler fail.
     #[doc(alias = "compensation")]
     pub fn or_else(self, call: G::Call) -> Result<(), CallError> {
         let taken = lock(&self.cx.sends)[self.index].call.len();

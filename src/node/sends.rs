@@ -133,7 +133,10 @@ fn pause(conditions: &SendConditions, given_up: &[NodeName], is_exporting: bool)
             "paused by a disk: that of {given_up} accepts no writes; run 'alarms' there"
         ))
     } else {
-        is_exporting.then(|| "paused by an export; wait for its end, or stop it".to_owned())
+        is_exporting.then(|| {
+            "paused by an export, or by a member that has not said yet whether it exports"
+                .to_owned()
+        })
     }
 }
 

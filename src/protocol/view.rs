@@ -139,11 +139,6 @@ impl View {
         self.members.iter().all(|member| member.reports_load)
     }
 
-    /// Whether all members support sends.
-    pub fn knows_sends(&self) -> bool {
-        self.members.iter().all(|member| member.knows_sends)
-    }
-
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
     pub fn wanted_config(&self) -> Option<ClusterConfig> {

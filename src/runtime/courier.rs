@@ -7,6 +7,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use tokio::task::coop::unconstrained;
+use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::call::{self, StartedCall};
@@ -51,14 +53,15 @@ async fn drive(shared: &Shared) {
                 }
                 needs_tick = true;
             }
-            Some(input) = open.next() => courier.handle(input),
+            Some(input) = unconstrained(open.next()) => courier.handle(input),
             _ = ticks.tick(), if needs_tick => {
                 courier.handle(CourierInput::Tick);
                 *lock(&shared.sends().report) = courier.report();
                 needs_tick = !courier.is_idle();
             }
         }
-        while let Some(Some(input)) = open.next().now_or_never() {
+        // Once tokio's budget for a task is spent, each poll of a ready reply would be in vain.
+        while let Some(Some(input)) = unconstrained(open.next()).now_or_never() {
             courier.handle(input);
         }
         // An epoch that is too early only makes the wait for the disks more cautious.
@@ -101,6 +104,7 @@ async fn drive(shared: &Shared) {
                 }
             }
         }
+        yield_now().await;
     }
 }
 

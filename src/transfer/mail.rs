@@ -156,7 +156,7 @@ fn word_of(outcome: MarkOutcome) -> &'static str {
     match outcome {
         MarkOutcome::Accepted => "accepted",
         MarkOutcome::Refused => "refused",
-        MarkOutcome::Announced => "announced",
+        MarkOutcome::Announced | MarkOutcome::Postponed => "announced",
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::{join_all, try_join_all};
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,10 @@ use tokio::time::sleep;
 use crate::support::depth::at_depth;
 use crate::support::{WAIT_TIMEOUT, until};
 
-use Step::{Delete, Fail, Log, Panic, Refuse, SendLate, SendOr, SendTo, Tell, Witness};
+use Step::{
+    Delete, Fail, FanOut, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep, Tell,
+    Timers, Witness,
+};
 
 type Res<T = ()> = Result<T, BoxError>;
 
@@ -50,6 +53,12 @@ enum Step {
     /// Makes the list longer, and has a length witnessed that must be durable by then.
     Tell(Way),
     Witness(usize),
+    /// Sends itself this step three times, with `Log(0)` for `or_else`, while the list is empty.
+    FanOut(String),
+    /// Sets that many timers.
+    Timers(usize),
+    LogTime,
+    Sleep(u64),
     Delete,
     Refuse,
     Fail,
@@ -105,6 +114,24 @@ impl<const KIND: usize> GenServer for Scripted<KIND> {
                     }
                 }
                 Witness(length) => _ = self.witnessed.fetch_max(length, SeqCst),
+                FanOut(ballast) => {
+                    for _ in 0..if list.is_empty() { 3 } else { 0 } {
+                        cx.send::<Plain>(cx.key(), script([FanOut(ballast.clone())]))?
+                            .or_else(script([Log(0)]))?;
+                    }
+                }
+                Timers(count) => {
+                    for name in 0..count {
+                        cx.timer(name.to_string()).after(WAIT_TIMEOUT, script([]))?;
+                    }
+                }
+                LogTime => list.push(
+                    cx.now()
+                        .duration_since(UNIX_EPOCH)?
+                        .as_millis()
+                        .try_into()?,
+                ),
+                Sleep(ms) => sleep(Duration::from_millis(ms)).await,
                 Delete => cx.delete(),
                 Refuse => return to.refuse(()),
                 Fail => return Err("the script says so".into()),
@@ -364,6 +391,40 @@ async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
         run(&ann, [again, send("ann", 3), Log(1)]).await?;
         assert_eq!(list_with(&ann, 4).await, [1, 2, 3, 4]);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() -> Res {
+    let solo = Node::builder("test").register(Plain::default()).solo();
+    let solo = solo.start().await?;
+    let [ann, bob] = ["ann", "bob"].map(|key| solo.server::<Plain>(key));
+    let too_many = Vec::from_iter((0..=RECEIVER_MAX).map(|it| send("bob", it)));
+    let refused = ann.call(|to| Script(too_many, to)).await;
+    assert!(matches!(refused, Err(CallError::Failed(why)) if why.contains("more than an outbox")));
+
+    // The receiver's backup refuses that many timers.
+    run(
+        &ann,
+        [SendOr("bob".into(), vec![Timers(1_001)], vec![Log(1)])],
+    )
+    .await?;
+    assert_eq!(list_with(&ann, 1).await, [1]);
+
+    run(&bob, [FanOut("x".repeat(100_000))]).await?;
+    list_with(&bob, 0).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn time_advances_along_a_chain_of_sends() -> Res {
+    let solo = Node::builder("test").register(Plain::default()).solo();
+    let solo = solo.start().await?;
+    let (ann, last) = (solo.server::<Plain>("ann"), vec![LogTime, Log(0)]);
+    let first = vec![LogTime, Sleep(20), SendTo("ann".into(), last)];
+    run(&ann, [SendTo("ann".into(), first)]).await?;
+    let list = list_with(&ann, 0).await;
+    assert!(list[1] > list[0], "{list:?}");
     Ok(())
 }
 

@@ -45,6 +45,12 @@ impl SendConditions {
         }
     }
 
+    /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
+    /// installed a view before these conditions.
+    pub fn epoch_of(&self, gen_: Epoch) -> Epoch {
+        self.epoch.max(gen_)
+    }
+
     /// Whether an actor of one of these types may have lost stable state since that epoch.
     pub(super) fn may_have_lost(&self, since: Epoch, kinds: [ActorKind; 2]) -> bool {
         let is_off_disk = kinds.iter().any(|kind| self.off_disk.contains(kind));

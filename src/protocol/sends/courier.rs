@@ -7,20 +7,27 @@
 //! that is away holds up no other. All facts that arrive during one wait for stability share the
 //! next wait (group commit). If a wait or a request fails, the courier drops what it knew, and
 //! learns it again from the actors.
+//!
+//! Settling and forgetting are lazy, so that under load they need no request of their own. A
+//! receipt waits for the sender's next send, and a needless mark for the next delivery to its
+//! receiver. Only if a courier is lost in between must a receiver ask the sender about its mark.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
-use super::messages::{
-    Collect, Collected, Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome,
-};
+use super::backlog::{Backlog, PairProgress};
+use super::messages::{Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome};
+use super::needless_marks::NeedlessMarks;
 use super::report::{CourierReport, SendCounts, WaitingPair};
 use super::window::SendWindow;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Key};
 
-/// The longest backoff of a pair, in ticks.
-const BACKOFF_TICKS_MAX: u8 = 10;
+/// How many ticks a receipt waits for the sender's next send.
+const RECEIPT_TICKS: u8 = 10;
+
+/// How many ticks a needless mark waits for the next delivery to its receiver.
+const NEEDLESS_MARK_TICKS: u8 = 30;
 
 /// The most pairs in a report.
 const REPORTED_MAX: usize = 1_000;
@@ -29,7 +36,7 @@ const REPORTED_MAX: usize = 1_000;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum CourierInput {
-    /// An actor of this node has new sends. With `has_marks`, its marks should be checked too.
+    /// An actor of this node has new sends. With `has_marks`, its old marks need queries.
     Wake { actor: Key, has_marks: bool },
     /// The reply to an [`CourierEffect::Ask`] that began in the epoch `since`, or why there is
     /// none.
@@ -72,6 +79,8 @@ pub enum Purpose {
     Deliver { from: Key, to: Key, index: usize },
     /// It asks a sender about a mark of `receiver`.
     Query { receiver: Key, mark: MarkId },
+    /// It lets this actor forget marks.
+    Forget(Key),
 }
 
 /// The courier of one node.
@@ -80,6 +89,9 @@ pub struct Courier {
     actors: BTreeMap<Key, Backlog>,
     /// The actors for which a collection may be due.
     due: VecDeque<Key>,
+    needless: NeedlessMarks,
+    /// The limit of the lazy waits, which only models set.
+    lazy_ticks_max: u8,
     window: SendWindow<(MailRequest, Purpose)>,
     /// The facts for the next wait, each with its actor, and the epoch of their earliest request.
     unstable: Vec<(Key, UnstableFact)>,
@@ -91,51 +103,6 @@ pub struct Courier {
     planted: Planted,
 }
 
-/// The work in progress for one actor.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Backlog {
-    pairs: BTreeMap<Key, PairProgress>,
-    /// The receipts and the forgotten marks for the actor's next collection.
-    next: Collect,
-    is_due: bool,
-    is_collecting: bool,
-    /// How many queries about its marks are not answered, or not stable.
-    queries: usize,
-}
-
-/// The batch of an actor for one receiver.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct PairProgress {
-    stage: PairStage,
-    deliveries: Vec<Delivery>,
-    /// How many deliveries have begun, and how many of those are not answered.
-    begun: usize,
-    open: usize,
-    /// The epoch of the earliest delivery that was answered.
-    asked_in: Option<Epoch>,
-    /// The last delivery that the receiver has decided, by index.
-    decided: Option<(usize, ReceiptOutcome)>,
-    /// As in [`SendBatch`](super::SendBatch).
-    count: u64,
-    since_ms: u64,
-    in_doubt: u64,
-    /// Why the last try has failed, and the backoff after it.
-    failure: Option<(String, u8)>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-enum PairStage {
-    /// The batch is being delivered, or it or its receipt is not stable yet.
-    #[default]
-    Busy,
-    /// The pair is retried after this many ticks.
-    Backoff(u8),
-    /// The next collection retries the pair.
-    Retry,
-    /// The collection in progress retries the pair.
-    Retried,
-}
-
 /// Something that an actor has replied, and that is not stable yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum UnstableFact {
@@ -143,8 +110,9 @@ enum UnstableFact {
     Queued(Key),
     /// This receiver has decided sends of the batch.
     Decided(Key),
-    /// The sender of this mark of the actor no longer has the send.
-    Settled(MarkId),
+    /// The sender of this mark of the actor no longer has the send: it has just settled it, or it
+    /// has answered a query.
+    Settled { mark: MarkId, is_query: bool },
 }
 
 impl Courier {
@@ -153,6 +121,8 @@ impl Courier {
         Self {
             actors: BTreeMap::new(),
             due: VecDeque::new(),
+            needless: NeedlessMarks::default(),
+            lazy_ticks_max: u8::MAX,
             window: SendWindow::new(),
             unstable: Vec::new(),
             since: None,
@@ -163,13 +133,21 @@ impl Courier {
         }
     }
 
+    /// For models: a courier whose lazy waits end with the next tick.
+    pub fn for_checks(planted: Planted) -> Self {
+        Self {
+            lazy_ticks_max: 1,
+            ..Self::new(planted)
+        }
+    }
+
     /// Handles one input.
     pub fn handle(&mut self, input: CourierInput) {
         match input {
             CourierInput::Wake { actor, has_marks } => {
                 let backlog = self.actors.entry(actor.clone()).or_default();
-                backlog.next.wants_marks |= has_marks;
-                backlog.set_due(actor, &mut self.due);
+                backlog.wants_marks |= has_marks;
+                backlog.set_due(&actor, &mut self.due);
             }
             CourierInput::Answered {
                 purpose,
@@ -182,6 +160,7 @@ impl Courier {
                     self.delivered((from, to), index, reply, since);
                 }
                 Purpose::Query { receiver, mark } => self.queried(receiver, mark, reply, since),
+                Purpose::Forget(receiver) => self.window.end(&receiver),
             },
             CourierInput::Stable(result) => {
                 for (actor, fact) in self.awaited.take().unwrap_or_default() {
@@ -219,7 +198,7 @@ impl Courier {
 
     /// Whether the courier has no work, and so needs no ticks.
     pub fn is_idle(&self) -> bool {
-        self.actors.is_empty()
+        self.actors.is_empty() && self.needless.is_empty() && self.awaited.is_none()
     }
 
     /// The counts, and the sends under way.
@@ -229,11 +208,12 @@ impl Courier {
             pairs.map(move |(to, pair)| (from, to, pair))
         });
         let mut pairs = Vec::from_iter(pairs);
-        pairs.sort_by_key(|(.., pair)| pair.since_ms);
+        let waiting = pairs.iter().map(|(.., pair)| pair.count).sum();
+        pairs.sort_by_cached_key(|(.., pair)| pair.since_ms);
         let listed = pairs.iter().take(REPORTED_MAX);
         CourierReport {
             counts: self.counts,
-            waiting: pairs.iter().map(|(.., pair)| pair.count).sum(),
+            waiting,
             pairs: Vec::from_iter(listed.map(|&(from, to, pair)| WaitingPair {
                 from: from.clone(),
                 to: to.clone(),
@@ -251,58 +231,33 @@ impl Courier {
 
     fn collect(&mut self, actor: Key) {
         let backlog = self.actors.get_mut(&actor);
-        let Some(backlog) = backlog.filter(|it| it.is_due && !it.is_collecting) else {
-            return;
-        };
-        (backlog.is_due, backlog.is_collecting) = (false, true);
-        let mut asked = take(&mut backlog.next);
-        asked.wants_marks &= backlog.queries == 0;
-        for (to, pair) in &mut backlog.pairs {
-            match pair.stage {
-                PairStage::Retry | PairStage::Retried => pair.stage = PairStage::Retried,
-                PairStage::Busy | PairStage::Backoff(_) => asked.busy.push(to.hash()),
-            }
+        if let Some(asked) = backlog.and_then(|it| it.begin_collection(&actor)) {
+            let request = (MailRequest::Collect(asked), Purpose::Collect(actor.clone()));
+            self.window.push(actor, request);
         }
-        asked.busy.sort_unstable();
-        let purpose = Purpose::Collect(actor.clone());
-        self.window
-            .push(actor, (MailRequest::Collect(asked), purpose));
     }
 
-    /// Takes the work of an actor. If the collection has failed, the actor's home wakes a courier.
+    /// Takes the work of an actor.
     fn collected(&mut self, actor: Key, reply: Result<MailReply, String>, since: Epoch) {
         self.window.end(&actor);
         let Some(backlog) = self.actors.get_mut(&actor) else {
             return;
         };
-        backlog.is_collecting = false;
-        let Collected { batches, marks } = match reply {
+        let settled = backlog.end_collection(&actor, &mut self.due);
+        let collected = match reply {
             Ok(MailReply::Collected(collected)) => collected,
-            Ok(_) | Err(_) => Collected::default(),
+            other => return backlog.retry_collection(&other.err().unwrap_or_default()),
         };
-        let mut queued = Vec::new();
-        for batch in batches {
-            let pair = backlog.pairs.entry(batch.to.clone()).or_default();
-            *pair = PairProgress {
-                deliveries: batch.deliveries,
-                count: batch.count,
-                since_ms: batch.since_ms,
-                in_doubt: batch.in_doubt,
-                failure: pair.failure.take(),
-                ..PairProgress::default()
-            };
-            match pair.deliveries.is_empty() {
-                true => pair.back_off("its import has not ended; repeat the import".to_owned()),
-                false => queued.push(batch.to),
-            }
+        let receivers = backlog.take_batches(collected.batches);
+        backlog.queries += collected.marks.len();
+        backlog.is_urgent = collected.is_urgent;
+        if backlog.is_urgent && !backlog.receipts.is_empty() {
+            backlog.set_due(&actor, &mut self.due);
         }
-        let pairs = &mut backlog.pairs;
-        pairs.retain(|_, pair| pair.stage != PairStage::Retried);
-        backlog.queries += marks.len();
-        if backlog.is_due {
-            self.due.push_back(actor.clone());
+        if backlog.is_done() {
+            self.actors.remove(&actor);
         }
-        for mark in marks {
+        for mark in collected.marks {
             let (from, receiver) = (mark.from.clone(), actor.clone());
             let request = MailRequest::Query {
                 receiver: receiver.clone(),
@@ -312,10 +267,13 @@ impl Courier {
             self.window
                 .push(from, (request, Purpose::Query { receiver, mark }));
         }
-        for to in queued {
+        for (receiver, mark) in settled {
+            let is_query = false;
+            self.learn(receiver, UnstableFact::Settled { mark, is_query }, since);
+        }
+        for to in receivers {
             self.learn(actor.clone(), UnstableFact::Queued(to), since);
         }
-        self.remove_if_done(&actor);
     }
 
     /// Begins the next deliveries of a batch. One on probation goes alone, so that a crash can be
@@ -330,7 +288,10 @@ impl Courier {
                 to: to.clone(),
                 index: pair.begun,
             };
-            let request = MailRequest::Deliver(delivery.clone());
+            let request = MailRequest::Deliver(Delivery {
+                forgotten: self.needless.take(to),
+                ..delivery.clone()
+            });
             self.window.push(to.clone(), (request, purpose));
             (pair.begun, pair.open) = (pair.begun + 1, pair.open + 1);
             if delivery.is_on_probation {
@@ -343,7 +304,7 @@ impl Courier {
         &mut self,
         (from, to): (Key, Key),
         index: usize,
-        reply: Result<MailReply, String>,
+        mut reply: Result<MailReply, String>,
         since: Epoch,
     ) {
         let Some(pair) = pair_of(&mut self.actors, &from, &to) else {
@@ -353,6 +314,9 @@ impl Courier {
         let since = pair.asked_in.map_or(since, |it| it.min(since));
         pair.asked_in = Some(since);
         let mut goes_on = false;
+        if reply == Ok(MailReply::Crowded) {
+            (pair.is_crowded, reply) = (true, Ok(MailReply::Decided(ReceiptOutcome::Accepted)));
+        }
         match reply {
             Ok(MailReply::Decided(outcome)) => {
                 goes_on = outcome == ReceiptOutcome::Accepted;
@@ -393,10 +357,20 @@ impl Courier {
             let (from, to) = (mark.from.clone(), receiver.clone());
             self.logs.push_back(CourierEffect::InDoubt { from, to });
         }
-        let fact = UnstableFact::Settled(mark);
-        match reply {
-            Ok(MailReply::Settled | MailReply::NeverSent) => self.learn(receiver, fact, since),
-            Ok(_) | Err(_) => self.discard(receiver, fact, ""),
+        if let Ok(MailReply::Settled | MailReply::NeverSent) = reply {
+            let is_query = true;
+            self.learn(receiver, UnstableFact::Settled { mark, is_query }, since);
+        } else {
+            self.end_query(&receiver);
+        }
+    }
+
+    fn end_query(&mut self, receiver: &Key) {
+        if let Some(backlog) = self.actors.get_mut(receiver) {
+            backlog.queries -= 1;
+            if backlog.is_done() {
+                self.actors.remove(receiver);
+            }
         }
     }
 
@@ -405,7 +379,7 @@ impl Courier {
         let defect = match fact {
             UnstableFact::Queued(_) => Defect::DeliveredBeforeStable,
             UnstableFact::Decided(_) => Defect::SettledBeforeStable,
-            UnstableFact::Settled(_) => Defect::ForgottenBeforeStable,
+            UnstableFact::Settled { .. } => Defect::ForgottenBeforeStable,
         };
         if self.planted.has(defect) {
             return self.act_on(actor, fact);
@@ -419,11 +393,12 @@ impl Courier {
         match fact {
             UnstableFact::Queued(to) => self.deliver(&actor, &to),
             UnstableFact::Decided(to) => self.settle(actor, to),
-            UnstableFact::Settled(mark) => {
-                if let Some(backlog) = self.actors.get_mut(&actor) {
-                    backlog.next.forgotten.push(mark);
+            UnstableFact::Settled { mark, is_query } => {
+                if is_query {
+                    self.end_query(&actor);
                 }
-                self.end_query(actor);
+                let ticks = NEEDLESS_MARK_TICKS.min(self.lazy_ticks_max);
+                self.needless.add(actor, mark, ticks);
             }
         }
     }
@@ -436,20 +411,8 @@ impl Courier {
                     pair.back_off(reason.to_owned());
                 }
             }
-            UnstableFact::Settled(_) => self.end_query(actor),
-        }
-    }
-
-    /// Counts a query as ended. After the last one, the actor forgets all marks in one version.
-    fn end_query(&mut self, actor: Key) {
-        let Some(backlog) = self.actors.get_mut(&actor) else {
-            return;
-        };
-        backlog.queries -= 1;
-        if backlog.queries == 0 && !backlog.next.forgotten.is_empty() {
-            backlog.set_due(actor, &mut self.due);
-        } else {
-            self.remove_if_done(&actor);
+            UnstableFact::Settled { is_query: true, .. } => self.end_query(&actor),
+            UnstableFact::Settled { .. } => {}
         }
     }
 
@@ -485,62 +448,33 @@ impl Courier {
             let (from, to) = (from.clone(), to.clone());
             self.logs.push_back(CourierEffect::InDoubt { from, to });
         }
-        backlog.next.receipts.push(Receipt {
+        let is_last = outcome == ReceiptOutcome::Accepted && ended.len() as u64 == pair.count;
+        backlog.receipts.push(Receipt {
             to,
             stream: last.stream,
             number: last.number,
             outcome,
         });
-        backlog.set_due(from, &mut self.due);
+        match is_last && !backlog.is_urgent && !pair.is_crowded {
+            true => backlog.set_due_after(RECEIPT_TICKS.min(self.lazy_ticks_max)),
+            false => backlog.set_due(&from, &mut self.due),
+        }
     }
 
     fn tick(&mut self) {
         self.window.tick();
         for (actor, backlog) in &mut self.actors {
-            let mut is_due = false;
-            for pair in backlog.pairs.values_mut() {
-                match pair.stage {
-                    PairStage::Backoff(0..=1) => (pair.stage, is_due) = (PairStage::Retry, true),
-                    PairStage::Backoff(ticks) => pair.stage = PairStage::Backoff(ticks - 1),
-                    PairStage::Busy | PairStage::Retry | PairStage::Retried => {}
-                }
-            }
-            if is_due {
-                backlog.set_due(actor.clone(), &mut self.due);
+            if backlog.tick() {
+                backlog.set_due(actor, &mut self.due);
             }
         }
-    }
-
-    fn remove_if_done(&mut self, actor: &Key) {
-        let is_done = |it: &Backlog| {
-            it.pairs.is_empty() && it.queries == 0 && !it.is_due && !it.is_collecting
-        };
-        if self.actors.get(actor).is_some_and(is_done) {
-            self.actors.remove(actor);
+        for (receiver, marks) in self.needless.tick() {
+            let request = (
+                MailRequest::Forget(marks),
+                Purpose::Forget(receiver.clone()),
+            );
+            self.window.push(receiver, request);
         }
-    }
-}
-
-impl Backlog {
-    fn set_due(&mut self, actor: Key, due: &mut VecDeque<Key>) {
-        if !std::mem::replace(&mut self.is_due, true) && !self.is_collecting {
-            due.push_back(actor);
-        }
-    }
-}
-
-impl PairProgress {
-    /// Drops the batch, and doubles the backoff.
-    fn back_off(&mut self, reason: String) {
-        let before = self.failure.as_ref().map_or(0, |(_, ticks)| *ticks);
-        let ticks = (2 * before).clamp(1, BACKOFF_TICKS_MAX);
-        *self = Self {
-            stage: PairStage::Backoff(ticks),
-            count: self.count,
-            since_ms: self.since_ms,
-            failure: Some((reason, ticks)),
-            ..Self::default()
-        };
     }
 }
 

@@ -10,15 +10,16 @@
 //!   must be above the floor (Liskov, Shrira and Wroclawski, 1991). If the sender still has such a
 //!   send, it was never handled, and gets a higher number. Numbers follow the clock, so that this
 //!   is rare. A wrong clock costs only that round trip.
-//! - *Refusals.* The version that settles a refused send also queues its other call, as a send of
-//!   the actor to itself.
+//! - *Refusals.* The version that settles a refused send also queues its `or_else` call, as a send
+//!   of the actor to itself.
 //! - *Poison messages.* A send may have crashed the sender's previous node, if the receiver ran
 //!   there too. The receiver then waits for all copies, and backs up that it will try the send. If
 //!   it finds that announcement after its own node has died, it refuses the send.
 //!
 //! This file touches no other state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,12 @@ const MARKS_MAX: usize = 10_000;
 
 /// The most sends in a batch.
 const BATCH_MAX: usize = 64;
+
+/// From this size in bytes, an outbox is settled at once, since each version copies it.
+const URGENT_BYTES: usize = 2 * 1024;
+
+/// From this many marks, a receiver asks its senders to settle at once, for the same reason.
+const CROWDED_MARKS: usize = 256;
 
 /// The most bytes that a serialized send or mark takes, without its key and its calls.
 const ENTRY_BYTES: usize = 56;
@@ -80,7 +87,7 @@ pub struct QueuedSend {
     pub to: Key,
     /// Its number in the stream.
     pub number: u64,
-    /// The time that the sender's handler saw.
+    /// The time that the receiver's handler sees.
     pub made_ms: u64,
     /// The epoch in which it was queued.
     pub epoch: Epoch,
@@ -114,6 +121,8 @@ pub enum MarkOutcome {
     Refused,
     /// Its handler is about to run, on probation.
     Announced,
+    /// The announced try has ended with a temporary error, so it has crashed no node.
+    Postponed,
 }
 
 /// What a receiver does with a delivery.
@@ -137,10 +146,10 @@ pub enum MailChange {
     /// Nothing.
     #[default]
     None,
-    /// A handler has sent, or a send has arrived.
+    /// A handler has sent, a send has arrived, or marks are forgotten.
     Commit(Box<Committed>),
-    /// The courier of this actor settles sends and forgets marks, in this epoch.
-    Settle(Box<(Key, Collect, Epoch)>),
+    /// The courier of this actor settles sends.
+    Settle(Box<Settlement>),
     /// An import replaces the outbox and the marks.
     Import(Box<Mailbox>),
     /// The import has ended.
@@ -156,6 +165,32 @@ pub struct Committed {
     pub sends: Vec<QueuedSend>,
     /// The id of the stream, if these are the actor's first sends. Not 0.
     pub stream: u64,
+    /// The marks that are no longer needed.
+    pub forgotten: Vec<MarkId>,
+}
+
+/// See [`MailChange::Settle`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Settlement {
+    /// The actor, which receives its own `or_else` calls.
+    pub actor: Key,
+    /// The stable outcomes of its sends.
+    pub receipts: Vec<Receipt>,
+    /// The current epoch, for those calls.
+    pub epoch: Epoch,
+    /// The current time, for those calls.
+    pub now_ms: u64,
+}
+
+impl Committed {
+    /// The change for a delivery with this outcome.
+    pub fn of(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> Self {
+        Self {
+            mark: Some(SenderMark::of(delivery, outcome, epoch)),
+            forgotten: delivery.forgotten.clone(),
+            ..Self::default()
+        }
+    }
 }
 
 impl QueuedSend {
@@ -183,6 +218,14 @@ impl SenderMark {
 }
 
 impl MailChange {
+    /// The change that only forgets these marks.
+    pub fn forget(forgotten: Vec<MarkId>) -> Self {
+        Self::Commit(Box::new(Committed {
+            forgotten,
+            ..Committed::default()
+        }))
+    }
+
     /// Whether the mailbox stays as it is.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::None)
@@ -249,30 +292,31 @@ impl Mailbox {
         planted: Planted,
     ) -> Screening {
         let decided = |outcome| Screening::Reply(MailReply::Decided(outcome));
-        let Delivery { from, number, .. } = delivery;
-        let mark = self.marks.iter().find(|it| it.is_of(from, delivery.stream));
+        let Delivery { number, after, .. } = delivery;
+        let mark = self.mark_of(delivery);
         match mark {
             Some(mark) if *number < mark.number => return decided(ReceiptOutcome::Accepted),
-            Some(mark) if *number == mark.number => {
-                return match mark.outcome {
-                    MarkOutcome::Accepted => decided(ReceiptOutcome::Accepted),
-                    MarkOutcome::Refused => {
-                        decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()))
-                    }
-                    MarkOutcome::Announced if mark.epoch < gen_.min(conditions.died_at) => {
-                        Screening::Quarantine
-                    }
-                    MarkOutcome::Announced if conditions.is_repairing => Screening::Later,
-                    MarkOutcome::Announced => Screening::Handle,
-                };
+            Some(mark) if *number == mark.number => match mark.outcome {
+                MarkOutcome::Accepted => return decided(ReceiptOutcome::Accepted),
+                MarkOutcome::Refused => {
+                    return decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()));
+                }
+                MarkOutcome::Announced if mark.epoch < gen_.min(conditions.died_at) => {
+                    return Screening::Quarantine;
+                }
+                MarkOutcome::Announced if conditions.is_repairing => return Screening::Later,
+                MarkOutcome::Announced => return Screening::Handle,
+                MarkOutcome::Postponed => {}
+            },
+            Some(_) | None => {
+                let accepted = mark.filter(|it| it.outcome == MarkOutcome::Accepted);
+                let is_next = after.is_none() || *after == accepted.map(|it| it.number);
+                if !is_next && !planted.has(Defect::SendOvertakes) {
+                    return Screening::Reply(MailReply::OutOfOrder);
+                }
             }
-            Some(_) | None => {}
         }
-        let accepted = mark.filter(|it| it.outcome == MarkOutcome::Accepted);
-        let is_next = delivery.after.is_none() || delivery.after == accepted.map(|it| it.number);
-        if !is_next && !planted.has(Defect::SendOvertakes) {
-            Screening::Reply(MailReply::OutOfOrder)
-        } else if mark.is_none() && *number <= self.floor && !planted.has(Defect::NoFloor) {
+        if mark.is_none() && *number <= self.floor && !planted.has(Defect::NoFloor) {
             decided(ReceiptOutcome::BelowFloor(self.floor))
         } else if mark.is_none() && self.marks.len() >= MARKS_MAX {
             Screening::Later
@@ -283,6 +327,26 @@ impl Mailbox {
         } else {
             Screening::Announce
         }
+    }
+
+    /// The mark of a delivery's stream.
+    pub fn mark_of(&self, delivery: &Delivery) -> Option<&SenderMark> {
+        let mut marks = self.marks.iter();
+        marks.find(|it| it.is_of(&delivery.from, delivery.stream))
+    }
+
+    /// The reply to a delivery whose handler has succeeded.
+    pub fn acceptance(&self) -> MailReply {
+        match self.marks.len() >= CROWDED_MARKS {
+            true => MailReply::Crowded,
+            false => MailReply::Decided(ReceiptOutcome::Accepted),
+        }
+    }
+
+    /// The marks whose numbers are not `recent`. The courier of their sends may be lost.
+    pub fn old_marks(&self, recent: Range<u64>) -> impl Iterator<Item = &SenderMark> {
+        let marks = self.marks.iter().filter(|_| !self.is_paused);
+        marks.filter(move |it| !recent.contains(&it.number))
     }
 
     /// Answers a [`MailRequest::Query`](super::MailRequest::Query).
@@ -302,11 +366,16 @@ impl Mailbox {
         &self,
         (me, gen_): (&Key, Epoch),
         asked: &Collect,
+        recent: Range<u64>,
         conditions: &SendConditions,
     ) -> Collected {
         let mut batches = BTreeMap::new();
-        let is_wanted = |it: &&QueuedSend| asked.busy.binary_search(&it.to.hash()).is_err();
-        for send in self.outbox.iter().filter(is_wanted) {
+        let mut is_urgent = weight(&self.outbox, &[]) >= URGENT_BYTES;
+        for send in &self.outbox {
+            if let Ok(at) = asked.busy.binary_search_by_key(&send.to.hash(), |it| it.0) {
+                is_urgent |= send.number > asked.busy[at].1;
+                continue;
+            }
             let batch = batches.entry(&send.to).or_insert_with(|| SendBatch {
                 to: send.to.clone(),
                 deliveries: Vec::new(),
@@ -331,6 +400,7 @@ impl Mailbox {
                 call: send.call.clone(),
                 has_or_else: send.or_else.is_some(),
                 is_on_probation: send.epoch < gen_,
+                forgotten: Vec::new(),
             });
         }
         let id = |mark: &SenderMark| MarkId {
@@ -341,10 +411,11 @@ impl Mailbox {
         };
         Collected {
             batches: batches.into_values().collect(),
-            marks: match asked.wants_marks && !self.is_paused {
-                true => self.marks.iter().map(id).collect(),
+            marks: match asked.wants_marks {
+                true => self.old_marks(recent).map(id).collect(),
                 false => Vec::new(),
             },
+            is_urgent,
         }
     }
 
@@ -353,12 +424,10 @@ impl Mailbox {
         match change {
             MailChange::None => {}
             MailChange::Commit(committed) => self.commit(*committed),
-            MailChange::Settle(settled) => {
-                let (me, asked, epoch) = *settled;
-                for receipt in asked.receipts {
-                    self.settle(&me, receipt, epoch);
+            MailChange::Settle(settlement) => {
+                for receipt in &settlement.receipts {
+                    self.settle(receipt, &settlement);
                 }
-                self.forget(&asked.forgotten);
             }
             MailChange::Import(imported) => self.import(*imported),
             MailChange::Resume => self.is_paused = false,
@@ -377,6 +446,7 @@ impl Mailbox {
             self.stream = committed.stream;
         }
         committed.sends.into_iter().for_each(|it| self.queue(it));
+        self.forget(committed.forgotten);
     }
 
     fn queue(&mut self, mut send: QueuedSend) {
@@ -386,8 +456,8 @@ impl Mailbox {
     }
 
     /// Applies a receipt. A duplicate or outdated one finds no send with its number.
-    fn settle(&mut self, me: &Key, receipt: Receipt, epoch: Epoch) {
-        let Receipt { to, number, .. } = &receipt;
+    fn settle(&mut self, receipt: &Receipt, settlement: &Settlement) {
+        let Receipt { to, number, .. } = receipt;
         let is_it = |it: &QueuedSend| it.number == *number && it.to == *to;
         let Some(send) = self.outbox.iter().find(|it| is_it(it)) else {
             return;
@@ -398,11 +468,12 @@ impl Mailbox {
         let or_else = match receipt.outcome {
             ReceiptOutcome::Accepted => None,
             ReceiptOutcome::Refused(_) => send.or_else.clone().map(|call| QueuedSend {
-                to: me.clone(),
-                epoch,
+                to: settlement.actor.clone(),
+                number: send.number,
+                made_ms: settlement.now_ms,
+                epoch: settlement.epoch,
                 call,
                 or_else: None,
-                ..send.clone()
             }),
             ReceiptOutcome::BelowFloor(floor) => {
                 self.last = self.last.max(floor);
@@ -420,17 +491,21 @@ impl Mailbox {
         }
     }
 
-    fn forget(&mut self, forgotten: &[MarkId]) {
+    fn forget(&mut self, mut forgotten: Vec<MarkId>) {
         if forgotten.is_empty() {
             return;
         }
-        let ids = BTreeSet::from_iter(forgotten.iter().map(|it| (it.stream, it.number, &it.from)));
+        forgotten.sort_unstable_by_key(|it| (it.number, it.stream));
         self.marks.retain(|mark| {
-            let goes = ids.contains(&(mark.stream, mark.number, &mark.from));
+            let id = (mark.number, mark.stream);
+            let first = forgotten.partition_point(|it| (it.number, it.stream) < id);
+            let same = forgotten[first..].iter();
+            let mut same = same.take_while(|it| (it.number, it.stream) == id);
+            let goes = same.any(|it| it.from == mark.from);
             self.floor = self.floor.max(if goes { mark.number } else { 0 });
             !goes
         });
-        self.marks.shrink_to_fit();
+        self.marks.shrink_to(4 * self.marks.len());
     }
 
     fn import(&mut self, imported: Self) {

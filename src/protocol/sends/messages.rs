@@ -15,7 +15,7 @@ const REPLIED: u8 = 0;
 pub enum MailRequest {
     /// Wake the courier of the actor's node.
     Wake,
-    /// Settle and forget what is stable, and list what is left to do.
+    /// Settle the sends whose outcome is stable, and list what is left to do.
     Collect(Collect),
     /// Handle a send.
     Deliver(Delivery),
@@ -30,6 +30,8 @@ pub enum MailRequest {
     },
     /// End the pause of an imported mailbox.
     Resume,
+    /// Forget these marks, since their sends are settled.
+    Forget(Vec<MarkId>),
 }
 
 /// See [`MailRequest::Collect`].
@@ -37,10 +39,9 @@ pub enum MailRequest {
 pub struct Collect {
     /// The stable outcomes of sends.
     pub receipts: Vec<Receipt>,
-    /// The marks that are no longer needed.
-    pub forgotten: Vec<MarkId>,
-    /// The sorted key hashes of the receivers for which the courier has a batch already.
-    pub busy: Vec<u64>,
+    /// The receivers for which the courier has a batch already, sorted by the hash of their key.
+    /// Each comes with the number of the last send in that batch.
+    pub busy: Vec<(u64, u64)>,
     /// Whether the courier wants the marks.
     pub wants_marks: bool,
 }
@@ -70,7 +71,7 @@ pub enum ReceiptOutcome {
 }
 
 /// Identifies a mark.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct MarkId {
     /// The sender.
     pub from: Key,
@@ -101,6 +102,8 @@ pub struct Delivery {
     pub has_or_else: bool,
     /// Whether the sender has had another owner since, whom this send may have crashed.
     pub is_on_probation: bool,
+    /// Marks that the receiver may forget in the same version.
+    pub forgotten: Vec<MarkId>,
 }
 
 /// The reply to a [`MailRequest`].
@@ -120,6 +123,8 @@ pub enum MailReply {
     Settled,
     /// The actor knows nothing of the send.
     NeverSent,
+    /// The send is accepted, and should be settled at once, since the receiver has many marks.
+    Crowded,
 }
 
 /// See [`MailReply::Collected`].
@@ -127,8 +132,10 @@ pub enum MailReply {
 pub struct Collected {
     /// The next sends to each receiver that is not busy.
     pub batches: Vec<SendBatch>,
-    /// The marks, if they are wanted.
+    /// The old marks, if they are wanted.
     pub marks: Vec<MarkId>,
+    /// Whether receipts should not wait: sends queue behind a batch, or the outbox is large.
+    pub is_urgent: bool,
 }
 
 /// The oldest sends of an actor to one receiver.

@@ -5,8 +5,6 @@
 //!   sender                      courier, on the sender's node                 receiver
 //!   commit: state, outbox ─────▶ stable? ── deliver ─────────▶ commit: state, mark
 //!   commit: remove the send ◀─── settle ─── stable? ◀───────── outcome
-//!
-//!                               courier, on the receiver's node
 //!   "I no longer have it" ─────▶ stable? ── forget ──────────▶ commit: remove the mark
 //! ```
 //!
@@ -28,16 +26,20 @@
 //! | --- | --- |
 //! | `mailbox.rs` | what an actor stores: its outbox and its marks |
 //! | `courier.rs` | the three steps |
+//! | `backlog.rs` | the courier's batches and receipts for one actor |
+//! | `needless_marks.rs` | the marks that wait to be forgotten |
 //! | `window.rs` | limits the courier's requests in flight |
 //! | `messages.rs` | what a courier asks an actor, and the replies |
 //! | `conditions.rs` | what the rules need to know about the cluster |
 //! | `pause.rs` | stops the couriers during an export |
 //! | `report.rs` | what a courier tells operators |
 
+mod backlog;
 mod conditions;
 mod courier;
 mod mailbox;
 mod messages;
+mod needless_marks;
 pub mod pause;
 mod report;
 #[cfg(test)]
@@ -48,7 +50,7 @@ pub use conditions::SendConditions;
 pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
 pub use mailbox::{
     Committed, MailChange, Mailbox, MarkOutcome, QueuedSend, RECEIVER_BYTES_MAX, Screening,
-    SenderMark,
+    SenderMark, Settlement,
 };
 pub use messages::{
     Collect, Collected, Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome,

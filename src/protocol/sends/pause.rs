@@ -165,7 +165,10 @@ impl ExportPause {
     }
 
     fn update_counter(&mut self) {
-        self.counter += u64::from(is_exporting(self.counter) == self.exports.is_empty());
+        let has_exports = !self.exports.is_empty();
+        if is_exporting(self.counter) != has_exports {
+            self.counter += 1;
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tests the rules of the mailbox that the model leaves out: limits, poison messages and losses.
+//! Tests the rules of the mailbox that the model leaves out: limits, poison messages, losses,
+//! and the number of requests.
 
 use super::*;
 use crate::protocol::blob::Blob;
@@ -27,6 +28,7 @@ fn commit(mailbox: &mut Mailbox, mark: Option<SenderMark>, sends: Vec<QueuedSend
         mark,
         sends,
         stream,
+        ..Committed::default()
     })));
 }
 
@@ -38,7 +40,12 @@ fn outbox(sends: Vec<QueuedSend>) -> Mailbox {
 
 /// The first batch of the sender, whose owner has that generation.
 fn batch(sender: &Mailbox, gen_: u64, conditions: &SendConditions) -> SendBatch {
-    let mut collected = sender.collect((&key("a"), Epoch(gen_)), &Collect::default(), conditions);
+    let mut collected = sender.collect(
+        (&key("a"), Epoch(gen_)),
+        &Collect::default(),
+        0..0,
+        conditions,
+    );
     collected.batches.remove(0)
 }
 
@@ -90,6 +97,10 @@ fn a_send_is_quarantined_only_if_the_receivers_node_died_after_it_was_announced(
     assert_eq!(screen(&receiver, 2, &died), Screening::Quarantine);
     assert_eq!(screen(&receiver, 1, &died), Screening::Handle);
     assert_eq!(screen(&receiver, 2, &left), Screening::Handle);
+
+    let postponed = SenderMark::of(delivery, MarkOutcome::Postponed, Epoch(1));
+    commit(&mut receiver, Some(postponed), Vec::new());
+    assert_eq!(screen(&receiver, 2, &died), Screening::Announce);
 }
 
 #[test]
@@ -115,4 +126,125 @@ fn the_members_without_sends_are_named() {
     view.members[0].knows_sends = true;
     let older = SendConditions::default().next(&view, &[]).older;
     assert!(older.iter().map(|it| it.as_str()).eq(["b@h", "c@h"]));
+}
+
+/// A courier between the sender `a` and the receiver `b`, whose facts are stable at once.
+struct TwoActors {
+    courier: Courier,
+    sender: Mailbox,
+    receiver: Mailbox,
+}
+
+impl TwoActors {
+    fn new() -> Self {
+        Self {
+            courier: Courier::new(Planted::NONE),
+            sender: Mailbox::default(),
+            receiver: Mailbox::default(),
+        }
+    }
+
+    /// Makes that many sends in one handler. Returns the requests that follow.
+    fn send(&mut self, count: usize) -> Vec<&'static str> {
+        commit(&mut self.sender, None, vec![send("b", 1); count]);
+        let (actor, has_marks) = (key("a"), false);
+        self.step(CourierInput::Wake { actor, has_marks })
+    }
+
+    fn step(&mut self, input: CourierInput) -> Vec<&'static str> {
+        let mut requests = Vec::new();
+        self.courier.handle(input);
+        while let Some(effect) = self.courier.next_effect() {
+            let input = match effect {
+                CourierEffect::Ask {
+                    request, purpose, ..
+                } => {
+                    let (name, reply) = self.serve(request);
+                    requests.push(name);
+                    CourierInput::Answered {
+                        purpose,
+                        since: Epoch(1),
+                        reply: Ok(reply),
+                    }
+                }
+                _ => CourierInput::Stable(Ok(())),
+            };
+            self.courier.handle(input);
+        }
+        requests
+    }
+
+    fn serve(&mut self, request: MailRequest) -> (&'static str, MailReply) {
+        let (actor, epoch) = (key("a"), Epoch(1));
+        match request {
+            MailRequest::Collect(asked) => {
+                self.sender.apply(MailChange::Settle(Box::new(Settlement {
+                    actor: actor.clone(),
+                    receipts: asked.receipts.clone(),
+                    epoch,
+                    now_ms: 5,
+                })));
+                let calm = SendConditions::default();
+                let collected = self.sender.collect((&actor, epoch), &asked, 0..0, &calm);
+                ("collect", MailReply::Collected(collected))
+            }
+            MailRequest::Deliver(delivery) => {
+                let arrived = Committed::of(&delivery, MarkOutcome::Accepted, epoch);
+                self.receiver.apply(MailChange::Commit(arrived.into()));
+                ("deliver", self.receiver.acceptance())
+            }
+            MailRequest::Forget(forgotten) => {
+                self.receiver.apply(MailChange::forget(forgotten));
+                ("forget", MailReply::Settled)
+            }
+            other => panic!("without faults, no courier asks {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn under_load_a_send_takes_two_requests_and_an_idle_pair_ends_with_empty_mailboxes() {
+    let mut pair = TwoActors::new();
+    for _ in 0..3 {
+        assert_eq!(pair.send(1), ["collect", "deliver"]);
+        assert_eq!(pair.sender.outbox.len(), 1);
+    }
+    let idle = Vec::from_iter((0..40).flat_map(|_| pair.step(CourierInput::Tick)));
+    assert_eq!(idle, ["collect", "forget"]);
+    assert!(!pair.sender.is_pending() && !pair.receiver.is_pending());
+    assert!(pair.courier.is_idle());
+}
+
+#[test]
+fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
+    let mut pair = TwoActors::new();
+    let requests = pair.send(200);
+    assert_eq!(requests.iter().filter(|it| **it == "deliver").count(), 200);
+
+    let mut pair = TwoActors::new();
+    let marks = (0..300).map(|stream| SenderMark {
+        from: key("c"),
+        stream,
+        number: 1,
+        epoch: Epoch(1),
+        outcome: MarkOutcome::Accepted,
+    });
+    pair.receiver.marks.extend(marks);
+    assert_eq!(pair.send(1), ["collect", "deliver", "collect"]);
+}
+
+#[test]
+fn a_send_behind_a_batch_makes_its_receipt_urgent() {
+    let sender = outbox(vec![send("b", 1); 2]);
+    let is_urgent = |last| {
+        let asked = Collect {
+            busy: vec![(key("b").hash(), last)],
+            ..Collect::default()
+        };
+        let calm = SendConditions::default();
+        sender
+            .collect((&key("a"), Epoch(1)), &asked, 0..0, &calm)
+            .is_urgent
+    };
+    assert_eq!([is_urgent(1), is_urgent(2)], [true, false]);
 }

@@ -17,8 +17,9 @@ const NODE_WINDOW: usize = 1_024;
 /// The requests of a courier that are queued or in flight.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct SendWindow<T> {
-    /// For each actor: how many requests have passed its window, and those that wait for it.
-    actors: BTreeMap<Key, (usize, VecDeque<T>)>,
+    /// By the hash of an actor's key: how many requests have passed its window, and those that wait
+    /// for it.
+    actors: BTreeMap<u64, (usize, VecDeque<(Key, T)>)>,
     /// The requests that wait for the node's window.
     ready: VecDeque<(Key, T)>,
     recent: usize,
@@ -34,12 +35,12 @@ impl<T> SendWindow<T> {
     }
 
     pub(super) fn push(&mut self, to: Key, request: T) {
-        let (open, waiting) = self.actors.entry(to.clone()).or_default();
+        let (open, waiting) = self.actors.entry(to.hash()).or_default();
         if *open < ACTOR_WINDOW {
             *open += 1;
             self.ready.push_back((to, request));
         } else {
-            waiting.push_back(request);
+            waiting.push_back((to, request));
         }
     }
 
@@ -54,13 +55,13 @@ impl<T> SendWindow<T> {
     /// Records that a request to this actor has ended.
     pub(super) fn end(&mut self, to: &Key) {
         self.recent = self.recent.saturating_sub(1);
-        let Some((open, waiting)) = self.actors.get_mut(to) else {
+        let Some((open, waiting)) = self.actors.get_mut(&to.hash()) else {
             return;
         };
         match waiting.pop_front() {
-            Some(next) => self.ready.push_back((to.clone(), next)),
+            Some(next) => self.ready.push_back(next),
             None if *open > 1 => *open -= 1,
-            None => drop(self.actors.remove(to)),
+            None => drop(self.actors.remove(&to.hash())),
         }
     }
 

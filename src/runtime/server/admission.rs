@@ -32,7 +32,7 @@ impl WriteAdmission<'_> {
             None => (&StateChange::None, &[][..], &[][..]),
         };
         let (memory, request) = (&self.this_node.memory, self.request);
-        if matches!(change, StateChange::Deleted) {
+        if matches!(change, StateChange::Deleted) && !done.is_some_and(|it| it.mail.has_sends()) {
             return Ok(());
         }
         let of_mail = done.map_or(0, |done| done.mail.growth());

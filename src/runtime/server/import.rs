@@ -15,20 +15,45 @@ use crate::protocol::types::{Epoch, Key};
 use crate::transfer::{SavedContent, SavedMail, SavedTimer};
 
 use super::super::handle::contain::discard;
+use super::Live;
 use super::done::Done;
 
-/// Whether an actor exists for an import: it has a state, sends or marks.
-pub(super) fn exists(backup: &Backup) -> bool {
-    backup.state().is_some() || backup.mailbox().is_some_and(Mailbox::is_pending)
+impl<S: Send + 'static> Live<S> {
+    /// Applies the content of an import in this epoch, and answers whether the actor existed.
+    pub(super) fn import<G: GenServer>(
+        &mut self,
+        replaces: bool,
+        content: &[u8],
+        epoch: Epoch,
+    ) -> Result<Done, CallFailure> {
+        let content = codec::read(content).map_err(|_| call::of_another_release())?;
+        let exists = exists(&self.backup, &content);
+        let reply = call::answered(&exists).map_err(CallFailure::Codec)?;
+        if exists && !replaces {
+            return Ok(Done::plain(reply, StateChange::None));
+        }
+        let done = changes::<G>(&self.backup, content, epoch)?;
+        // The next call reloads the state from the backup.
+        discard(self.state.take());
+        Ok(Done { reply, ..done })
+    }
+}
+
+/// Whether an actor exists for an import: it has a state, sends or marks. A deleted sender that was
+/// imported before exists too, or a repeated import would repeat its sends.
+fn exists(backup: &Backup, content: &SavedContent) -> bool {
+    let deleted = content.mail.as_ref().filter(|it| it.is_deleted);
+    let was_imported = |it: &Mailbox| deleted.is_some_and(|mail| mail.stream == it.stream);
+    let has_mail = |it: &Mailbox| it.is_pending() || was_imported(it);
+    backup.state().is_some() || backup.mailbox().is_some_and(has_mail)
 }
 
 /// The changes that an import makes in this epoch. The reply is empty.
-pub(super) fn changes<G: GenServer>(
+fn changes<G: GenServer>(
     backup: &Backup,
-    content: &[u8],
+    mut content: SavedContent,
     epoch: Epoch,
 ) -> Result<Done, CallFailure> {
-    let mut content: SavedContent = codec::read(content).map_err(|_| call::of_another_release())?;
     let is_deleted = content.mail.as_ref().is_some_and(|it| it.is_deleted);
     let mail = match content.mail.take() {
         Some(mail) => MailChange::Import(Box::new(mailbox::<G>(*mail, epoch)?)),

@@ -275,8 +275,8 @@ impl<G: GenServer> ActiveServer<G> {
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let epoch = this_node.transport.send_conditions().epoch;
-                live.import::<G>(replaces, content, epoch.max(instance.gen_))
+                let conditions = this_node.transport.send_conditions();
+                live.import::<G>(replaces, content, conditions.epoch_of(instance.gen_))
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance.gen_),
@@ -330,7 +330,7 @@ impl<G: GenServer> ActiveServer<G> {
         else {
             return;
         };
-        // A timer's call is not in the request, so its panic leaves no file.
+        // The panic of a timer or a send leaves no file.
         let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
             return;
         };
@@ -442,6 +442,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             discard(self.state.take());
         }
         let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&self.backup));
+        let is_handled = done.is_ok();
         let written = done.and_then(|done| {
             let (sends, changes) = (done.mail.has_sends(), (done.change, done.timers, done.mail));
             let data = self
@@ -457,6 +458,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
             Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
             Ok(written) => written,
             Err(failure) => {
+                // The backup has refused the change, and would refuse it at each retry of a send.
+                if let (true, CallFailure::Codec(reason)) = (is_handled, &failure)
+                    && let Some(ran) = self.refuse_send(instance, this_node, request, reason)
+                {
+                    return (ran, Vec::new());
+                }
                 let (reply, data) = self.failed(request, &failure, now_ms);
                 (reply, data, Vec::new())
             }
@@ -602,24 +609,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
             mail,
             casts,
         })
-    }
-
-    /// Applies the content of an import, and answers whether the actor existed.
-    fn import<G: GenServer>(
-        &mut self,
-        replaces: bool,
-        content: &[u8],
-        epoch: Epoch,
-    ) -> Result<Done, CallFailure> {
-        let exists = import::exists(&self.backup);
-        let reply = call::answered(&exists).map_err(CallFailure::Codec)?;
-        if exists && !replaces {
-            return Ok(Done::plain(reply, StateChange::None));
-        }
-        let done = import::changes::<G>(&self.backup, content, epoch)?;
-        // The next call reloads the state from the backup.
-        discard(self.state.take());
-        Ok(Done { reply, ..done })
     }
 
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.

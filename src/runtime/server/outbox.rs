@@ -1,19 +1,22 @@
 //! Prepares the sends of a handler for the commit, if its actor's outbox has room for them.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use crate::call::{CallFailure, Transient};
 use crate::log::{one_line, warn};
-use crate::protocol::sends::{
-    Committed, Delivery, MailChange, Mailbox, MarkOutcome, QueuedSend, SenderMark,
-};
+use crate::protocol::sends::{Committed, Delivery, MailChange, Mailbox, MarkOutcome, QueuedSend};
 use crate::protocol::shard::Backup;
+use crate::protocol::types::Key;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 
 /// How many numbers of sends fit into a millisecond.
 const NUMBERS_PER_MS: u64 = 1_000;
+
+/// For how long a mark is left to the courier that has delivered its send.
+const RECENT_MS: u64 = 10_000;
 
 /// The change of the mailbox for a handler that has succeeded.
 ///
@@ -28,12 +31,15 @@ pub(super) fn of_handler(
 ) -> Result<MailChange, CallFailure> {
     let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
     let conditions = transport.send_conditions();
-    let (epoch, mut stream) = (conditions.epoch.max(instance.gen_), mailbox.stream);
+    let (epoch, mut stream) = (conditions.epoch_of(instance.gen_), mailbox.stream);
     if !sends.is_empty() {
         let refusal = if !conditions.older.is_empty() {
             let why = "a member's release has no sends; upgrade all nodes";
             Some((Transient::Suspended(conditions.older.clone()), why))
         } else if !mailbox.has_room(&sends, delivery.is_some()) {
+            check_that_waiting_helps(&instance.key, &sends, delivery)?;
+            // The courier may have receipts that make room.
+            transport.wake_courier(&instance.key, false);
             let why = "its outbox is full; 'sends' shows what it waits for";
             Some((Transient::Overloaded, why))
         } else {
@@ -46,19 +52,41 @@ pub(super) fn of_handler(
             }
             return Err(CallFailure::Transient(failure));
         }
-        let number = number_now(this_node);
+        let now_ms = transport.now_ms();
         for send in &mut sends {
-            (send.number, send.epoch) = (number, epoch);
+            (send.number, send.epoch) = (number_at(now_ms), epoch);
+            // Otherwise time would stand still along a chain of sends.
+            if delivery.is_some() {
+                send.made_ms = now_ms;
+            }
         }
         if stream == 0 {
             stream = u64::from(transport.random() as u32) + 1;
         }
     }
+    let arrival = delivery.map(|it| Committed::of(it, MarkOutcome::Accepted, epoch));
     Ok(MailChange::Commit(Box::new(Committed {
-        mark: delivery.map(|it| SenderMark::of(it, MarkOutcome::Accepted, epoch)),
         sends,
         stream,
+        ..arrival.unwrap_or_default()
     })))
+}
+
+/// Fails a handler for good if waiting would never make room for its sends.
+fn check_that_waiting_helps(
+    actor: &Key,
+    sends: &[QueuedSend],
+    delivery: Option<&Delivery>,
+) -> Result<(), CallFailure> {
+    let is_own = delivery.is_some_and(|it| it.from == *actor);
+    let reason = if !Mailbox::default().has_room(sends, delivery.is_some()) {
+        "the handler sends more than an outbox holds; send the rest in a later call"
+    } else if is_own && sends.iter().any(|it| it.to == *actor) {
+        "the actor has filled its outbox with sends to itself; keep its work in its state"
+    } else {
+        return Ok(());
+    };
+    Err(CallFailure::Failed(reason.to_owned()))
 }
 
 /// The mailbox of an actor. It is empty if the actor has none.
@@ -67,7 +95,12 @@ pub(super) fn mailbox_of(backup: &Backup) -> &Mailbox {
     backup.mailbox().unwrap_or_else(|| &EMPTY)
 }
 
-/// The number of a send that is made now.
-pub(super) fn number_now(this_node: &ThisNode) -> u64 {
-    this_node.transport.now_ms().saturating_mul(NUMBERS_PER_MS)
+/// The number of a send that is made at that time.
+pub(super) fn number_at(now_ms: u64) -> u64 {
+    now_ms.saturating_mul(NUMBERS_PER_MS)
+}
+
+/// The numbers of the recent sends. The clock of their sender may be a little ahead.
+pub(super) fn recent_numbers(now_ms: u64) -> Range<u64> {
+    number_at(now_ms.saturating_sub(RECENT_MS))..number_at(now_ms.saturating_add(RECENT_MS))
 }

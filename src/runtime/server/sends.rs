@@ -11,8 +11,8 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::sends::{
-    Collect, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome, ReceiptOutcome,
-    Screening, SenderMark,
+    Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome,
+    ReceiptOutcome, Screening, Settlement,
 };
 use crate::protocol::shard::{Cast, StateChange, requests};
 use crate::protocol::types::Epoch;
@@ -21,11 +21,8 @@ use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::done::Done;
-use super::outbox::{mailbox_of, number_now};
+use super::outbox::{mailbox_of, number_at, recent_numbers};
 use super::{HandlerInput, Hosting, Live, poison_report};
-
-/// A receiver has its marks checked whenever it has this many more, besides once a second.
-const MARKS_PER_CHECK: usize = 64;
 
 impl<S: Serialize + Send + 'static> Live<S> {
     /// Handles a request about sends.
@@ -50,8 +47,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 );
             }
             Some(MailRequest::Wake) => {
-                if mailbox.is_pending() {
-                    this_node.transport.wake_courier(&instance.key, true);
+                let recent = recent_numbers(this_node.transport.now_ms());
+                let has_marks = mailbox.old_marks(recent).next().is_some();
+                if has_marks || !mailbox.outbox.is_empty() {
+                    this_node.transport.wake_courier(&instance.key, has_marks);
                 }
                 Ok(Done::plain(Blob::EMPTY, StateChange::None))
             }
@@ -60,6 +59,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 stream,
                 number,
             }) => Ok(replying(&mailbox.query(&receiver, stream, number))),
+            Some(MailRequest::Forget(forgotten)) => Ok(Done {
+                mail: match mailbox.marks.is_empty() {
+                    true => MailChange::None,
+                    false => MailChange::forget(forgotten),
+                },
+                ..replying(&MailReply::Settled)
+            }),
             Some(MailRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);
                 let reply = call::answered(&mailbox.is_paused).map_err(CallFailure::Codec);
@@ -113,7 +119,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> (Screening, Epoch) {
         let (conditions, gen_) = (this_node.transport.send_conditions(), instance.gen_);
         let screening = mailbox_of(&self.backup).screen(delivery, gen_, &conditions, Planted::NONE);
-        (screening, conditions.epoch.max(gen_))
+        (screening, conditions.epoch_of(gen_))
     }
 
     async fn receive<G: GenServer<State = S>>(
@@ -123,12 +129,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
         request: &Request,
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
-        let marks = mailbox_of(&self.backup).marks.len();
         let (screening, epoch) = self.screen(instance, this_node, delivery);
         let done = match screening {
             // The floor of a busy receiver keeps rising, so ask for a number of the present.
             Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
-                let outcome = ReceiptOutcome::BelowFloor(floor.max(number_now(this_node)));
+                let present = number_at(this_node.transport.now_ms());
+                let outcome = ReceiptOutcome::BelowFloor(floor.max(present));
                 Ok(replying(&MailReply::Decided(outcome)))
             }
             Screening::Reply(reply) => Ok(replying(&reply)),
@@ -155,7 +161,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                         Err(CallFailure::Failed("refused".to_owned()))
                     }
                     Ok(done) => Ok(Done {
-                        reply: MailReply::Decided(ReceiptOutcome::Accepted).outcome(),
+                        reply: mailbox_of(&self.backup).acceptance().outcome(),
                         ..done
                     }),
                     // The handler has run, and has left a state that cannot be stored. If the call
@@ -166,7 +172,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     {
                         Err(CallFailure::Failed(reason))
                     }
-                    Err(failure) => Err(failure),
+                    Err(failure @ CallFailure::Failed(_)) => Err(failure),
+                    Err(failure) => self.postpone(delivery, failure, epoch),
                 }
             }
         };
@@ -175,16 +182,30 @@ impl<S: Serialize + Send + 'static> Live<S> {
         {
             return (ran, Vec::new());
         }
-        let committed = self.commit(instance, this_node, request, done);
-        let now = mailbox_of(&self.backup).marks.len();
-        if now > marks && now.is_multiple_of(MARKS_PER_CHECK) {
-            this_node.transport.wake_courier(&instance.key, true);
-        }
-        committed
+        self.commit(instance, this_node, request, done)
     }
 
-    /// Settles and forgets, and answers with what is left to do. A courier of another node gets no
-    /// work, since the actor has moved away from it.
+    /// Withdraws the announcement of a try that has failed temporarily. Otherwise any later loss of
+    /// the receiver's node would be blamed on the send.
+    fn postpone(
+        &mut self,
+        delivery: &Delivery,
+        failure: CallFailure,
+        epoch: Epoch,
+    ) -> Result<Done, CallFailure> {
+        let mark = mailbox_of(&self.backup).mark_of(delivery);
+        if !mark.is_some_and(|it| it.outcome == MarkOutcome::Announced) {
+            return Err(failure);
+        }
+        discard(self.state.take());
+        Ok(Done {
+            mail: marking(delivery, MarkOutcome::Postponed, epoch),
+            ..Done::plain(call::failed(&failure), StateChange::None)
+        })
+    }
+
+    /// Settles, and answers with what is left to do. A courier of another node gets no work, since
+    /// the actor has moved away from it.
     fn collect(
         &mut self,
         instance: &Instance,
@@ -193,21 +214,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
         mut asked: Collect,
     ) -> Ran {
         let (transport, key, gen_) = (&this_node.transport, &instance.key, instance.gen_);
-        let conditions = transport.send_conditions();
-        let settled = Collect {
-            receipts: std::mem::take(&mut asked.receipts),
-            forgotten: std::mem::take(&mut asked.forgotten),
-            ..Collect::default()
-        };
+        let (conditions, now_ms) = (transport.send_conditions(), transport.now_ms());
         let mut data = None;
-        if settled != Collect::default() && mailbox_of(&self.backup).is_pending() {
-            let epoch = conditions.epoch.max(gen_);
-            let mail = MailChange::Settle(Box::new((key.clone(), settled, epoch)));
+        if !asked.receipts.is_empty() && !mailbox_of(&self.backup).outbox.is_empty() {
+            let mail = MailChange::Settle(Box::new(Settlement {
+                actor: key.clone(),
+                receipts: std::mem::take(&mut asked.receipts),
+                epoch: conditions.epoch_of(gen_),
+                now_ms,
+            }));
             let changes = (StateChange::None, Vec::new(), mail);
-            match self
-                .backup
-                .write_with(request, &[], changes, || transport.now_ms())
-            {
+            match self.backup.write_with(request, &[], changes, || now_ms) {
                 Ok(written) => data = written,
                 Err(reason) => {
                     let reply = call::failed(&CallFailure::Codec(reason));
@@ -215,13 +232,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 }
             }
         }
-        let reply = if request.id.is_some() {
+        let collected = if request.id.is_some() {
             transport.wake_courier(key, false);
-            Blob::EMPTY
+            Collected::default()
         } else {
-            let collected = mailbox_of(&self.backup).collect((key, gen_), &asked, &conditions);
-            MailReply::Collected(collected).outcome()
+            let (mailbox, recent) = (mailbox_of(&self.backup), recent_numbers(now_ms));
+            mailbox.collect((key, gen_), &asked, recent, &conditions)
         };
+        let reply = MailReply::Collected(collected).outcome();
         Ran::Done { reply, data }
     }
 }
@@ -231,8 +249,5 @@ fn replying(reply: &MailReply) -> Done {
 }
 
 fn marking(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> MailChange {
-    MailChange::Commit(Box::new(Committed {
-        mark: Some(SenderMark::of(delivery, outcome, epoch)),
-        ..Committed::default()
-    }))
+    MailChange::Commit(Box::new(Committed::of(delivery, outcome, epoch)))
 }

@@ -28,6 +28,7 @@ fn delivery() -> Delivery {
         call: Blob::from(b"a call"),
         has_or_else: true,
         is_on_probation: false,
+        forgotten: vec![mark_id()],
     }
 }
 
@@ -54,6 +55,7 @@ fn backups_with_a_mailbox_are_read_and_written_as_recorded() {
         ("c", MarkOutcome::Accepted),
         ("d", MarkOutcome::Refused),
         ("e", MarkOutcome::Announced),
+        ("f", MarkOutcome::Postponed),
     ];
     check_all_variants(&outcomes);
     let marks = outcomes.map(|(from, outcome)| SenderMark {
@@ -106,8 +108,7 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
             number: NUMBER,
             outcome: ReceiptOutcome::Accepted,
         }],
-        forgotten: vec![mark_id()],
-        busy: vec![7, u64::MAX],
+        busy: vec![(7, NUMBER), (u64::MAX, u64::MAX)],
         wants_marks: true,
     };
     let query = MailRequest::Query {
@@ -121,6 +122,7 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         ("Deliver", MailRequest::Deliver(delivery())),
         ("Query", query),
         ("Resume", MailRequest::Resume),
+        ("Forget", MailRequest::Forget(vec![mark_id()])),
     ];
     let write = |request: &MailRequest| requests::mail(request).call().to_vec();
     check("mail_requests", &samples, write, requests::mail_of);
@@ -138,6 +140,7 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
             in_doubt: NUMBER,
         }],
         marks: vec![mark_id()],
+        is_urgent: true,
     };
     let outcomes = [
         ("Accepted", ReceiptOutcome::Accepted),
@@ -152,6 +155,7 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
         ("Unsettled", MailReply::Unsettled),
         ("Settled", MailReply::Settled),
         ("NeverSent", MailReply::NeverSent),
+        ("Crowded", MailReply::Crowded),
     ];
     samples.extend(outcomes.map(|(name, outcome)| (name, MailReply::Decided(outcome))));
     let write = |reply: &MailReply| reply.outcome().to_vec();

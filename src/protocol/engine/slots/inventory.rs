@@ -51,12 +51,21 @@ struct Derived {
 }
 
 impl Derived {
-    /// Indexes the timers and the mailbox in a new state of `key`.
+    /// Whether an indexed state has a pending mailbox.
     #[inline]
-    fn index(&mut self, key: impl Fn() -> Key, data: &[u8]) {
-        if !(self.timers.is_empty() && self.mail.is_empty() && snapshot::is_plain(data)) {
-            self.timers.update(&key, data);
-            self.mail.update(&key, data);
+    fn had_mail(&self, data: &[u8]) -> bool {
+        !self.mail.is_empty() && snapshot::has_mail(data)
+    }
+
+    /// Indexes the timers and the mailbox in a new state of `key`. `had_mail` is of the last state.
+    #[inline]
+    fn index(&mut self, key: impl Fn() -> Key, data: &[u8], had_mail: bool) {
+        if self.timers.is_empty() && !had_mail && snapshot::is_plain(data) {
+            return;
+        }
+        self.timers.update(&key, data);
+        if snapshot::has_mail(data) != had_mail {
+            self.mail.set(&key, !had_mail);
         }
     }
 
@@ -143,7 +152,8 @@ impl Inventory {
 
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
-        self.derived.index(|| key.clone(), slot.data());
+        self.derived.mail.set(|| key.clone(), false);
+        self.derived.index(|| key.clone(), slot.data(), false);
         self.derived.enter(&mut slot);
         if self.derived.dirty.is_some() {
             let before = self.table.get(key);
@@ -164,7 +174,7 @@ impl Inventory {
         if !self.derived.timers.is_empty() {
             self.derived.timers.set(key, None);
         }
-        self.derived.mail.update(|| key.clone(), &[]);
+        self.derived.mail.set(|| key.clone(), false);
         self.derived.leave(&slot);
         if let Some(dirty) = &mut self.derived.dirty {
             dirty.drop_slot(key, &slot);
@@ -309,7 +319,8 @@ impl OwnedSlot<'_> {
 
     /// Stores the next version of the state.
     pub(crate) fn write(&mut self, data: Blob) {
-        self.derived.index(|| self.key.clone(), &data);
+        let had_mail = self.derived.had_mail(&self.own.data);
+        self.derived.index(|| self.key.clone(), &data, had_mail);
         self.own.ver += 1;
         self.remember(data);
     }
@@ -402,6 +413,7 @@ pub(crate) struct KeptRecord<'a> {
 impl KeptRecord<'_> {
     /// Stores a later version from the confirmed owner of the record.
     pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
+        let had_mail = self.derived.had_mail(&self.rec.data);
         self.rec.ver = ver;
         self.derived
             .mark_dirty(self.key.hash(), &mut self.rec.is_dirty);
@@ -411,7 +423,7 @@ impl KeptRecord<'_> {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
             self.rec.data = RecordState::from_slice(data);
         }
-        self.derived.index(|| self.key.to_key(), data);
+        self.derived.index(|| self.key.to_key(), data, had_mail);
     }
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.

@@ -398,7 +398,7 @@ impl Slots {
 
     /// Counts a tick, and returns the actors whose courier this node, as their home, must wake.
     pub(super) fn due_mail(&mut self, cx: &StepContext) -> Vec<Key> {
-        let mut keys = self.inventory.mail().tick();
+        let mut keys = self.inventory.mail().tick(cx.layout.epoch());
         keys.retain(|key| cx.layout.is_home(key) && cx.layout.serves());
         keys.retain(|key| !self.is_unavailable(cx, key));
         keys

@@ -18,7 +18,7 @@ use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::sends::{
     Committed, Courier, CourierEffect, CourierInput, Delivery, MailChange, MailReply, MailRequest,
     Mailbox, MarkOutcome, Purpose, QueuedSend, ReceiptOutcome, Screening, SendConditions,
-    SenderMark,
+    Settlement,
 };
 use statekeeper::protocol::types::{ActorKind, Epoch, Key};
 use stateright::{Model, Property};
@@ -152,7 +152,7 @@ enum Fault {
 impl Node {
     fn new(planted: Planted) -> Self {
         Self {
-            courier: Courier::new(planted),
+            courier: Courier::for_checks(planted),
             open: Vec::new(),
             wait: None,
         }
@@ -163,8 +163,8 @@ impl State {
     /// Lets a request that can change its actor arrive later.
     fn abandon(&mut self, to: usize, request: MailRequest) {
         let changes = match &request {
-            MailRequest::Collect(it) => !it.receipts.is_empty() || !it.forgotten.is_empty(),
-            other => matches!(other, MailRequest::Deliver(_)),
+            MailRequest::Collect(it) => !it.receipts.is_empty(),
+            other => matches!(other, MailRequest::Deliver(_) | MailRequest::Forget(_)),
         };
         let late = (to, request);
         if changes && !self.late.contains(&late) {
@@ -323,9 +323,9 @@ impl Sends {
             call,
         };
         let committed = Committed {
-            mark: None,
             sends: vec![send],
             stream: s.sends.into(),
+            ..Committed::default()
         };
         let sender = &mut s.actors[SENDER];
         sender.sent.push(s.sends);
@@ -339,10 +339,18 @@ impl Sends {
         let mailbox = &mut s.actors[to].mailbox;
         match it {
             MailRequest::Collect(asked) => {
-                let settled = (me.clone(), asked.clone(), s.epoch);
-                mailbox.apply(MailChange::Settle(settled.into()));
-                let collected = mailbox.collect((me, s.owners[to].1), &asked, &conditions);
+                mailbox.apply(MailChange::Settle(Box::new(Settlement {
+                    actor: me.clone(),
+                    receipts: asked.receipts.clone(),
+                    epoch: s.epoch,
+                    now_ms: 0,
+                })));
+                let collected = mailbox.collect((me, s.owners[to].1), &asked, 0..0, &conditions);
                 Some(MailReply::Collected(collected))
+            }
+            MailRequest::Forget(forgotten) => {
+                mailbox.apply(MailChange::forget(forgotten));
+                Some(MailReply::Settled)
             }
             MailRequest::Deliver(delivery) => self.receive(s, to, &delivery, accepts),
             MailRequest::Query {
@@ -375,10 +383,7 @@ impl Sends {
         if outcome != MarkOutcome::Announced {
             handled.push((it.call[0], outcome == MarkOutcome::Accepted));
         }
-        let committed = Committed {
-            mark: Some(SenderMark::of(it, outcome, s.epoch)),
-            ..Committed::default()
-        };
+        let committed = Committed::of(it, outcome, s.epoch);
         mailbox.apply(MailChange::Commit(committed.into()));
         Some(reply)
     }
