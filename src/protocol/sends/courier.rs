@@ -198,7 +198,8 @@ impl Courier {
 
     /// Whether the courier has no work, and so needs no ticks.
     pub fn is_idle(&self) -> bool {
-        self.actors.is_empty() && self.needless.is_empty() && self.awaited.is_none()
+        let has_requests = !self.window.is_empty() || self.awaited.is_some();
+        self.actors.is_empty() && self.needless.is_empty() && !has_requests
     }
 
     /// The counts, and the sends under way.

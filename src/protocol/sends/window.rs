@@ -34,6 +34,10 @@ impl<T> SendWindow<T> {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.actors.is_empty()
+    }
+
     pub(super) fn push(&mut self, to: Key, request: T) {
         let (open, waiting) = self.actors.entry(to.hash()).or_default();
         if *open < ACTOR_WINDOW {
