@@ -241,8 +241,8 @@
 //! - **Mailbox** (`sends/mailbox.rs`). A receiver handles the sends of each sender in order, and
 //!   keeps a *mark* of the latest. A *floor* rejects late duplicates when the mark is forgotten.
 //! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
-//!   actors has its own batch and backoff.
-//! - **Wake-ups** (`engine/containers/mail.rs`). The home of a key wakes a courier every second
+//!   actors has its own batch and backoff. Settling and forgetting are lazy.
+//! - **Wake-ups** (`engine/containers/mail.rs`). The home of a key wakes a courier periodically
 //!   while the actor has sends or marks.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.

@@ -288,7 +288,7 @@ async fn a_handler_that_refuses_or_fails_sends_nothing() -> Res {
 }
 
 #[tokio::test]
-async fn the_sender_gets_its_other_call_once_if_the_receiver_refuses_or_fails() -> Res {
+async fn the_sender_gets_its_or_else_call_once_if_the_receiver_refuses_or_fails() -> Res {
     let cluster = Cluster::start(3, plain).await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     let or_log = |key: &str, steps, number| SendOr(key.into(), steps, vec![Log(number)]);
@@ -299,7 +299,7 @@ async fn the_sender_gets_its_other_call_once_if_the_receiver_refuses_or_fails() 
         or_log("bob", vec![Log(-1), Refuse], 1),
         or_log("bob", vec![Log(-1), Fail], 2),
         or_log("bob", vec![Log(-1), Panic], 3),
-        // Without another call, a refused send is dropped.
+        // Without an `or_else` call, a refused send is dropped.
         SendTo("bob".into(), vec![Log(-1), Refuse]),
         or_log("bob", vec![Log(11)], -1),
     ];
@@ -349,7 +349,7 @@ async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bound
 }
 
 #[tokio::test]
-async fn a_sender_that_deletes_itself_still_delivers_and_its_other_call_creates_it_anew() -> Res {
+async fn a_sender_that_deletes_itself_still_delivers_and_its_or_else_call_creates_it_anew() -> Res {
     let cluster = Cluster::start(3, plain).await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     for number in 0..3 {
@@ -503,7 +503,7 @@ async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_
 }
 
 #[test]
-fn sends_and_their_other_calls_arrive_once_and_in_order_under_simulated_faults() {
+fn sends_and_their_or_else_calls_arrive_once_and_in_order_under_simulated_faults() {
     let simulation = Simulation::new().register(Plain::default);
     simulation.run(0..at_depth(20, 60, 1_000), async |sim| {
         let minute = Duration::from_secs(60);

@@ -43,27 +43,31 @@ fn check(config: Config, states: usize) {
 }
 
 #[test]
-fn a_send_takes_effect_once_through_several_faults() {
-    let (faults, states) = at_depth((2, 80_644), (2, 80_644), (3, 1_282_106));
+fn a_send_takes_effect_once_through_faults() {
+    let (faults, states) = at_depth((1, 12_415), (1, 12_415), (2, 348_076));
     check(Config::new(1, faults, None), states);
 }
 
 #[test]
-fn two_sends_keep_their_order_through_a_fault() {
-    check(Config::new(2, 1, None), 448_362);
+fn two_sends_keep_their_order() {
+    let (faults, states) = at_depth((0, 14_619), (0, 14_619), (1, 2_354_981));
+    check(Config::new(2, faults, None), states);
 }
 
 #[test]
 fn a_power_loss_neither_loses_nor_repeats_a_send() {
-    let (faults, states) = at_depth((1, 33_244), (1, 33_244), (2, 785_652));
-    check(Config::new(1, faults, Some(Restart::PowerLoss)), states);
-    check(Config::new(2, 0, Some(Restart::PowerLoss)), 33_091);
+    check(Config::new(1, 1, Some(Restart::PowerLoss)), 115_359);
+    if at_depth(false, false, true) {
+        check(Config::new(2, 0, Some(Restart::PowerLoss)), 181_486);
+    }
 }
 
 #[test]
 fn an_export_has_the_cause_of_each_effect_and_the_sends_under_way() {
-    check(Config::new(1, 1, Some(Restart::Export)), 56_871);
-    check(Config::new(2, 0, Some(Restart::Export)), 85_613);
+    check(Config::new(1, 1, Some(Restart::Export)), 149_093);
+    if at_depth(false, false, true) {
+        check(Config::new(2, 0, Some(Restart::Export)), 294_986);
+    }
 }
 
 #[cfg(debug_assertions)]

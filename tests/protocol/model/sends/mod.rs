@@ -1,5 +1,5 @@
 //! Reliable sends, model-checked: a send that survives takes effect exactly once and in order, or
-//! its sender gets the other call exactly once. No effect survives without its cause.
+//! its sender gets the `or_else` call exactly once. No effect survives without its cause.
 //!
 //! The [`Mailbox`]es and the [`Courier`]s are the shipped code. A sender and a receiver begin on
 //! different nodes. Requests arrive in any order, and the receiver may refuse any send. A reply
@@ -30,7 +30,7 @@ const ORDER: &str = "sends are handled in order";
 const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
 const ENDS: &str = "without further faults, both mailboxes become empty";
-const RETURNS: &str = "the sender gets the other call of its last send";
+const RETURNS: &str = "the sender gets the `or_else` call of its last send";
 
 /// The indexes of the actors, and of the nodes on which they begin.
 const SENDER: usize = 0;
@@ -67,7 +67,7 @@ struct Sends {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Actor {
     mailbox: Mailbox,
-    /// The ids of its sends. An id is also the call, and the other call.
+    /// The ids of its sends. An id is also the call, and the `or_else` call.
     sent: Vec<u8>,
     /// The calls that it has got, each with whether it was accepted.
     handled: Vec<(u8, bool)>,
