@@ -17,8 +17,8 @@ use crate::support::depth::at_depth;
 use crate::support::{WAIT_TIMEOUT, until};
 
 use Step::{
-    Delete, Fail, FanOut, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep, Tell,
-    Timers, Witness,
+    Delete, Fail, FanOut, Flood, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep,
+    Tell, Timers, Witness,
 };
 
 type Res<T = ()> = Result<T, BoxError>;
@@ -55,6 +55,8 @@ enum Step {
     Witness(usize),
     /// Sends itself this step three times, with `Log(0)` for `or_else`, while the list is empty.
     FanOut(String),
+    /// Sends the slow `bob` 400 kB, and itself this step, that many times. Then logs 1.
+    Flood(u8),
     /// Sets that many timers.
     Timers(usize),
     LogTime,
@@ -119,6 +121,12 @@ impl<const KIND: usize> GenServer for Scripted<KIND> {
                         cx.send::<Plain>(cx.key(), script([FanOut(ballast.clone())]))?
                             .or_else(script([Log(0)]))?;
                     }
+                }
+                Flood(0) => list.push(1),
+                Flood(left) => {
+                    let slow = [Sleep(100), Log(0), FanOut("x".repeat(400_000))];
+                    cx.send::<Plain>("bob", script(slow))?;
+                    cx.send::<Plain>(cx.key(), script([Flood(left - 1)]))?;
                 }
                 Timers(count) => {
                     for name in 0..count {
@@ -413,6 +421,16 @@ async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() ->
 
     run(&bob, [FanOut("x".repeat(100_000))]).await?;
     list_with(&bob, 0).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_loop_of_sends_waits_while_another_receiver_fills_the_outbox() -> Res {
+    let solo = Node::builder("test").register(Plain::default()).solo();
+    let solo = solo.start().await?;
+    let ann = solo.server::<Plain>("ann");
+    run(&ann, [Flood(8)]).await?;
+    list_with(&ann, 1).await;
     Ok(())
 }
 

@@ -315,7 +315,7 @@ impl Courier {
         let since = pair.asked_in.map_or(since, |it| it.min(since));
         pair.asked_in = Some(since);
         let mut goes_on = false;
-        if reply == Ok(MailReply::Crowded) {
+        if reply == Ok(MailReply::AcceptedUrgently) {
             (pair.is_crowded, reply) = (true, Ok(MailReply::Decided(ReceiptOutcome::Accepted)));
         }
         match reply {

@@ -338,7 +338,7 @@ impl Mailbox {
     /// The reply to a delivery whose handler has succeeded.
     pub fn acceptance(&self) -> MailReply {
         match self.marks.len() >= CROWDED_MARKS {
-            true => MailReply::Crowded,
+            true => MailReply::AcceptedUrgently,
             false => MailReply::Decided(ReceiptOutcome::Accepted),
         }
     }

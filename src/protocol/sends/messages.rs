@@ -30,7 +30,7 @@ pub enum MailRequest {
     },
     /// End the pause of an imported mailbox.
     Resume,
-    /// Forget these marks, since their sends are settled.
+    /// Forget these marks, since their sends are settled. The reply is empty.
     Forget(Vec<MarkId>),
 }
 
@@ -124,7 +124,7 @@ pub enum MailReply {
     /// The actor knows nothing of the send.
     NeverSent,
     /// The send is accepted, and should be settled at once, since the receiver has many marks.
-    Crowded,
+    AcceptedUrgently,
 }
 
 /// See [`MailReply::Collected`].

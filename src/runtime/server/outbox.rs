@@ -37,7 +37,7 @@ pub(super) fn of_handler(
             let why = "a member's release has no sends; upgrade all nodes";
             Some((Transient::Suspended(conditions.older.clone()), why))
         } else if !mailbox.has_room(&sends, delivery.is_some()) {
-            check_that_waiting_helps(&instance.key, &sends, delivery)?;
+            check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
             // The courier may have receipts that make room.
             transport.wake_courier(&instance.key, false);
             let why = "its outbox is full; 'sends' shows what it waits for";
@@ -74,14 +74,22 @@ pub(super) fn of_handler(
 
 /// Fails a handler for good if waiting would never make room for its sends.
 fn check_that_waiting_helps(
-    actor: &Key,
+    (actor, mailbox): (&Key, &Mailbox),
     sends: &[QueuedSend],
     delivery: Option<&Delivery>,
 ) -> Result<(), CallFailure> {
-    let is_own = delivery.is_some_and(|it| it.from == *actor);
+    // Only the handlers of an actor's sends to itself make room for more of those.
+    let blocks_itself = || {
+        let own = mailbox
+            .outbox
+            .iter()
+            .chain(sends)
+            .filter(|it| it.to == *actor);
+        !Mailbox::default().has_room(&Vec::from_iter(own.cloned()), true)
+    };
     let reason = if !Mailbox::default().has_room(sends, delivery.is_some()) {
         "the handler sends more than an outbox holds; send the rest in a later call"
-    } else if is_own && sends.iter().any(|it| it.to == *actor) {
+    } else if delivery.is_some_and(|it| it.from == *actor) && blocks_itself() {
         "the actor has filled its outbox with sends to itself; keep its work in its state"
     } else {
         return Ok(());

@@ -64,7 +64,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     true => MailChange::None,
                     false => MailChange::forget(forgotten),
                 },
-                ..replying(&MailReply::Settled)
+                ..Done::plain(Blob::EMPTY, StateChange::None)
             }),
             Some(MailRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);

@@ -155,7 +155,7 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
         ("Unsettled", MailReply::Unsettled),
         ("Settled", MailReply::Settled),
         ("NeverSent", MailReply::NeverSent),
-        ("Crowded", MailReply::Crowded),
+        ("AcceptedUrgently", MailReply::AcceptedUrgently),
     ];
     samples.extend(outcomes.map(|(name, outcome)| (name, MailReply::Decided(outcome))));
     let write = |reply: &MailReply| reply.outcome().to_vec();
