@@ -118,18 +118,22 @@ pub use error::{
     AttachError, CallError, ConnectError, Crash, DiskError, Outcome, StartError, Stopped,
 };
 pub use gen_server::handle::Server;
+pub use gen_server::job::{Job, JobContext, JobFailure, NamedJob};
 pub use gen_server::send::Sent;
 pub use gen_server::timer::Timer;
-pub use gen_server::{Answer, BoxError, CallFilter, Context, GenServer, ReplyTo};
+pub use gen_server::{Answer, BoxError, CallFilter, Context, GenServer, JobType, ReplyTo};
 #[doc(hidden)]
 pub use host::secret_file;
 pub use info::{DiskInfo, LocalServer, TimerInfo, ViewInfo, Whereis};
 pub use net::Counters;
 pub use node::Node;
 pub use node::builder::NodeBuilder;
+pub use node::jobs::JobInfo;
 pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::sends::WaitingSends;
+pub use node::slow_handlers::SlowHandler;
+pub use protocol::jobs::JOBS_MAX;
 pub use protocol::membership::{Failure, Status};
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};

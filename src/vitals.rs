@@ -102,6 +102,26 @@ pub struct Vitals {
     pub sends_waiting: u64,
     /// The age of the oldest of those. Zero if none waits.
     pub sends_oldest_ms: u64,
+    /// How many [jobs](crate::Job) it runs: see [`Node::jobs`](crate::Node::jobs).
+    pub jobs_running: u64,
+    /// How many more wait for their turn, or for their next attempt.
+    pub jobs_waiting: u64,
+    /// The most that it runs at a time.
+    pub jobs_max: u64,
+    /// The age of the oldest that runs or waits. Zero if there is none.
+    pub jobs_oldest_ms: u64,
+    /// The highest number of an attempt among those.
+    pub jobs_highest_attempt: u64,
+    /// How many attempts it has begun.
+    pub job_attempts: u64,
+    /// How many of those have returned an error or panicked.
+    pub job_errors: u64,
+    /// How many jobs have ended with their result.
+    pub jobs_completed: u64,
+    /// How many have ended with the call of [`Job::failed`](crate::Job::failed).
+    pub jobs_failed: u64,
+    /// How many were dropped, because that call has failed too.
+    pub jobs_dropped: u64,
 }
 
 /// The largest state of one actor type on one node. Growth on that node counts at once. Backups,
@@ -237,6 +257,9 @@ pub enum AlarmKind {
     CertificateExpiry,
     /// A [send](crate::Context::send) of an actor on this node has waited for 30 seconds.
     SendsStuck,
+    /// A handler on this node has run for longer than the
+    /// [call timeout](crate::config::Config::call_timeout).
+    SlowHandler,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -261,6 +284,7 @@ impl AlarmKind {
         Self::StateNearLimit,
         Self::CertificateExpiry,
         Self::SendsStuck,
+        Self::SlowHandler,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -281,6 +305,7 @@ impl AlarmKind {
             Self::StateNearLimit => "state_near_limit",
             Self::CertificateExpiry => "certificate_expiry",
             Self::SendsStuck => "sends_stuck",
+            Self::SlowHandler => "slow_handler",
             Self::Other => "other",
         }
     }

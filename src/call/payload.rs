@@ -14,7 +14,9 @@ use super::outcome::{CallFailure, Transient, answered, failed};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::Request;
+use crate::protocol::codec;
+use crate::protocol::engine::{COMMITTED_READ, Request};
+use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::MailRequest;
 use crate::protocol::shard::requests;
 use crate::protocol::types::RequestId;
@@ -34,8 +36,11 @@ const TIMERS: u8 = 6;
 /// Apply the content of an import. One byte follows for whether it replaces a state, and then the
 /// content.
 const IMPORT: u8 = 7;
-/// Return the state.
+/// Return the state. With a second byte, this is a committed read: see [`committed_state`].
 const STATE: u8 = 8;
+const _: () = assert!(COMMITTED_READ[0] == STATE);
+/// A [`JobRequest`] follows.
+const JOB: u8 = 16;
 
 /// See [`arrival`]. The second byte distinguishes it from a request for the timers.
 const ARRIVAL: [u8; 2] = [TIMERS, 1];
@@ -99,6 +104,8 @@ pub(crate) enum Operation<'a> {
     State,
     /// A request about sends: see [`requests::mail_of`].
     Mail,
+    /// A serialized request of a job: see [`job_request`].
+    Job(&'a [u8]),
     /// Apply the serialized content of an import. Answers whether the actor existed.
     Import {
         /// Whether to overwrite an existing actor.
@@ -124,6 +131,7 @@ impl<'a> Operation<'a> {
             TIMERS => Self::Timers,
             STATE => Self::State,
             requests::MAIL => Self::Mail,
+            JOB => Self::Job(tail),
             IMPORT => {
                 let (replaces, content) = tail.split_first()?;
                 Self::Import {
@@ -150,7 +158,7 @@ impl ExistenceProbe {
     pub(crate) fn of(request: &Request) -> Option<Self> {
         match read_call_chain(request.call()).filter(|_| !request.once)?.2 {
             [DELETE] => Some(Self::Delete),
-            [STATE] => Some(Self::State),
+            [STATE, ..] => Some(Self::State),
             [TIMERS] => Some(Self::Timers),
             _ => None,
         }
@@ -254,14 +262,31 @@ pub(crate) fn state() -> Request {
     request_of(Blob::from(&[STATE]), false)
 }
 
+/// The request for the state of an actor, which the owner answers ahead of the actor's queue.
+pub(crate) fn committed_state() -> Request {
+    request_of(Blob::from(&COMMITTED_READ), false)
+}
+
 /// The request to apply the serialized content of an import.
 pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
     request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
 }
 
-/// The request to end the pause of an imported mailbox. Answers whether it was paused.
+/// The request to end the pause of imported sends and jobs. Answers whether any were paused.
 pub(crate) fn resume_sends() -> Request {
     requests::mail(&MailRequest::Resume)
+}
+
+/// The request that carries one of a job.
+pub(crate) fn of_job(request: &JobRequest) -> Request {
+    let mut payload = vec![JOB];
+    codec::write(request, &mut payload).expect("our own messages can be serialized");
+    request_of(payload.into(), false)
+}
+
+/// Parses the bytes of an [`Operation::Job`].
+pub(crate) fn job_request(asked: &[u8]) -> Option<JobRequest> {
+    codec::read(asked).ok()
 }
 
 /// The failure for a request that this release cannot parse.

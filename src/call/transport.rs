@@ -11,8 +11,8 @@ use super::meter;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::sends::SendConditions;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 use crate::util::clock;
 
@@ -69,13 +69,16 @@ pub(crate) trait CallTransport: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// What the rules for sends need to know about the cluster.
-    fn send_conditions(&self) -> Arc<SendConditions> {
+    /// What the rules for sends and jobs need to know about the cluster.
+    fn conditions(&self) -> Arc<ClusterConditions> {
         Arc::default()
     }
 
     /// Tells the courier that a local actor has new sends, or marks to check.
     fn wake_courier(&self, _actor: &Key, _has_marks: bool) {}
+
+    /// Runs the task of a job beside the handlers. An actor in isolation runs no jobs.
+    fn spawn_job(&self, _task: BoxFuture<'static, ()>) {}
 
     /// The call metrics of that actor type. None if calls are not counted.
     fn meter(&self, _kind: ActorKind, _name: &'static str) -> Option<&meter::Meter> {
@@ -115,7 +118,7 @@ impl dyn CallTransport + '_ {
         version: Version,
         timeout: Option<Duration>,
     ) -> Result<(), CallError> {
-        if !self.send_conditions().has_stores {
+        if !self.conditions().has_stores {
             return self.backed_up(key, version, timeout).await;
         }
         let since = self.begin_durable()?;

@@ -147,8 +147,7 @@ impl<G: GenServer> Server<G> {
     /// # Errors
     /// See [`CallError`].
     pub async fn delete(&self) -> Result<bool, CallError> {
-        let request = self.request(|id, waiting| Ok(call::asked_by(&call::delete(), id, waiting)));
-        self.answer(request).await
+        self.ask(call::delete()).await
     }
 
     /// Sends a fire-and-forget call, with at-most-once delivery. It may be lost if this node or the
@@ -188,14 +187,44 @@ impl<G: GenServer> Server<G> {
     }
 
     /// The actor's state, as a call at this moment would find it. An actor that does not exist has
-    /// none, and is not created.
+    /// none, and is not created. The read waits for a running handler and for the queued calls;
+    /// [`committed_state`](Self::committed_state) does not.
     ///
     /// # Errors
     /// See [`CallError`]. A node of 0.2.4 or earlier cannot answer this.
     pub async fn state(&self) -> Result<Option<G::State>, CallError> {
-        let written: Option<Blob> = self.read_without_handler(call::state()).await?;
+        Self::decode_state(self.read_without_handler(call::state()).await?)
+    }
+
+    /// The actor's latest committed state, without waiting for a running handler or for the calls
+    /// that are queued behind it. An actor that does not exist has none, and is not created.
+    ///
+    /// The read is linearizable: the state is replicated, and includes every call that was answered
+    /// before the read began. Unlike [`state`](Self::state), it may miss an earlier cast, or a call
+    /// that has timed out.
+    ///
+    /// # Errors
+    /// See [`CallError`]. An owner of 0.2.14 or earlier waits for the handler, so the read may time
+    /// out.
+    pub async fn committed_state(&self) -> Result<Option<G::State>, CallError> {
+        // The read waits for no handler, so it needs no call chain to detect a deadlock.
+        let request = self.key().map(|key| (key, call::committed_state()));
+        let server = Self {
+            retries: self.retries,
+            ..self.for_reads()
+        };
+        Self::decode_state(server.answer(request).await?)
+    }
+
+    fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
         let state = written.map(|written| encoding::read_state(G::VERSION, &written));
         state.transpose().map_err(CallError::Codec)
+    }
+
+    /// Sends a request that has no id yet, with the options of this handle.
+    pub(super) async fn ask<T: DeserializeOwned>(&self, asked: Request) -> Result<T, CallError> {
+        let request = self.request(|id, waiting| Ok(call::asked_by(&asked, id, waiting)));
+        self.answer(request).await
     }
 
     /// Sends a read-only request that needs no handler.

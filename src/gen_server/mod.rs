@@ -9,11 +9,14 @@
 //! | `filter.rs` | which calls clients outside the cluster may make |
 //! | `reply.rs` | what a handler returns |
 //! | `send.rs` | how a handler makes reliable sends |
+//! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
 mod filter;
 mod follow;
 pub(crate) mod handle;
+pub(crate) mod job;
+pub(crate) mod job_type;
 mod reply;
 mod retry;
 pub(crate) mod send;
@@ -32,6 +35,7 @@ use smol_str::SmolStr;
 
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::error::CallError;
+use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
 use crate::protocol::types::Key;
@@ -40,6 +44,7 @@ use crate::util::clock;
 use crate::util::sync::lock;
 
 pub use filter::CallFilter;
+pub use job_type::JobType;
 pub use reply::{Answer, BoxError, ReplyTo};
 
 /// An actor type. Each key names one actor of that type in the whole cluster.
@@ -159,6 +164,10 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// ```
     const PUBLIC_CALLS: CallFilter<Self::Call> = CallFilter::ALL;
 
+    /// The types of the [jobs](crate::Job) that the handlers start. A node needs this list to
+    /// continue a job from a backup. So keep a type in it while such jobs exist.
+    const JOBS: &'static [JobType<Self>] = &[];
+
     /// The replicated state of an actor. Serialized, it may have at most
     /// [`VALUE_BYTES_MAX`](crate::VALUE_BYTES_MAX) bytes.
     ///
@@ -189,7 +198,7 @@ pub trait GenServer: Sized + Send + Sync + 'static {
     /// thread (see [`NodeBuilder::register`](crate::NodeBuilder::register)).
     ///
     /// A handler has no timeout, and the actor's other calls wait for it. So put a timeout on
-    /// whatever it awaits.
+    /// whatever it awaits, or move slow work into a [`Job`](crate::Job).
     ///
     /// External side effects, in a database for example, may happen more than once. If the actor
     /// crashes or its node is lost before the state is replicated, the call or its retry starts
@@ -233,6 +242,9 @@ pub struct Context<G> {
     deletes: AtomicBool,
     timers: Mutex<Vec<TimerChange>>,
     sends: Mutex<Vec<QueuedSend>>,
+    jobs: Mutex<Vec<JobChange>>,
+    /// The jobs that the actor had before.
+    job_names: Vec<SmolStr>,
     of: PhantomData<fn(G)>,
 }
 
@@ -254,6 +266,8 @@ impl<G: GenServer> Context<G> {
             deletes: AtomicBool::new(false),
             timers: Mutex::default(),
             sends: Mutex::default(),
+            jobs: Mutex::default(),
+            job_names: Vec::new(),
             of: PhantomData,
         }
     }
@@ -284,8 +298,8 @@ impl<G: GenServer> Context<G> {
         clock::from_ms(self.time.now_ms)
     }
 
-    /// Deletes this actor with its state and all backups, if the handler succeeds. The next call
-    /// begins with [`init`](GenServer::init).
+    /// Deletes this actor with its state, its jobs and all backups, if the handler succeeds. The
+    /// next call begins with [`init`](GenServer::init).
     pub fn delete(&self) {
         self.deletes.store(true, Relaxed);
     }

@@ -25,6 +25,7 @@ pages! {
     retries,
     other_servers,
     timers,
+    jobs,
     changes,
     places,
     placement,

@@ -33,7 +33,12 @@ pub(super) enum Exposure {
 
 /// A type-erased actor type.
 pub(super) trait Exposed: Send + Sync {
-    fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
+    /// With `is_committed`, the read does not wait for a running handler.
+    fn state<'a>(
+        &'a self,
+        at: Address<'a>,
+        is_committed: bool,
+    ) -> BoxFuture<'a, Result<Option<Value>, CallError>>;
     /// Also returns whether the result is that of another call with the same id.
     fn call<'a>(
         &'a self,
@@ -107,9 +112,16 @@ impl<G: GenServer> ExposedType<G> {
 }
 
 impl<G: GenServer> Exposed for ExposedType<G> {
-    fn state<'a>(&'a self, at: Address<'a>) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
+    fn state<'a>(
+        &'a self,
+        at: Address<'a>,
+        is_committed: bool,
+    ) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
         Box::pin(async move {
-            let state = self.server(at).state().await?;
+            let state = match is_committed {
+                true => self.server(at).committed_state().await?,
+                false => self.server(at).state().await?,
+            };
             state
                 .as_ref()
                 .map(json::of_value)

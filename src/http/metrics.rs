@@ -129,6 +129,27 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "The age of the oldest waiting send.",
             seconds(Some(it.sends_oldest_ms)),
         ),
+        ("jobs_running", "Jobs that run.", count(it.jobs_running)),
+        (
+            "jobs_waiting",
+            "Jobs that wait for their turn or their next attempt.",
+            count(it.jobs_waiting),
+        ),
+        (
+            "jobs_max",
+            "The most jobs that run at a time.",
+            count(it.jobs_max),
+        ),
+        (
+            "jobs_oldest_seconds",
+            "The age of the oldest job.",
+            seconds(Some(it.jobs_oldest_ms)),
+        ),
+        (
+            "jobs_highest_attempt",
+            "The highest attempt of a current job.",
+            count(it.jobs_highest_attempt),
+        ),
         (
             "disk_behind_seconds",
             "The lag of the disk: it has all changes older than this.",
@@ -275,6 +296,31 @@ fn counters(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
             "sends_in_doubt",
             "Sends that were under way at a loss of data.",
             it.sends_in_doubt,
+        ),
+        (
+            "job_attempts",
+            "Attempts of jobs that have begun.",
+            it.job_attempts,
+        ),
+        (
+            "job_errors",
+            "Attempts that have returned an error or panicked.",
+            it.job_errors,
+        ),
+        (
+            "jobs_completed",
+            "Jobs that have ended with their result.",
+            it.jobs_completed,
+        ),
+        (
+            "jobs_failed",
+            "Jobs whose actors were told that they have failed.",
+            it.jobs_failed,
+        ),
+        (
+            "jobs_dropped",
+            "Failed jobs whose actors could not be told.",
+            it.jobs_dropped,
         ),
     ] {
         let mut counter = to.encode_descriptor(name, help, None, MetricType::Counter)?;

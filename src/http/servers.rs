@@ -97,6 +97,12 @@ impl<S: Send + Sync> FromRequestParts<S> for ServerPath {
     }
 }
 
+#[derive(Deserialize)]
+struct ReadQuery {
+    #[serde(default)]
+    committed: bool,
+}
+
 /// Unknown parameters are refused, because a misspelt `prefix` must not select all actors.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -155,9 +161,14 @@ impl ServersApi {
     }
 }
 
-async fn read(State(s): ApiState, of: ServerPath) -> Result<Response, Problem> {
+async fn read(
+    State(s): ApiState,
+    of: ServerPath,
+    query: Result<Query<ReadQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
-    let state = exposed.state(s.at(&of.server_key, None)).await?;
+    let Query(ReadQuery { committed }) = query.map_err(Problem::bad)?;
+    let state = exposed.state(s.at(&of.server_key, None), committed).await?;
     Ok(answer(&state.ok_or_else(|| no_server(&of))?))
 }
 
@@ -281,7 +292,7 @@ async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
     // stream cannot change its status later.
     let exposed = s.types.get(&of.server_type)?;
-    exposed.state(s.at(&of.server_key, None)).await?;
+    exposed.state(s.at(&of.server_key, None), false).await?;
     let follower = Follower {
         servers: Arc::clone(&s),
         of,
@@ -325,7 +336,7 @@ impl Follower {
                 sleep(EVENT_PAUSE).await;
             }
             let version = exposed.changed(at, self.seen).await.ok()?;
-            let state = match exposed.state(at).await {
+            let state = match exposed.state(at, false).await {
                 Ok(state) => state,
                 // The actor may be failing over.
                 Err(error) if error.is_temporary() && self.last_sent.is_some() => continue,

@@ -271,6 +271,14 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets how many [jobs](crate::Job) this node runs at a time, in place of 10,000. Further ones
+    /// wait for their turn.
+    #[must_use]
+    pub fn jobs_max(mut self, count: usize) -> Self {
+        self.platform.jobs_max = Some(count);
+        self
+    }
+
     /// Puts the node into a test cluster: it gets its name, its peers and its files from `place`.
     pub(crate) fn in_test(mut self, place: &Config, partitions: &Arc<Partitions>) -> Self {
         let place = place.clone();

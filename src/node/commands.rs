@@ -15,13 +15,15 @@ use crate::transfer;
 use crate::vitals::Alarm;
 
 use super::Node;
+use super::jobs::JobInfo;
 use super::sends::WaitingSends;
+use super::slow_handlers::SlowHandler;
 
 /// The timeout of `wait_safe`, after which it reports what is still missing.
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 19] = [
+const COMMANDS: [(&str, &str); 21] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -43,6 +45,11 @@ const COMMANDS: [(&str, &str); 19] = [
         "lists the timers of an actor, the next one first",
     ),
     ("sends", "lists the sends that wait on this node, and why"),
+    ("jobs", "lists the jobs of this node, with age and attempt"),
+    (
+        "slow_handlers",
+        "lists the handlers that have run for a second or more",
+    ),
     ("delete TYPE KEY", "deletes an actor with its state"),
     (
         "export FILE",
@@ -116,6 +123,12 @@ impl Node {
                 .waiting_sends()
                 .iter()
                 .map(WaitingSends::to_string)
+                .collect()),
+            ["jobs"] => Ok(self.jobs().iter().map(JobInfo::to_string).collect()),
+            ["slow_handlers"] => Ok(self
+                .slow_handlers()
+                .iter()
+                .map(SlowHandler::to_string)
                 .collect()),
             ["nodes"] => Ok(self.nodes().iter().map(NodeName::to_string).collect()),
             ["counters"] => {

@@ -10,6 +10,8 @@
 //! | `names.rs` | key scans |
 //! | `rebalance.rs` | rebalancing on request |
 //! | `sends.rs` | the list of waiting sends, and the cause of their alarm |
+//! | `jobs.rs` | stops and lists the node's jobs |
+//! | `slow_handlers.rs` | the list of slow handlers, their log lines, and the cause of their alarm |
 //! | `vitals.rs`, `alarms/` | metrics and alarms |
 //! | `admin.rs`, `commands.rs` | the admin socket, and its built-in commands |
 //! | `transfer.rs` | the node's side of `export` and `import` |
@@ -21,11 +23,13 @@ pub(crate) mod builder;
 mod commands;
 mod disks;
 mod faults;
+pub(crate) mod jobs;
 pub(crate) mod names;
 mod platform;
 pub(crate) mod rebalance;
 pub(crate) mod sends;
 mod shutdown;
+pub(crate) mod slow_handlers;
 mod start;
 mod store;
 mod transfer;

@@ -40,6 +40,8 @@ pub(super) struct Platform {
     pub(super) budget: Budget,
     /// None: after [`REBALANCE_AFTER`].
     pub(super) rebalancing: Option<Rebalancing>,
+    /// How many jobs run at a time, if that is not the default.
+    pub(super) jobs_max: Option<usize>,
 }
 
 /// When actors are rebalanced.
@@ -70,6 +72,9 @@ impl Platform {
             _ if self.budget.bytes.is_some_and(|it| it < BUDGET_MIN) => {
                 format!("a node needs at least {} of memory; give more (NodeBuilder::memory_max, --memory-max)", Mib(BUDGET_MIN))
             }
+            _ if self.jobs_max == Some(0) => {
+                "a node must run at least one job at a time (NodeBuilder::jobs_max, --jobs-max)".to_owned()
+            }
             _ => return Ok(()),
         };
         Err(StartError::Other(wrong))
@@ -85,8 +90,11 @@ impl Platform {
         config.waiting_bytes_max = config.waiting_bytes_max.min(max);
     }
 
-    /// Gives a new node its budget and its rebalancer.
+    /// Gives a new node its budget, its limit of jobs and its rebalancer.
     pub(super) fn apply(&self, shared: &Shared) {
+        if let Some(max) = self.jobs_max {
+            shared.jobs().set_running_max(max);
+        }
         let bytes = self.budget.bytes.or_else(memory::budget);
         shared.memory().set_budget(Budget {
             bytes,

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use crate::log::one_line;
-use crate::protocol::sends::{CourierReport, SendConditions, WaitingPair};
+use crate::protocol::conditions::ClusterConditions;
+use crate::protocol::sends::{CourierReport, WaitingPair};
 use crate::protocol::types::{ActorKind, Key, NodeName};
 use crate::runtime::shared::Shared;
 use crate::util::clock::{self, Utc};
@@ -102,7 +103,7 @@ fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
     let given_up = disks.into_iter().filter(|it| it.is_given_up);
     let given_up = Vec::from_iter(given_up.map(|it| it.node));
     let is_exporting = *shared.sends().paused.borrow();
-    let pause = pause(&shared.sends().conditions(), &given_up, is_exporting);
+    let pause = pause(&shared.conditions(), &given_up, is_exporting);
     move |pair| {
         let type_of = |key: &Key| {
             let found = types.iter().find(|(kind, _)| *kind == key.kind());
@@ -121,9 +122,13 @@ fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
 }
 
 /// What pauses all sends of a node, and how to end it. The courier waits for these in this order.
-fn pause(conditions: &SendConditions, given_up: &[NodeName], is_exporting: bool) -> Option<String> {
+fn pause(
+    conditions: &ClusterConditions,
+    given_up: &[NodeName],
+    is_exporting: bool,
+) -> Option<String> {
     let list = |names: &[NodeName]| Vec::from_iter(names.iter().map(NodeName::as_str)).join(", ");
-    let (older, given_up) = (list(&conditions.older), list(given_up));
+    let (older, given_up) = (list(&conditions.without_sends), list(given_up));
     if !older.is_empty() {
         Some(format!(
             "paused by an older member: the release of {older} has no sends; upgrade or stop it"
@@ -186,7 +191,7 @@ mod tests {
     #[test]
     fn a_pause_names_the_older_member_the_disk_or_the_export() {
         let node = NodeName::new("b@host");
-        let mut conditions = SendConditions::default();
+        let mut conditions = ClusterConditions::default();
         let given_up = [node.clone()];
         assert_eq!(
             pause(&conditions, &given_up, false),
@@ -201,7 +206,7 @@ mod tests {
                 .unwrap()
                 .contains("a disk: that of b@host")
         );
-        conditions.older.push(node);
+        conditions.without_sends.push(node);
         assert!(
             pause(&conditions, &given_up, true)
                 .unwrap()

@@ -121,6 +121,7 @@ impl Node {
             site,
             reports_load: true,
             knows_sends: true,
+            knows_jobs: true,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -216,6 +217,7 @@ impl Node {
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
             knows_sends: true,
+            knows_jobs: true,
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;
@@ -284,7 +286,7 @@ impl Node {
             let actor = Actor::spawn_linked(None, actor, view.clone(), self.shutdown.root.clone());
             shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
-        self.shared.sends().install(view, &[]);
+        self.shared.install_conditions(view, &[]);
         tokio::spawn(courier::run(Arc::clone(&self.shared)));
         tokio::spawn(ticker::run(Arc::clone(&self.shared), runners));
         Ok(())

@@ -38,15 +38,25 @@ impl Node {
                 from,
                 allows_incomplete,
                 knows_sends,
+                knows_jobs,
             } => {
                 let page = match knows_sends {
                     true => self.export_paused(from).await,
                     false => self.export_page(from, None).await,
                 };
-                checked(page?, allows_incomplete)
+                let page = page?;
+                if let TransferReply::Exported { servers, .. } = &page
+                    && servers
+                        .iter()
+                        .any(|it| !it.content.jobs.is_empty() && !knows_jobs)
+                {
+                    return Err("actors have jobs, which this shell cannot export; export with the shell of a later release".to_owned());
+                }
+                checked(page, allows_incomplete)
             }
             TransferRequest::Import { servers, replaces }
-            | TransferRequest::ImportWithSends { servers, replaces } => {
+            | TransferRequest::ImportWithSends { servers, replaces }
+            | TransferRequest::ImportWithJobs { servers, replaces } => {
                 check_batch(servers.len())?;
                 let imports = servers.iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
@@ -191,12 +201,15 @@ impl Node {
         if saved.content.approx_bytes() > CONTENT_BYTES_MAX {
             return Imported::Refused(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
         }
-        if saved.content.mail.is_some() {
-            let older = &self.shared.sends().conditions().older;
-            if !older.is_empty() {
+        let (conditions, content) = (self.shared.conditions(), &saved.content);
+        for (what, is_used, older) in [
+            ("sends", content.mail.is_some(), &conditions.without_sends),
+            ("jobs", !content.jobs.is_empty(), &conditions.without_jobs),
+        ] {
+            if is_used && !older.is_empty() {
+                let older = listed(older);
                 return Imported::Refused(format!(
-                    "it has sends, so upgrade these nodes first: {}",
-                    listed(older)
+                    "it has {what}, so upgrade these nodes first: {older}"
                 ));
             }
         }

@@ -18,7 +18,9 @@ use crate::util::sync::lock;
 use crate::vitals::{Alarm, Vitals};
 
 use super::Node;
+use super::jobs::{self, JobInfo};
 use super::sends::{self, WaitingSends};
+use super::slow_handlers::{self, SlowHandler};
 
 /// The command with which one node requests another's vitals. An application's command function
 /// never sees it.
@@ -35,6 +37,7 @@ impl Node {
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
         let (memory, activity) = (shared.memory(), lock(&shared.rebalancer).own().clone());
         let report = sends::report(shared);
+        let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
         let ledger = memory.ledger();
         let usage = ledger.own();
         Vitals {
@@ -79,6 +82,16 @@ impl Node {
             sends_in_doubt: report.counts.in_doubt,
             sends_waiting: report.waiting,
             sends_oldest_ms: sends::oldest_ms(&report, clock::now_ms()),
+            jobs_running: jobs.running,
+            jobs_waiting: jobs.waiting,
+            jobs_max: shared.jobs().running_max() as u64,
+            jobs_oldest_ms: jobs.oldest_ms,
+            jobs_highest_attempt: jobs.highest_attempt,
+            job_attempts: job_counts.attempts.load(Relaxed),
+            job_errors: job_counts.errors.load(Relaxed),
+            jobs_completed: job_counts.completed.load(Relaxed),
+            jobs_failed: job_counts.failed.load(Relaxed),
+            jobs_dropped: job_counts.dropped.load(Relaxed),
         }
     }
 
@@ -130,6 +143,21 @@ impl Node {
     #[doc(alias = "outbox")]
     pub fn waiting_sends(&self) -> Vec<WaitingSends> {
         sends::waiting(&self.shared)
+    }
+
+    /// Lists the [jobs](crate::Job) of this node's active actors, the oldest first. Beyond those
+    /// that run, a node knows at most 10,000 that wait.
+    pub fn jobs(&self) -> Vec<JobInfo> {
+        jobs::list(&self.shared)
+    }
+
+    /// Lists the handlers on this node that have been waiting for a second or more, each with its
+    /// actor and its call. The oldest comes first, and at most 1,000 are listed. A handler that
+    /// blocks its thread without ever suspending is not listed. The guide explains
+    /// [the consequences](crate::guide::servers#slow-handlers).
+    #[doc(alias = "busy actors")]
+    pub fn slow_handlers(&self) -> Vec<SlowHandler> {
+        slow_handlers::list(&self.shared)
     }
 
     /// The answer to [`QUESTION`]. None for any other question.
@@ -235,14 +263,28 @@ mod tests {
             sends_oldest_ms: 42,
             ..with_memory.clone()
         };
+        let with_jobs = Vitals {
+            jobs_running: 43,
+            jobs_waiting: 44,
+            jobs_max: 45,
+            jobs_oldest_ms: 46,
+            jobs_highest_attempt: 47,
+            job_attempts: 48,
+            job_errors: 49,
+            jobs_completed: 50,
+            jobs_failed: 51,
+            jobs_dropped: 52,
+            ..with_sends.clone()
+        };
         let write = |vitals: &Vitals| {
             let mut bytes = Vec::new();
             encoding::append(vitals, &mut bytes).unwrap();
             // Earlier releases serialize only the first fields, and skip the others when they
             // deserialize.
-            let first_unknown = match (vitals.state_max, vitals.sends_delivered) {
-                (0, _) => "memory_used",
-                (_, 0) => "sends_delivered",
+            let first_unknown = match (vitals.state_max, vitals.sends_delivered, vitals.jobs_max) {
+                (0, ..) => "memory_used",
+                (_, 0, _) => "sends_delivered",
+                (.., 0) => "jobs_running",
                 _ => return bytes,
             };
             if let rmpv::Value::Map(fields) = encoding::read(&bytes).unwrap() {
@@ -262,6 +304,7 @@ mod tests {
                 ("with memory", with_memory),
                 ("with a certificate", with_certificate),
                 ("with sends", with_sends),
+                ("with jobs", with_jobs),
             ],
             write,
             |bytes| encoding::read(bytes).ok(),

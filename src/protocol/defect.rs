@@ -62,6 +62,8 @@ defects! {
     ReplyBeforeAck,
     /// An actor answers a read directly, even if the state that it read is not backed up.
     ReadAhead,
+    /// The owner answers a committed read without waiting for the keepers and the lease.
+    CommittedReadAtOnce,
     /// The actor does not get request ids, so it deduplicates no retry.
     NoDedup,
     /// A retry is answered at once, even if the changes of the first attempt are not backed up yet.
@@ -115,6 +117,16 @@ defects! {
     SendOvertakes,
     /// A receiver handles a send without a mark even if its number is below the floor.
     NoFloor,
+    /// An actor accepts the calls of a job's earlier attempt.
+    StaleAttemptAccepted,
+    /// An actor accepts the calls of a job that was replaced by another with its name.
+    ReplacedJobAccepted,
+    /// The version with the last call of a job still contains the job.
+    JobKeptAfterEnd,
+    /// An attempt that was lost with its node is not counted.
+    JobLossUncounted,
+    /// A job that has lost two nodes is dropped without a call to its actor.
+    LostJobDropped,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// A repeating timer ends when its handler fails once.
@@ -344,7 +356,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 107);
+        assert_eq!(Defect::ALL.len(), 113);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

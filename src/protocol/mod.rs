@@ -50,6 +50,8 @@
 //!   only once the shard has recorded it. The actor answers a read by itself if all keepers have
 //!   the version that it read, and the node has a lease in their view. A sole active member answers
 //!   no client, unless it is configured to have no backups.
+//! - **Committed read** (`engine/committed_read.rs`). The owner answers a request for the committed
+//!   state from its snapshot, without the actor. The reply waits for the keepers and the lease.
 //! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state. States are ordered first by
 //!   *generation*, the epoch of their owner's grant, and then by version. A keeper passes an
 //!   ownerless copy on to the members where it belongs, in a *Hold*. The sender of a Hold already
@@ -141,7 +143,8 @@
 //! - **Parked messages** (`engine/parked.rs`). A message of a later epoch is buffered until its
 //!   view is installed.
 //! - **Quiesce** (`engine/leave.rs`). A leaver refuses its clients, starts no request of a peer,
-//!   and then gives up all its actors.
+//!   and then gives up all its actors. While slow handlers delay that, it moves the actors that
+//!   peers wait for.
 //!
 //! # Bootstrap
 //!
@@ -225,7 +228,7 @@
 //!   crashed that node. It is retried *on probation*, on one more node, once all copies are in
 //!   place again. If that node dies too, the request is *quarantined*: no handler gets it again.
 //!
-//! # Casts, timers and sends
+//! # Casts, timers, sends and jobs
 //!
 //! - **Casts** (`shard/casts.rs`). A handler's casts and calls to other actors are held back until
 //!   all keepers have the state behind them, and the node has a lease (output commit). They are
@@ -242,10 +245,13 @@
 //!   keeps a *mark* of the latest. A *floor* rejects late duplicates when the mark is forgotten.
 //! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
 //!   actors has its own batch and backoff. Settling and forgetting are lazy.
-//! - **Wake-ups** (`engine/containers/mail.rs`). The home of a key wakes a courier periodically
-//!   while the actor has sends or marks.
+//! - **Wake-ups** (`engine/containers/wake_ups.rs`). The home of a key wakes the actor periodically
+//!   while it has sends, marks or jobs.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
+//! - **Jobs** (`jobs.rs`). A job is stored with the change that starts it. Each attempt is backed
+//!   up before it runs, and only the latest may call the actor or end the job. A job that has lost
+//!   two nodes fails.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. Meanwhile the actor is not passivated.
 //!
@@ -305,12 +311,14 @@ pub mod agreement;
 pub mod balance;
 pub mod blob;
 pub mod codec;
+pub mod conditions;
 pub mod dedup;
 #[doc(hidden)]
 pub mod defect;
 pub mod delta;
 pub mod durability;
 pub mod engine;
+pub mod jobs;
 pub mod lease;
 pub mod load;
 pub mod membership;

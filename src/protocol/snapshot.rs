@@ -1,5 +1,5 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! mailbox and its dedup window.
+//! mailbox, its jobs and its dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,6 +7,7 @@ use smol_str::SmolStr;
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::codec::{self, UnknownFields, is_default};
 use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
+use super::jobs::{JobTable, StoredJob};
 use super::sends::Mailbox;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
@@ -28,6 +29,9 @@ pub struct Snapshot {
     /// The sends of the actor, and its marks. They outlive the state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mailbox: Option<Box<Mailbox>>,
+    /// The jobs. A node of release 0.2.14 preserves them, but does not run them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jobs: JobTable,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -110,7 +114,7 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
     is_stateless(snapshot) && !has_mail(snapshot)
 }
 
-/// Whether a serialized [`Snapshot`] has a state, but neither timers nor a mailbox.
+/// Whether a serialized [`Snapshot`] has a state, but no timers, mailbox or jobs.
 #[inline]
 pub fn is_plain(snapshot: &[u8]) -> bool {
     let [1, remaining @ ..] = snapshot else {
@@ -124,20 +128,34 @@ pub fn is_plain(snapshot: &[u8]) -> bool {
 /// Whether the mailbox in a serialized [`Snapshot`] has sends or marks.
 #[inline]
 pub fn has_mail(snapshot: &[u8]) -> bool {
-    let peek = || {
-        // The index of the variant is also the number of its fields.
-        let (fields, mut remaining) = snapshot.split_first()?;
-        for _ in 0..*fields {
-            codec::take_prefixed(&mut remaining)?;
-        }
-        dedup::skip(&mut remaining)?;
-        for _ in 0..codec::take_varint(&mut remaining)? {
-            codec::take_prefixed(&mut remaining)?;
-        }
-        let mailbox = codec::take_prefixed(&mut remaining.strip_prefix(&[1])?)?;
-        Some(!mailbox.starts_with(&[0, 0]))
-    };
-    peek().unwrap_or(false)
+    peek_mail_and_jobs(snapshot).is_some_and(|(has_mail, _)| has_mail)
+}
+
+/// How many jobs a serialized [`Snapshot`] has.
+pub fn job_count(snapshot: &[u8]) -> u64 {
+    peek_mail_and_jobs(snapshot).map_or(0, |(_, jobs)| jobs)
+}
+
+/// Whether a serialized [`Snapshot`] has sends, marks or jobs, which make progress without a call.
+#[inline]
+pub fn needs_wake_ups(snapshot: &[u8]) -> bool {
+    peek_mail_and_jobs(snapshot).is_some_and(|(has_mail, jobs)| has_mail || jobs > 0)
+}
+
+#[inline]
+fn peek_mail_and_jobs(snapshot: &[u8]) -> Option<(bool, u64)> {
+    // The index of the variant is also the number of its fields.
+    let (fields, mut remaining) = snapshot.split_first()?;
+    for _ in 0..*fields {
+        codec::take_prefixed(&mut remaining)?;
+    }
+    dedup::skip(&mut remaining)?;
+    for _ in 0..codec::take_varint(&mut remaining)? {
+        codec::take_prefixed(&mut remaining)?;
+    }
+    let (is_some, mut remaining) = remaining.split_first()?;
+    let has_mail = *is_some == 1 && !codec::take_prefixed(&mut remaining)?.starts_with(&[0, 0]);
+    Some((has_mail, codec::take_varint(&mut remaining).unwrap_or(0)))
 }
 
 /// The state in a serialized [`Snapshot`].
@@ -206,6 +224,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::mailbox`].
     #[serde(skip_serializing_if = "is_default")]
     pub mailbox: Option<&'a Mailbox>,
+    /// As in [`Snapshot::jobs`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub jobs: &'a [StoredJob],
     /// As in [`Snapshot::later`].
     pub later: &'a UnknownFields,
 }
@@ -246,6 +267,7 @@ mod tests {
                 dedup,
                 named: &[],
                 mailbox: None,
+                jobs: &[],
                 later,
             }
             .encode()
@@ -278,6 +300,7 @@ mod tests {
                 dedup: &dedup,
                 named: &[],
                 mailbox: None,
+                jobs: &[],
                 later: &UnknownFields::default(),
             };
             let mut bytes = Vec::new();
@@ -321,6 +344,7 @@ mod tests {
                     dedup: dedup.clone(),
                     named,
                     mailbox: None,
+                    jobs: JobTable::default(),
                     later: UnknownFields::default(),
                 };
                 let mut bytes = Vec::new();

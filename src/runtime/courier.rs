@@ -65,7 +65,7 @@ async fn drive(shared: &Shared) {
             courier.handle(input);
         }
         // An epoch that is too early only makes the wait for the disks more cautious.
-        let since = shared.sends().conditions().epoch;
+        let since = shared.conditions().epoch;
         while let Some(effect) = courier.next_effect() {
             match effect {
                 CourierEffect::Ask {
@@ -111,9 +111,10 @@ async fn drive(shared: &Shared) {
 /// Waits until the replies to requests that began in the epoch `since` are stable. A sync round
 /// starts no earlier than `begin`.
 async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(), String> {
-    let conditions = shared.sends().conditions();
-    if !conditions.older.is_empty() {
-        let names = Vec::from_iter(conditions.older.iter().map(NodeName::as_str)).join(", ");
+    let conditions = shared.conditions();
+    if !conditions.without_sends.is_empty() {
+        let names =
+            Vec::from_iter(conditions.without_sends.iter().map(NodeName::as_str)).join(", ");
         return Err(format!("the release of {names} has no sends; upgrade it"));
     }
     if conditions.has_stores {

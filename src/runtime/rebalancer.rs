@@ -53,6 +53,8 @@ pub(crate) struct Rebalancer {
     plan: Option<Plan>,
     /// The actor types whose load is being balanced.
     uneven: BTreeSet<ActorKind>,
+    /// How many actors without jobs the shards have picked to move.
+    pub(super) picked_without_jobs: u64,
 }
 
 /// The operator's request that this node is working on.
@@ -109,6 +111,7 @@ impl Rebalancer {
             request: None,
             plan: None,
             uneven: BTreeSet::new(),
+            picked_without_jobs: 0,
         }
     }
 
@@ -171,6 +174,12 @@ impl Rebalancer {
     /// None if no actor may move now. Otherwise, whether an operator is waiting for the moves.
     pub(super) fn urgency(&self) -> Option<bool> {
         self.plan.as_ref().map(|_| self.request.is_some())
+    }
+
+    /// Whether this node must still give actors to others, for balance.
+    pub(super) fn has_quota(&self) -> bool {
+        let mut quotas = self.plan.iter().flat_map(|it| &it.quotas);
+        quotas.any(|(.., quota)| *quota > 0)
     }
 
     /// The member to which an actor of the shard `shard` should move. A load-balancing move

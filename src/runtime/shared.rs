@@ -15,6 +15,7 @@ use crate::info::ViewInfo;
 use crate::log::warn;
 use crate::net::{AckFlags, Net};
 use crate::protocol::SHARDS;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::defect::Planted;
 use crate::protocol::durability::{DiskStatus, ShutdownMode};
 use crate::protocol::engine::SCANS_MAX;
@@ -31,10 +32,12 @@ use super::events::stats::NodeStats;
 use super::handle::backpressure::ShardLoad;
 use super::handle::deadlock::OpenCalls;
 use super::handle::inbox::Inbox;
+use super::handle::jobs::NodeJobs;
 use super::handle::lease::SharedLease;
 use super::handle::messages::{ToMembers, ToShard};
 use super::handle::sends::NodeSends;
 use super::handle::subscriptions::Subscriptions;
+use super::handle::suspensions::Suspensions;
 use super::handle::{ShardHandle, ThisNode, Throttles};
 use super::memory::NodeMemory;
 use super::rebalancer::Rebalancer;
@@ -83,6 +86,7 @@ pub(crate) struct Shared {
     /// The exports that sends wait for. Only [`Self::change_pause`] changes this.
     pub(crate) export_pause: watch::Sender<ExportPause>,
     sends: NodeSends,
+    conditions: Mutex<Arc<ClusterConditions>>,
     writer: OnceLock<DiskWriter>,
     net: OnceLock<Net>,
     guardian: OnceLock<Guardian>,
@@ -111,8 +115,10 @@ impl Shared {
             crashes: data.map(|data| data.join("crashes")),
             release: config.release.clone(),
             open_calls: OpenCalls::default(),
+            suspensions: Suspensions::default(),
             throttles: Throttles::default(),
             memory: NodeMemory::default(),
+            jobs: Arc::default(),
         });
         Self {
             transport,
@@ -144,6 +150,7 @@ impl Shared {
             drains: AtomicBool::new(false),
             export_pause: watch::Sender::default(),
             sends: NodeSends::default(),
+            conditions: Mutex::default(),
             writer: OnceLock::new(),
             net: OnceLock::new(),
             guardian: OnceLock::new(),
@@ -160,6 +167,27 @@ impl Shared {
     /// What the node shares with its courier.
     pub(crate) fn sends(&self) -> &NodeSends {
         &self.sends
+    }
+
+    /// The jobs of the node's active actors.
+    pub(crate) fn jobs(&self) -> &NodeJobs {
+        &self.shards[0].this_node.jobs
+    }
+
+    /// What the rules for sends and jobs need to know about the cluster.
+    pub(crate) fn conditions(&self) -> Arc<ClusterConditions> {
+        Arc::clone(&lock(&self.conditions))
+    }
+
+    /// Records a new view, before the shards get it. The nodes in `left` have handed over and left.
+    pub(crate) fn install_conditions(&self, view: &View, left: &[NodeId]) {
+        let mut conditions = lock(&self.conditions);
+        *conditions = Arc::new(conditions.next(&self.me(), view, left));
+    }
+
+    /// Records that the barrier of the view is complete.
+    pub(crate) fn set_repaired(&self) {
+        Arc::make_mut(&mut lock(&self.conditions)).is_repairing = false;
     }
 
     /// The sorted names of the members that have no memory for further copies.

@@ -9,6 +9,7 @@
 // | `simulation.rs` | the public API of the simulator |
 // | `world/` | the simulator |
 // | `simulate.rs`, `linear.rs` | a ready-made linearizability test, and its checker |
+// | `sleep.rs` | a sleep for mocks, in virtual time |
 // | `no_others.rs` | a stub environment for an actor in isolation |
 
 mod cluster;
@@ -16,6 +17,7 @@ mod linear;
 mod no_others;
 mod simulate;
 mod simulation;
+mod sleep;
 mod world;
 
 use std::path::Path;
@@ -32,6 +34,7 @@ use no_others::NoOthers;
 pub use cluster::Cluster;
 pub use simulate::simulate;
 pub use simulation::{Sim, SimTask, Simulation};
+pub use sleep::sleep;
 
 /// Reproduces a crash: runs the handler with the state, the call and the time of a crash file. If
 /// the handler does not panic again, returns its error, if any.

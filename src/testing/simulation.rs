@@ -203,8 +203,8 @@ impl Sim {
     }
 
     /// Stops injecting faults. Then waits until the cluster is quiescent: all nodes are back, no
-    /// call or cast is in flight, and no timer is due. Waits for a virtual minute at most. For
-    /// timers that are due later, [sleep](Self::sleep) first.
+    /// call, cast or send is in flight, no job is left, and no timer is due. Waits for a virtual
+    /// minute at most. For longer jobs and later timers, [sleep](Self::sleep) first.
     #[doc(alias = "quiesce")]
     pub async fn settle(&self) {
         let (done, settled) = oneshot::channel();

@@ -17,7 +17,7 @@
 //! `fields.rs` formats the fields of spans, and `variants.rs` finds the name of a call.
 
 mod fields;
-mod variants;
+pub(crate) mod variants;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -34,11 +34,12 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::call::Operation;
+use crate::call::{Operation, job_request};
 use crate::log::one_line;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
+use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::MailRequest;
 use crate::protocol::shard::requests;
 use crate::util::panics::caught;
@@ -226,6 +227,10 @@ impl CallSpan {
             Operation::Timer => Some("timer"),
             Operation::Mail => match requests::mail_of(request.call())? {
                 MailRequest::Deliver(delivery) => variant(&delivery.call),
+                _ => return None,
+            },
+            Operation::Job(asked) => match job_request(asked)? {
+                JobRequest::Call(_, call) | JobRequest::End(_, call) => variant(&call),
                 _ => return None,
             },
             Operation::DeadlockProbe

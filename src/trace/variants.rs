@@ -1,5 +1,5 @@
-//! Finds the name of a call for its span. In MessagePack a variant looks like a string, and a
-//! string may be a secret. So only the variant names of the call's type are accepted.
+//! Finds the name of a call, for spans and reports. In MessagePack a variant looks like a string,
+//! and a string may be a secret. So only the variant names of the call's type are accepted.
 
 use serde::de::value::Error;
 use serde::de::{DeserializeOwned, Deserializer, Error as _, Visitor};
@@ -8,7 +8,7 @@ use serde::forward_to_deserialize_any;
 use crate::encoding;
 
 /// The variant of a serialized call of type `C`. None if `C` is not an enum.
-pub(super) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
+pub(crate) fn of<C: DeserializeOwned>(call: &[u8]) -> Option<&'static str> {
     let name = encoding::variant_name(call)?;
     let mut variants: &[&str] = &[];
     // This always fails.

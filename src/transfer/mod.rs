@@ -10,9 +10,10 @@
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
-//! `saved.rs` has the exported form of an actor, and `mail.rs` that of its sends. `stores.rs` has
-//! the offline export.
+//! `saved.rs` has the exported form of an actor, `mail.rs` that of its sends, and `job.rs` that of
+//! its jobs. `stores.rs` has the offline export.
 
+mod job;
 mod mail;
 mod saved;
 pub mod stores;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::codec;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
+pub use job::SavedJob;
 pub use mail::{SavedMail, SavedMark, SavedSend};
 pub use saved::{Saved, SavedContent, SavedTimer};
 pub(crate) use type_names::kind_of;
@@ -57,6 +59,9 @@ pub enum TransferRequest {
         /// Whether the shell understands sends. Otherwise it gets an error if an actor uses them.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_sends: bool,
+        /// Whether the shell understands jobs. Otherwise it gets an error if an actor has one.
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_jobs: bool,
     },
     /// Imports these actors.
     Import {
@@ -73,10 +78,18 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Resumes the sends that an import has left paused. The reply is [`TransferReply::Imported`].
+    /// Resumes the sends and jobs that an import has left paused. The reply is
+    /// [`TransferReply::Imported`].
     Resume {
         /// The type and the key of at most [`SERVERS_MAX`] actors.
         servers: Vec<(String, String)>,
+    },
+    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have jobs.
+    ImportWithJobs {
+        /// At most [`SERVERS_MAX`].
+        servers: Vec<Saved>,
+        /// Whether they replace existing actors.
+        replaces: bool,
     },
 }
 

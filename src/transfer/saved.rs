@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::job::SavedJob;
 use super::mail::SavedMail;
 use super::type_names::name_of;
 use crate::call::Version;
@@ -22,11 +23,11 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import ignores this.
     pub version: Version,
-    /// Its state, timers and sends.
+    /// Its state, timers, sends and jobs.
     pub content: SavedContent,
 }
 
-/// The state, timers and sends of an exported actor. The ids of its requests are not exported.
+/// The state, timers, sends and jobs of an exported actor. Its dedup window is not exported.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SavedContent {
     /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
@@ -38,6 +39,9 @@ pub struct SavedContent {
     /// None unless the actor has sends or marks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mail: Option<Box<SavedMail>>,
+    /// Its jobs.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jobs: Vec<SavedJob>,
 }
 
 /// A timer of a [`SavedContent`].
@@ -88,6 +92,7 @@ impl SavedContent {
             content,
             named,
             mailbox,
+            jobs,
             ..
         } = snapshot;
         let mailbox = mailbox.filter(|it| it.is_pending());
@@ -118,6 +123,7 @@ impl SavedContent {
             state: state.into(),
             timers,
             mail,
+            jobs: jobs.0.into_iter().map(SavedJob::of).collect(),
         })
     }
 
@@ -128,6 +134,7 @@ impl SavedContent {
             .iter()
             .map(|it| it.name.len() + it.call.len() + 32);
         let of_mail = self.mail.as_ref().map_or(0, |it| it.approx_bytes());
-        self.state.len() + of_timers.sum::<usize>() + of_mail
+        let of_jobs = self.jobs.iter().map(SavedJob::approx_bytes);
+        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_mail
     }
 }

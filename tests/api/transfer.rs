@@ -195,6 +195,7 @@ async fn page(
         from,
         allows_incomplete: true,
         knows_sends,
+        knows_jobs: false,
     });
     let line = format!("{} {request}", transfer::REQUEST_PREFIX);
     let answer = node
@@ -210,7 +211,7 @@ async fn page(
 }
 
 /// Asks for all pages from this one on.
-async fn pages(
+pub(super) async fn pages(
     node: &Node,
     mut from: Option<ExportCursor>,
     knows_sends: bool,

@@ -123,15 +123,21 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
 /// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
 /// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
-/// has reliable sends. The model checks or the rule's own tests find them.
+/// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 49] = [
+const UNSEEN: [Defect; 55] = [
+    Defect::StaleAttemptAccepted,
+    Defect::ReplacedJobAccepted,
+    Defect::JobKeptAfterEnd,
+    Defect::JobLossUncounted,
+    Defect::LostJobDropped,
     Defect::DeliveredBeforeStable,
     Defect::SettledBeforeStable,
     Defect::ForgottenBeforeStable,
     Defect::SendOvertakes,
     Defect::NoFloor,
     Defect::RouteIgnored,
+    Defect::CommittedReadAtOnce,
     Defect::MoveKeepsClaims,
     Defect::ReadWithoutLoss,
     Defect::BarrierSkipsRead,

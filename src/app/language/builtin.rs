@@ -87,6 +87,24 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "jobs",
+        example: "jobs",
+        about: "lists the jobs of this node",
+        details: "Lists the jobs of this node's active actors, the oldest first. Each line has the actor, the job's name and type, when it was started, its attempt, and whether it runs or why it waits. Run it on each node to see all.",
+        is_read_only: true,
+        synonyms: &["tasks"],
+        ..Verb::EMPTY
+    },
+    Verb {
+        name: "slow_handlers",
+        example: "slow_handlers",
+        about: "lists the slow handlers on this node",
+        details: "Lists the handlers on this node that have run for a second or more, the oldest first. Each line has an actor, the name of its call, and since when it is busy. Run it on each node to see all.",
+        is_read_only: true,
+        synonyms: &["busy", "slow"],
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "delete",
         arguments: "TYPE KEY",
         example: "delete account ann",

@@ -227,6 +227,11 @@ pub(crate) struct NodeOptions {
           value_parser = |text: &str| number::<usize>(text, 4..=u64::MAX))]
     pub(crate) awake_max: usize,
 
+    /// How many jobs this node runs at a time; further ones wait [default: 10000]
+    #[arg(long, value_name = "N", env = "STATEKEEPER_JOBS_MAX", hide_env_values = true,
+          value_parser = |text: &str| number::<usize>(text, 1..=u64::MAX))]
+    pub(crate) jobs_max: Option<usize>,
+
     /// How many bytes of requests, replies and messages may be queued on this node, at least 64
     /// MiB; the excess is refused with 'overloaded, try again'. In a container, the default is at
     /// most an eighth of its memory
@@ -265,6 +270,9 @@ impl NodeOptions {
         }
         if self.reserve_for_failover {
             builder = builder.reserve_for_failover();
+        }
+        if let Some(count) = self.jobs_max {
+            builder = builder.jobs_max(count);
         }
         match self.rebalance_after {
             Some(Delay::Seconds(seconds)) => {

@@ -126,6 +126,12 @@ impl Interpreter {
             ("sends", _) if is_interactive && node.waiting_sends().is_empty() => {
                 "no sends wait on this node".to_owned()
             }
+            ("jobs", _) if is_interactive && node.jobs().is_empty() => {
+                "no jobs on this node".to_owned()
+            }
+            ("slow_handlers", _) if is_interactive && node.slow_handlers().is_empty() => {
+                "no handler is slow on this node".to_owned()
+            }
             ("help", topic) => {
                 let vocabulary = self.vocabulary();
                 return Ok(

@@ -24,6 +24,7 @@ pub(crate) async fn write_all(
             from,
             allows_incomplete: true,
             knows_sends: true,
+            knows_jobs: true,
         };
         let (servers, next) = match client.send(&request).await? {
             TransferReply::Exported {

@@ -41,7 +41,7 @@ pub(crate) struct ImportTally {
     refused: u64,
     /// The first lines that were refused, each with the reason.
     named: Vec<(Number, String)>,
-    /// The type and the key of each actor whose sends are still to be resumed.
+    /// The type and the key of each actor whose sends or jobs are still to be resumed.
     paused: Vec<(String, String)>,
     /// Whether the input was a complete export.
     pub(crate) check: CompletenessCheck,
@@ -85,7 +85,7 @@ pub(crate) async fn read_all(
     {
         let done = tally.done(replaces);
         return Err(format!(
-            "{done}, but some sends stay paused: {reason}; fix that, and repeat the import without --replace"
+            "{done}, but some jobs or sends stay paused: {reason}; fix that, and repeat the import without --replace"
         ));
     }
     Ok(tally)
@@ -116,7 +116,7 @@ async fn import_all(
         for (number, server) in read {
             match server {
                 Ok(server) => {
-                    if server.content.mail.is_some() {
+                    if server.content.mail.is_some() || !server.content.jobs.is_empty() {
                         let actor = (server.server.clone(), server.key.clone());
                         tally.paused.push(actor);
                     }
@@ -147,9 +147,13 @@ async fn send_batch(
     tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
     let servers = open.iter().map(|(_, server)| server.clone()).collect();
-    let request = match open.iter().any(|(_, it)| it.content.mail.is_some()) {
-        true => TransferRequest::ImportWithSends { servers, replaces },
-        false => TransferRequest::Import { servers, replaces },
+    let mut contents = open.iter().map(|(_, it)| &it.content);
+    let request = if contents.clone().any(|it| !it.jobs.is_empty()) {
+        TransferRequest::ImportWithJobs { servers, replaces }
+    } else if contents.any(|it| it.mail.is_some()) {
+        TransferRequest::ImportWithSends { servers, replaces }
+    } else {
+        TransferRequest::Import { servers, replaces }
     };
     let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
@@ -171,7 +175,7 @@ async fn send_batch(
     Ok(later)
 }
 
-/// Resumes the sends of these actors, and removes each actor for which that is done.
+/// Resumes the sends and jobs of these actors, and removes each actor for which that is done.
 async fn resume_all(
     client: &mut TransferClient<'_>,
     paused: &mut Vec<(String, String)>,
@@ -290,7 +294,8 @@ impl ImportTally {
 
     /// That imported sends have not been resumed, for a message. None if there are none.
     pub(crate) fn paused(&self) -> Option<String> {
-        let text = "the imported sends stay paused until the import is repeated and succeeds";
+        let text =
+            "the imported jobs and sends stay paused until the import is repeated and succeeds";
         (!self.paused.is_empty()).then(|| text.to_owned())
     }
 

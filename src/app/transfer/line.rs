@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedMail, SavedTimer};
 use statekeeper::{Version, untyped};
 
+use super::job::ExportJob;
 use super::mail::{ExportMark, ExportSend, ExportStream};
 use super::marks::Marks;
 use crate::http::json;
@@ -33,6 +34,8 @@ struct ExportLine<V> {
     version: V,
     #[serde(default)]
     timers: Vec<ExportTimer>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    jobs: Vec<ExportJob>,
     #[serde(default, skip_serializing_if = "is_zero")]
     stream: ExportStream,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -102,7 +105,9 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
     };
     let mail = content.mail.map(|it| *it).unwrap_or_default();
     let sends = mail.sends.into_iter().map(ExportSend::of);
+    let jobs = content.jobs.into_iter().map(ExportJob::of);
     let line = ExportLine {
+        jobs: jobs.collect::<Result<_, _>>().map_err(unreadable)?,
         timers: content
             .timers
             .into_iter()
@@ -152,6 +157,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         key,
         version,
         timers,
+        jobs,
         stream,
         last_send,
         sends,
@@ -164,10 +170,12 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     let state = match (state, deleted) {
         (Some(state), false) => json::packed(state)?,
         (None, false) => return Err("missing field `state`".to_owned()),
-        (None | Some(Value::Nil), true) if has_mail && timers.is_empty() => Vec::new(),
+        (None | Some(Value::Nil), true) if has_mail && timers.is_empty() && jobs.is_empty() => {
+            Vec::new()
+        }
         (_, true) => {
             return Err(
-                "a deleted actor must have `sends` or `received`, and no state or timers"
+                "a deleted actor must have `sends` or `received`, and no state, timers or jobs"
                     .to_owned(),
             );
         }
@@ -180,15 +188,15 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         sends: sends.collect::<Result<_, _>>()?,
         marks: received.into_iter().map(ExportMark::into_saved).collect(),
     };
-    if timers
-        .iter()
-        .map(|it| &it.name)
-        .collect::<BTreeSet<_>>()
-        .len()
-        < timers.len()
-    {
+    if has_duplicates(timers.iter().map(|it| &it.name)) {
         return Err("two timers have one name, or none; give each its own".to_owned());
     }
+    if has_duplicates(jobs.iter().map(|it| &it.name))
+        || has_duplicates(jobs.iter().map(|it| &it.id))
+    {
+        return Err("two jobs have one name or one id; give each its own".to_owned());
+    }
+    let jobs = jobs.into_iter().map(ExportJob::into_saved);
     let timer = |ExportTimer {
                      name,
                      due_ms,
@@ -205,6 +213,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     let content = SavedContent {
         state_version,
         state: state.into(),
+        jobs: jobs.collect::<Result<_, _>>()?,
         mail: has_mail.then(|| Box::new(mail)),
         timers: timers
             .into_iter()
@@ -214,7 +223,8 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
         return Err(
-            "its name, its state, its timers or its sends are longer than any actor's".to_owned(),
+            "its name, its state, its timers, its sends or its jobs are longer than any actor's"
+                .to_owned(),
         );
     }
     Ok(Some(Saved {
@@ -238,7 +248,7 @@ fn remove_nulls(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(remove_nulls),
         Value::Map(fields) => fields.retain_mut(|(name, value)| {
-            matches!(name.as_str(), Some("state" | "call")) || {
+            matches!(name.as_str(), Some("state" | "call" | "input")) || {
                 remove_nulls(value);
                 !value.is_nil()
             }
@@ -255,6 +265,11 @@ fn syntax(error: &serde_json::Error, first: u64) -> String {
         0 => format!("{what}, at column {column}"),
         later => format!("{what}, in line {} at column {column}", first + later),
     }
+}
+
+fn has_duplicates<'a>(mut texts: impl Iterator<Item = &'a String>) -> bool {
+    let mut seen = BTreeSet::new();
+    !texts.all(|it| seen.insert(it))
 }
 
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Value>, D::Error> {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::slow_handlers::{self, SlowHandlerLog};
 use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
@@ -47,6 +48,7 @@ struct Causes(Vec<(Alarm, Instant)>);
 pub(super) async fn watch(shared: &Shared) -> Infallible {
     let (mut views, mut causes) = (shared.info.subscribe(), Causes::default());
     let (start, mut should_serve) = (Instant::now(), false);
+    let mut slow_handler_log = SlowHandlerLog::default();
     loop {
         let view = views.borrow_and_update().clone();
         should_serve |= view.status == Status::Serving || start.elapsed() > ALONE_MAX;
@@ -62,6 +64,7 @@ pub(super) async fn watch(shared: &Shared) -> Infallible {
         for Alarm { kind, text, .. } in only_in(&now, &before) {
             warn!(target: TARGET, node = %shared.name, "alarm {}: {text}", kind.name());
         }
+        slow_handler_log.poll(shared);
         // The channel cannot close, because `shared` holds the sender.
         let _ = timeout(POLL_INTERVAL, views.changed()).await;
     }
@@ -99,6 +102,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::ActorsNearLimit
         | AlarmKind::StateNearLimit
         | AlarmKind::CertificateExpiry
+        | AlarmKind::SlowHandler
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -148,6 +152,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             certificate.warning(clock::now_ms() / 1_000)
         }
         AlarmKind::SendsStuck => super::sends::stuck(shared),
+        AlarmKind::SlowHandler => slow_handlers::overdue(shared),
         AlarmKind::Other => None,
     }
 }

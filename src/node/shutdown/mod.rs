@@ -22,16 +22,17 @@ mod disk;
 mod ends;
 
 use std::future::Future;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::alarms;
 use super::platform::Platform;
+use super::{alarms, jobs, slow_handlers};
 use crate::door::AdminSocket;
 use crate::error::{Stopped, TOO_LITTLE_MEMORY};
 use crate::host::registry::NameClaim;
@@ -48,6 +49,8 @@ use crate::runtime::shared::Shared;
 const HAND_OVER_MAX: Duration = Duration::from_secs(7);
 /// How much of that time draining the open requests may take.
 const QUIESCE_MAX: Duration = Duration::from_millis(3_500);
+/// If draining takes longer than this, the actors that other nodes call move away meanwhile.
+const EVACUATE_AFTER: Duration = Duration::from_millis(50);
 /// The timeout for saying farewell and closing the network. Anything slower continues in the
 /// background.
 const DEPART_MAX: Duration = Duration::from_secs(1);
@@ -118,6 +121,7 @@ impl ShutdownHandle {
             let (why, for_good, began) = tokio::select! {
                 ended = run(&shared, (&asked, drain), &gone, root_ended) => ended,
                 never = alarms::watch(&shared) => match never {},
+                never = jobs::watch_lease(&shared) => match never {},
             };
             shared.begin_leave();
             let departing = depart(Arc::clone(&shared), why.clone(), for_good);
@@ -204,10 +208,11 @@ async fn run(
             () = disk::reached(shared, ShutdownMode::Ordered) => {}
         }
         let (for_good, began) = (for_good.load(Ordering::Acquire), Instant::now());
+        jobs::release(shared).await;
         let handed_over = tokio::select! {
             biased;
             () = disk::reached(shared, ShutdownMode::Together) => Ok(Ok(())),
-            handed_over = timeout(HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
+            handed_over = timeout_at(began + HAND_OVER_MAX, hand_over(shared, for_good)) => handed_over,
         };
         let handed_over = handed_over.unwrap_or(Err(Failure::NotHandedOver));
         (Stopped::Left(handed_over), for_good, began)
@@ -254,16 +259,28 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !timeout(suspicion, answered).await.unwrap_or(false) {
         return Err(Failure::NotHandedOver);
     }
-    let quiet = shared.ask_all_shards(ToShard::Quiesce);
-    if timeout(QUIESCE_MAX, quiet).await.is_err() {
-        warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}");
-    }
+    quiesce(shared).await;
     if !has_members {
         return Ok(()); // a solo node has nobody to hand over to
     }
     let (reply_tx, answer) = oneshot::channel();
     shared.members.push(ToMembers::Leave { for_good, reply_tx });
     answer.await.unwrap_or(Err(Failure::NotHandedOver))
+}
+
+/// Waits until the open requests are answered, for [`QUIESCE_MAX`] at most.
+async fn quiesce(shared: &Shared) {
+    let mut quiet = pin!(shared.ask_all_shards(ToShard::Quiesce));
+    if timeout(EVACUATE_AFTER, &mut quiet).await.is_ok() {
+        return;
+    }
+    shared.for_all_shards(|| ToShard::Evacuate);
+    let time_left = QUIESCE_MAX.saturating_sub(EVACUATE_AFTER);
+    if timeout(time_left, quiet).await.is_err() {
+        let slowest = slow_handlers::list(shared).into_iter().next();
+        let cause = slowest.map(|it| format!("; {it}")).unwrap_or_default();
+        warn!(node = %shared.name, "some requests were still open after {QUIESCE_MAX:?}{cause}");
+    }
 }
 
 /// Says farewell if the leave did not, and closes the network.

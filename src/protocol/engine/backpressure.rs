@@ -69,15 +69,17 @@ impl RequestIntake<'_> {
             return None;
         }
         let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
+        // A committed read does not stay in the actor's queue.
+        let is_queued = own.is_none() || !request.is_committed_read();
         if !self.pending_requests.has_room_for(&request)
-            || of_key >= key_max(self.pending_requests.pending_max())
+            || is_queued && of_key >= key_max(self.pending_requests.pending_max())
         {
             origin.answer(CallAnswer::Overloaded, out);
             return None;
         }
         let pending = self.pending_requests.enter(origin, request);
         let is_deferred = self.leave.defers(&pending) || self.moves.is_draining(&key);
-        let Some(mut own) = own.filter(|_| !is_deferred) else {
+        let Some(mut own) = own.filter(|_| !(is_queued && is_deferred)) else {
             return Some(pending);
         };
         server::run(&mut own, pending, self.planted, out);

@@ -4,15 +4,20 @@
 //!
 //! Rule: **Quiesce** (views).
 //!
+//! A slow handler can delay the view for seconds. Meanwhile the driver moves each actor that a peer
+//! waits for to its [`successor`]. The argument of `moves.rs` applies unchanged, since a leave
+//! defers requests as a move does. The view hands over the remaining actors, which costs less.
+//!
 //! [`LeaveState`] tracks whether this node is quiescing. The rule moves the requests of stopped
 //! actors to the unrouted requests, or ends them in [`PendingRequests`].
 
+use super::context::StepContext;
 use super::effect::{Effect, Effects};
-use super::pending::{PendingRequest, PendingRequests};
+use super::pending::{Origin, PendingRequest, PendingRequests};
 use super::request::CallAnswer;
 use super::slots::Own;
 use super::unrouted::Unrouted;
-use crate::protocol::types::Key;
+use crate::protocol::types::{Key, NodeId};
 
 /// Whether this node is about to leave.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -39,6 +44,22 @@ impl LeaveState {
 /// Whether the only requests left are those of peers that this node has not started.
 pub(super) fn is_quiet(pending_requests: &PendingRequests, unrouted: &Unrouted) -> bool {
     pending_requests.pending() == unrouted.requests().filter(|p| p.is_from_peer()).count()
+}
+
+/// The member to which a quiescing node moves an actor that peers wait for: the first of them that
+/// can take it, or else the first such member in the ranking. None if no peer waits.
+pub(super) fn successor(cx: &StepContext, unrouted: &Unrouted, key: &Key) -> Option<NodeId> {
+    let (me, placement) = (cx.layout.me(), cx.layout.placement());
+    let peers = unrouted.of(key).filter_map(|it| match it.origin() {
+        Origin::Peer(peer, _) => Some(peer),
+        Origin::Local(_) => None,
+    });
+    let mut peers = peers.peekable();
+    peers.peek()?;
+    // A member that is short of memory would yield to the first host, which may be this node.
+    let can_take =
+        |id: &&NodeId| *id != me && placement.hosts(id, key.kind()) && !cx.room.short.contains(*id);
+    peers.chain(placement.ranked(key)).find(can_take).cloned()
 }
 
 /// Stops the actor of a key that this node has given up. The requests of local clients wait without
@@ -129,6 +150,31 @@ mod tests {
         let forward = shard.forward(5, request(5));
         assert_eq!(runs(&shard.hear("c@h", forward)), 0);
         shard.acked("b@h", 1);
+        assert!(shard.engine.is_quiet());
+    }
+
+    #[test]
+    fn a_node_that_quiesces_moves_an_actor_to_the_peer_that_waits_for_it() {
+        let mut view = view(1, &["a@h", "b@h", "c@h"]);
+        view.members
+            .iter_mut()
+            .for_each(|it| it.reports_load = true);
+        let mut shard = Fixture::in_view("a@h", view, ranked(&["a@h", "b@h", "c@h"]));
+        shard.ask(1, request(1));
+        shard.ran("one", Some("1"));
+        shard.step(Input::Quiesce);
+        assert_eq!(shard.engine.successor(&shard.key), None);
+        let forward = shard.forward(5, request(5));
+        shard.hear("c@h", forward);
+        let (key, gen_, to) = (shard.key.clone(), Epoch(1), id("c@h"));
+        assert_eq!(shard.engine.successor(&key).as_ref(), Some(&to));
+        shard.step(Input::Move { key, gen_, to });
+        assert_eq!(shard.passivate(), [], "the keeper lacks the state");
+        shard.acked("b@h", 1);
+        let answer = CallAnswer::Elsewhere(id("c@h"));
+        let redirect = Msg::Reply { token: 5, answer };
+        assert!(sent_to("c@h", &shard.passivate()).contains(&&redirect));
+        assert_eq!(grants(&shard.claimed("c@h")), 1);
         assert!(shard.engine.is_quiet());
     }
 

@@ -27,7 +27,7 @@
 //! | dispatch of inputs, and the order of the rules | `machine/` |
 //! | the path of a request | `backpressure.rs`, `routing.rs`, `forwards.rs`, `poison.rs`, `timers.rs` |
 //! | the home of a key | `directory.rs`, `key_recovery.rs`, `locate.rs`, `key_scan.rs` |
-//! | the owner and its keepers | `owner.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
+//! | the owner and its keepers | `owner.rs`, `committed_read.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
 //! | the slots, and their missing copies | `slots/` |
 //! | queues and their limits | `pending.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
 //! | the inputs from the driver | `input.rs` |
@@ -36,6 +36,7 @@
 
 mod backpressure;
 mod barrier;
+mod committed_read;
 mod containers;
 mod context;
 mod directory;
@@ -71,6 +72,7 @@ mod unrouted;
 mod validate;
 
 pub use backpressure::key_max;
+pub(crate) use committed_read::COMMITTED_READ;
 pub(super) use containers::bases::Bases;
 pub(super) use containers::index::Index;
 pub(crate) use containers::queue::Queue;

@@ -11,6 +11,7 @@
 //! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
 //! requests in [`PendingRequests`].
 
+use super::committed_read;
 use super::context::StepContext;
 use super::effect::{Effect, Effects};
 use super::input::Ran;
@@ -74,6 +75,36 @@ impl Owner<'_> {
         self.pending_requests.refuse(pending.origin(), &reply);
         self.pending_requests
             .finish(pending, CallAnswer::Reply(reply), out);
+    }
+
+    /// Takes a committed read out of the actor's queue, and holds its reply: see
+    /// `committed_read.rs`. Returns false if the actor must answer it.
+    pub(super) fn read_committed(
+        &mut self,
+        leased: bool,
+        request: &Request,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let Some(reply) = committed_read::reply_of(&self.own.data) else {
+            return false;
+        };
+        // The actor may have an equal request already, so take the latest.
+        let running = self.own.running_mut();
+        let equal = running.iter().enumerate();
+        let at = equal
+            .filter(|(_, it)| it.request() == request)
+            .map(|(at, _)| at)
+            .max();
+        let Some(pending) = at.and_then(|at| running.remove(at)) else {
+            return false;
+        };
+        match self.cx.planted.has(Defect::CommittedReadAtOnce) {
+            true => self
+                .pending_requests
+                .finish(pending, CallAnswer::Reply(reply), out),
+            false => self.record(leased, pending, Ran::Unchanged { reply, data: None }, out),
+        }
+        true
     }
 
     /// Records that a keeper has this version, and sends the replies that waited for it.

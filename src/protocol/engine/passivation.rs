@@ -43,7 +43,7 @@
 //!
 //! An actor is passivated only when the barrier is complete. Then every member is in this epoch and
 //! has sent `Done`, no copy of an earlier epoch is in flight, and repair is free to send the Holds.
-//! A leaving node passivates no actor: the barrier hands over its keys anyway.
+//! A leaving node passivates an actor only to move it: the barrier hands over its keys anyway.
 //!
 //! There is one exception, since a degraded cluster completes no barrier and must still free
 //! memory. A home that is short of memory passivates its own actors at any time. No other node
@@ -57,11 +57,12 @@
 //! Rule: **Passivation** (passivation).
 //!
 //! [`Passivations`] owns the shard's count of passivations. It turns the slot of an idle actor into
-//! a record, and reads the context, the leave state and the unrouted requests.
+//! a record, and reads the context, the leave state, the moves and the unrouted requests.
 
 use super::context::StepContext;
 use super::effect::{Effect, Effects};
 use super::leave::LeaveState;
+use super::moves::Moves;
 use super::slots::{Own, Rec, ServerStatus, Slot, Slots, Swept};
 use super::unrouted::Unrouted;
 use crate::protocol::defect::Defect;
@@ -129,6 +130,7 @@ pub(super) fn may_passivate(
     cx: &StepContext,
     slots: &Slots,
     leave: &LeaveState,
+    moves: &Moves,
     key: &Key,
     gen_: Epoch,
 ) -> bool {
@@ -138,7 +140,7 @@ pub(super) fn may_passivate(
     // In that case the barrier waits for the record, as it would wait for the owned key.
     let may_lag = is_under_pressure && !barrier.is_done_sent();
     if !is_in_time
-        || leave.is_quiescing()
+        || leave.is_quiescing() && !moves.is_draining(key)
         || slots.under_replicated() >= PASSIVATING_MAX && !may_lag
     {
         return false;

@@ -46,6 +46,11 @@ pub struct Request {
 }
 
 impl Request {
+    /// Whether another node has forwarded the request. Only then does it have an id of a node.
+    pub fn is_forwarded(&self) -> bool {
+        self.id.is_some()
+    }
+
     /// The ids by which the actor deduplicates the request.
     pub fn ids(&self) -> Ids {
         let once = match self.once {

@@ -17,7 +17,7 @@
 //! next barrier, and the timer still exists, the actor gets the call quarantined, and the timer
 //! ends.
 //!
-//! Rule: **Timers** (casts, timers and sends).
+//! Rule: **Timers** (casts, timers, sends and jobs).
 //!
 //! The slots index the timer of every state that they store. This rule sets when to check a timer
 //! again, and timestamps the losses in [`Probation`]. It reads the context, the forwards and the

@@ -81,6 +81,12 @@ impl Unrouted {
         self.by_key.values().flat_map(|entry| &entry.pending)
     }
 
+    /// The requests for `key`, in order.
+    pub(super) fn of(&self, key: &Key) -> impl Iterator<Item = &PendingRequest> {
+        let entry = self.by_key.get(key);
+        entry.into_iter().flat_map(|entry| &entry.pending)
+    }
+
     /// Removes and returns all requests for `key`, in order.
     pub(super) fn take(&mut self, key: &Key) -> VecDeque<PendingRequest> {
         let entry = self.by_key.remove(key);

@@ -1,7 +1,7 @@
 //! The courier of a node: delivers and settles the sends of the actors that are active there, and
 //! lets them forget their marks. `mod.rs` has the steps and the argument.
 //!
-//! Rule: **Courier** (casts, timers and sends).
+//! Rule: **Courier** (casts, timers, sends and jobs).
 //!
 //! Each pair of actors has one batch under way, and is retried with its own backoff. So a receiver
 //! that is away holds up no other. All facts that arrive during one wait for stability share the

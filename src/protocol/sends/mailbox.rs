@@ -1,7 +1,7 @@
 //! The mailbox of an actor: the *outbox* with its unsettled sends, and a *mark* for each sender
 //! that may still repeat a send. It is stored in the actor's backup, and outlives a deletion.
 //!
-//! Rule: **Mailbox** (casts, timers and sends).
+//! Rule: **Mailbox** (casts, timers, sends and jobs).
 //!
 //! - *Order.* A sender numbers its sends within its *stream*, a random id that tells it from an
 //!   earlier actor with its key. A receiver handles a send only if it has accepted the previous
@@ -23,12 +23,12 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::conditions::SendConditions;
 use super::messages::{
     Collect, Collected, Delivery, MailReply, MarkId, Receipt, ReceiptOutcome, SendBatch,
 };
 use crate::protocol::blob::Blob;
 use crate::protocol::codec::UnknownFields;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Key};
 
@@ -288,7 +288,7 @@ impl Mailbox {
         &self,
         delivery: &Delivery,
         gen_: Epoch,
-        conditions: &SendConditions,
+        conditions: &ClusterConditions,
         planted: Planted,
     ) -> Screening {
         let decided = |outcome| Screening::Reply(MailReply::Decided(outcome));
@@ -367,7 +367,7 @@ impl Mailbox {
         (me, gen_): (&Key, Epoch),
         asked: &Collect,
         recent: Range<u64>,
-        conditions: &SendConditions,
+        conditions: &ClusterConditions,
     ) -> Collected {
         let mut batches = BTreeMap::new();
         let mut is_urgent = weight(&self.outbox, &[]) >= URGENT_BYTES;

@@ -13,7 +13,7 @@ const REPLIED: u8 = 0;
 /// A request about sends.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum MailRequest {
-    /// Wake the courier of the actor's node.
+    /// Tell the actor's node about its sends, marks and jobs.
     Wake,
     /// Settle the sends whose outcome is stable, and list what is left to do.
     Collect(Collect),
@@ -28,7 +28,7 @@ pub enum MailRequest {
         /// The number of the mark.
         number: u64,
     },
-    /// End the pause of an imported mailbox.
+    /// End the pause of an imported mailbox, and of imported jobs.
     Resume,
     /// Forget these marks, since their sends are settled. The reply is empty.
     Forget(Vec<MarkId>),

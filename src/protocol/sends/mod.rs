@@ -8,7 +8,7 @@
 //!   "I no longer have it" ─────▶ stable? ── forget ──────────▶ commit: remove the mark
 //! ```
 //!
-//! Rule: **Sends** (casts, timers and sends).
+//! Rule: **Sends** (casts, timers, sends and jobs).
 //!
 //! A fact about an actor is *stable* if every state from which the cluster can continue contains
 //! it: it is backed up, it is durable if the members have disks, and no running export can have
@@ -30,12 +30,10 @@
 //! | `needless_marks.rs` | the marks that wait to be forgotten |
 //! | `window.rs` | limits the courier's requests in flight |
 //! | `messages.rs` | what a courier asks an actor, and the replies |
-//! | `conditions.rs` | what the rules need to know about the cluster |
 //! | `pause.rs` | stops the couriers during an export |
 //! | `report.rs` | what a courier tells operators |
 
 mod backlog;
-mod conditions;
 mod courier;
 mod mailbox;
 mod messages;
@@ -46,7 +44,6 @@ mod report;
 mod tests;
 mod window;
 
-pub use conditions::SendConditions;
 pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
 pub use mailbox::{
     Committed, MailChange, Mailbox, MarkOutcome, QueuedSend, RECEIVER_BYTES_MAX, Screening,

@@ -21,7 +21,7 @@
 //! An export *lapses* if its client stays away, or if acknowledged changes may have been lost. The
 //! couriers then resume, and its later pages no longer match the earlier ones.
 //!
-//! Rule: **Export pause** (casts, timers and sends).
+//! Rule: **Export pause** (casts, timers, sends and jobs).
 
 use std::collections::BTreeMap;
 

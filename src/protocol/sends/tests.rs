@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::protocol::blob::Blob;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
 use crate::protocol::view::{Recovery, View};
@@ -39,7 +40,7 @@ fn outbox(sends: Vec<QueuedSend>) -> Mailbox {
 }
 
 /// The first batch of the sender, whose owner has that generation.
-fn batch(sender: &Mailbox, gen_: u64, conditions: &SendConditions) -> SendBatch {
+fn batch(sender: &Mailbox, gen_: u64, conditions: &ClusterConditions) -> SendBatch {
     let mut collected = sender.collect(
         (&key("a"), Epoch(gen_)),
         &Collect::default(),
@@ -47,6 +48,10 @@ fn batch(sender: &Mailbox, gen_: u64, conditions: &SendConditions) -> SendBatch 
         conditions,
     );
     collected.batches.remove(0)
+}
+
+fn me() -> NodeId {
+    NodeId::new("a@h", 1)
 }
 
 /// The view of epoch 1, with three members.
@@ -76,13 +81,13 @@ fn a_full_outbox_takes_sends_to_others_and_those_of_a_sends_handler() {
 
 #[test]
 fn a_send_is_quarantined_only_if_the_receivers_node_died_after_it_was_announced() {
-    let (sender, calm) = (outbox(vec![send("b", 1)]), SendConditions::default());
+    let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
     assert!(!batch(&sender, 1, &calm).deliveries[0].is_on_probation);
     let delivery = &batch(&sender, 2, &calm).deliveries[0];
-    let screen = |receiver: &Mailbox, gen_, conditions: &SendConditions| {
+    let screen = |receiver: &Mailbox, gen_, conditions: &ClusterConditions| {
         receiver.screen(delivery, Epoch(gen_), conditions, Planted::NONE)
     };
-    let (mut receiver, before) = (Mailbox::default(), calm.next(&view(), &[]));
+    let (mut receiver, before) = (Mailbox::default(), calm.next(&me(), &view(), &[]));
     assert_eq!(screen(&receiver, 1, &before), Screening::Later);
     assert_eq!(screen(&receiver, 1, &calm), Screening::Announce);
     let announced = SenderMark::of(delivery, MarkOutcome::Announced, Epoch(1));
@@ -90,7 +95,7 @@ fn a_send_is_quarantined_only_if_the_receivers_node_died_after_it_was_announced(
 
     let gone = [NodeId::new("c@h", 1)];
     let [died, left] = [&[][..], &gone].map(|left| {
-        let mut after = before.next(&view().next(&gone, None, &[]), left);
+        let mut after = before.next(&me(), &view().next(&gone, None, &[]), left);
         after.is_repairing = false;
         after
     });
@@ -109,14 +114,20 @@ fn only_the_sends_from_before_a_loss_are_in_doubt() {
         epoch: Epoch(2),
         ..send("b", 1)
     };
-    let (sender, calm) = (outbox(vec![send("b", 1), later]), SendConditions::default());
+    let (sender, calm) = (
+        outbox(vec![send("b", 1), later]),
+        ClusterConditions::default(),
+    );
     let mut lossy = view().next(&[], None, &[]);
-    assert_eq!(batch(&sender, 2, &calm.next(&lossy, &[])).in_doubt, 0);
+    assert_eq!(
+        batch(&sender, 2, &calm.next(&me(), &lossy, &[])).in_doubt,
+        0
+    );
     lossy.recovery = Some(Box::new(Recovery {
         lost_at: Epoch(2),
         ..Recovery::default()
     }));
-    let batch = batch(&sender, 2, &calm.next(&lossy, &[]));
+    let batch = batch(&sender, 2, &calm.next(&me(), &lossy, &[]));
     assert_eq!(batch.in_doubt, batch.deliveries[0].number);
 }
 
@@ -124,7 +135,9 @@ fn only_the_sends_from_before_a_loss_are_in_doubt() {
 fn the_members_without_sends_are_named() {
     let mut view = view();
     view.members[0].knows_sends = true;
-    let older = SendConditions::default().next(&view, &[]).older;
+    let older = ClusterConditions::default()
+        .next(&me(), &view, &[])
+        .without_sends;
     assert!(older.iter().map(|it| it.as_str()).eq(["b@h", "c@h"]));
 }
 
@@ -184,7 +197,7 @@ impl TwoActors {
                     epoch,
                     now_ms: 5,
                 })));
-                let calm = SendConditions::default();
+                let calm = ClusterConditions::default();
                 let collected = self.sender.collect((&actor, epoch), &asked, 0..0, &calm);
                 ("collect", MailReply::Collected(collected))
             }
@@ -241,7 +254,7 @@ fn a_send_behind_a_batch_makes_its_receipt_urgent() {
             busy: vec![(key("b").hash(), last)],
             ..Collect::default()
         };
-        let calm = SendConditions::default();
+        let calm = ClusterConditions::default();
         sender
             .collect((&key("a"), Epoch(1)), &asked, 0..0, &calm)
             .is_urgent

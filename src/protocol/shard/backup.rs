@@ -1,6 +1,6 @@
-//! The backup of a running actor: its serialized state, its timers, its mailbox and its dedup
-//! window. The shard replicates it to the keepers, and after a crash nothing else is left of the
-//! actor.
+//! The backup of a running actor: its serialized state, its timers, its mailbox, its jobs and its
+//! dedup window. The shard replicates it to the keepers, and after a crash nothing else is left of
+//! the actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -16,6 +16,8 @@
 //! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
 //! call it only if they need it.
 
+use std::sync::LazyLock;
+
 use smol_str::SmolStr;
 
 use super::super::blob::{self, Blob, Raw};
@@ -23,6 +25,7 @@ use super::super::codec::UnknownFields;
 use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
+use super::super::jobs::{JobChange, JobTable};
 use super::super::sends::{MailChange, Mailbox};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
@@ -41,10 +44,8 @@ pub struct Backup {
     state: Option<Blob>,
     /// Only an actor with a state has timers.
     timers: Schedule,
-    /// None if the actor has never sent or received a send.
-    mailbox: Option<Box<Mailbox>>,
-    /// Unknown fields that a node of a later release has written beside the state.
-    later: UnknownFields,
+    /// None while all of it is empty, as for most actors.
+    rare: Option<Box<RareFields>>,
     /// The outcome of the first timer, if the current request fires it.
     fired: Option<TimerOutcome>,
     /// The version, as the shard will count it.
@@ -56,14 +57,41 @@ pub struct Backup {
     planted: Planted,
 }
 
+/// The fields of a [`Backup`] that few actors use.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct RareFields {
+    /// None if the actor has never sent or received a send.
+    mailbox: Option<Box<Mailbox>>,
+    /// Only an actor with a state has jobs.
+    jobs: JobTable,
+    /// Whether the tasks of the actor's node may differ from the jobs.
+    are_tasks_outdated: bool,
+    /// Unknown fields that a node of a later release has written beside the state.
+    later: UnknownFields,
+}
+
+/// All that a request changes in one version.
+#[derive(Debug, Default)]
+pub struct BackupChange {
+    /// The change of the state.
+    pub state: StateChange,
+    /// The changes of the timers, in order.
+    pub timers: Vec<TimerChange>,
+    /// The change of the mailbox.
+    pub mail: MailChange,
+    /// The changes of the jobs, in order.
+    pub jobs: Vec<JobChange>,
+}
+
 /// The change that a request made to the state.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub enum StateChange {
     /// The state is unchanged.
+    #[default]
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is deleted, and its timers with it.
+    /// The state is deleted, and its timers and jobs with it.
     Deleted,
 }
 
@@ -114,6 +142,7 @@ impl Backup {
             content,
             named,
             mailbox,
+            jobs,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -124,12 +153,17 @@ impl Backup {
             SnapshotContent::State(state) => (None, Some(state)),
             SnapshotContent::Timed(timer, state) => (Some(timer), Some(state)),
         };
+        let rare = RareFields {
+            mailbox,
+            are_tasks_outdated: !jobs.0.is_empty(),
+            jobs,
+            later,
+        };
         Ok(Self {
             dedup,
             state,
             timers: Schedule::new(timer, named),
-            mailbox,
-            later,
+            rare: (rare != RareFields::default()).then(|| Box::new(rare)),
             fired: None,
             ver,
             has_unversioned_requests: false,
@@ -203,7 +237,27 @@ impl Backup {
 
     /// The mailbox. None if the actor has never sent or received a send.
     pub fn mailbox(&self) -> Option<&Mailbox> {
-        self.mailbox.as_deref()
+        self.rare.as_ref()?.mailbox.as_deref()
+    }
+
+    /// The jobs.
+    pub fn jobs(&self) -> &JobTable {
+        static NONE: JobTable = JobTable(Vec::new());
+        self.rare.as_ref().map_or(&NONE, |it| &it.jobs)
+    }
+
+    /// The jobs, if the node's tasks for them may be outdated. The caller updates those.
+    #[inline]
+    pub fn take_jobs_for_tasks(&mut self) -> Option<&JobTable> {
+        let rare = self.rare.as_mut()?;
+        std::mem::take(&mut rare.are_tasks_outdated).then_some(&rare.jobs)
+    }
+
+    /// Lets the next [`take_jobs_for_tasks`](Self::take_jobs_for_tasks) return the jobs.
+    pub fn set_tasks_outdated(&mut self) {
+        if let Some(rare) = &mut self.rare {
+            rare.are_tasks_outdated |= !rare.jobs.0.is_empty();
+        }
     }
 
     /// The names of the timers that are due at `now_ms`, except the one that the current request
@@ -270,14 +324,19 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        change: StateChange,
+        state: StateChange,
         timers: Vec<TimerChange>,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
-        self.write_with(request, reply, (change, timers, MailChange::None), now_ms)
+        let change = BackupChange {
+            state,
+            timers,
+            ..BackupChange::default()
+        };
+        self.write_with(request, reply, change, now_ms)
     }
 
-    /// Like [`write`](Self::write), with a change of the mailbox in the same version.
+    /// Like [`write`](Self::write), with changes of the mailbox and the jobs in the same version.
     ///
     /// # Errors
     /// As for [`write`](Self::write).
@@ -285,7 +344,7 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        changes: (StateChange, Vec<TimerChange>, MailChange),
+        changes: BackupChange,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
         self.record(request, reply, changes, false, now_ms)
@@ -333,7 +392,7 @@ impl Backup {
         } else if self.planted.has(Defect::FailureEndsRepeats) {
             self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
         }
-        let nothing = (StateChange::None, Vec::new(), MailChange::None);
+        let nothing = BackupChange::default();
         let written = self.record(&request, reply, nothing, ends, now_ms);
         self.fired = None;
         written.ok().flatten()
@@ -373,7 +432,12 @@ impl Backup {
         &mut self,
         request: &Request,
         reply: &[u8],
-        (change, timers, mail): (StateChange, Vec<TimerChange>, MailChange),
+        BackupChange {
+            state: change,
+            timers,
+            mail,
+            jobs,
+        }: BackupChange,
         end: bool,
         now_ms: impl Fn() -> u64,
     ) -> Result<Option<Blob>, String> {
@@ -385,7 +449,9 @@ impl Backup {
             let next = self.timers.after(self.fired, timers, now_ms)?;
             schedule = (next != self.timers).then_some(next);
         }
-        let is_changed = schedule.is_some() || !mail.is_none();
+        let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
+        let jobs = jobs.filter(|it| it != self.jobs());
+        let is_changed = schedule.is_some() || !mail.is_none() || jobs.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
         let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
@@ -403,7 +469,8 @@ impl Backup {
         let of_reply = if is_remembered { reply.len() } else { 0 };
         let of_dedup = self.dedup.weight_with(of_reply);
         let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
-        let len = of_state + of_timers + of_mail + of_dedup + self.later.len();
+        let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight() + self.later().len();
+        let len = of_state + of_timers + of_mail + of_dedup + of_rest;
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
@@ -414,12 +481,23 @@ impl Backup {
         }
         self.fired = None;
         if state.is_none() {
-            (self.timers, self.later) = Default::default();
-        } else if let Some(schedule) = schedule {
-            self.timers = schedule;
+            self.timers = Schedule::default();
+            if let Some(rare) = &mut self.rare {
+                (rare.jobs, rare.later, rare.are_tasks_outdated) =
+                    (JobTable::default(), UnknownFields::default(), true);
+            }
+        } else {
+            if let Some(schedule) = schedule {
+                self.timers = schedule;
+            }
+            if let Some(jobs) = jobs {
+                let rare = self.rare.get_or_insert_default();
+                (rare.jobs, rare.are_tasks_outdated) = (jobs, true);
+            }
         }
         if !mail.is_none() {
-            self.mailbox.get_or_insert_default().apply(mail);
+            let rare = self.rare.get_or_insert_default();
+            rare.mailbox.get_or_insert_default().apply(mail);
         }
         self.state = state;
         self.has_unversioned_requests = !makes_version;
@@ -430,6 +508,11 @@ impl Backup {
         let data = self.encode(&self.dedup)?;
         self.share(&data);
         Ok(Some(data))
+    }
+
+    fn later(&self) -> &UnknownFields {
+        static NONE: LazyLock<UnknownFields> = LazyLock::new(UnknownFields::default);
+        self.rare.as_ref().map_or_else(|| &*NONE, |it| &it.later)
     }
 
     /// Serializes the backup with this dedup window.
@@ -445,7 +528,8 @@ impl Backup {
             dedup,
             named: &named,
             mailbox: self.mailbox(),
-            later: &self.later,
+            jobs: &self.jobs().0,
+            later: self.later(),
         }
         .encode()
     }
@@ -576,7 +660,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0\0more fields"[..]].concat();
+        let added = [&data, &b"\0\0\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");

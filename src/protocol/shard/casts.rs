@@ -1,7 +1,7 @@
 //! Holds back a handler's casts and calls to other actors (output commit), so that no actor
 //! observes a change that can still be lost.
 //!
-//! Rule: **Casts** (casts, timers and sends).
+//! Rule: **Casts** (casts, timers, sends and jobs).
 //!
 //! The casts of a handler wait until all keepers have the state that the handler produced, and the
 //! node has a lease. A handler that is about to call another actor waits in the same way for the

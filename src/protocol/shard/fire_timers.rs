@@ -1,7 +1,7 @@
 //! Fires timers: calls the actors whose timers are due. `engine/timers.rs` determines which those
 //! are.
 //!
-//! Rule: **Timer firing** (casts, timers and sends).
+//! Rule: **Timer firing** (casts, timers, sends and jobs).
 //!
 //! A timer fires as a cast. But if the call may have killed a lost node, the shard itself hands it
 //! to the engine as a possible poison message, and times it out as any client would. This file asks
@@ -28,13 +28,12 @@ pub(super) struct TimerDispatcher {
 }
 
 impl TimerDispatcher {
-    /// Calls the actors whose timers are due, or whose courier must be woken, and whose home
-    /// is this node.
+    /// Calls the actors whose timers are due, or that need a wake-up, if this node is their home.
     pub(super) fn fire_due(&mut self, now_ms: u64, engine: &mut Engine, out: &mut Out) {
         if self.is_stopped {
             return;
         }
-        for key in engine.due_mail() {
+        for key in engine.due_wake_ups() {
             let request = requests::mail(&MailRequest::Wake);
             out.effects.push_back(Effect::Cast(Cast { key, request }));
         }

@@ -71,7 +71,7 @@ use fire_timers::TimerDispatcher;
 use out::Out;
 use watchers::Watchers;
 
-pub use backup::{Backup, FailureKind, FinalSnapshot, Retry, StateChange};
+pub use backup::{Backup, BackupChange, FailureKind, FinalSnapshot, Retry, StateChange};
 pub use effect::{Cast, Deadline, Effect};
 pub use exchange::{FrameLinks, OpenLinks};
 pub use frame::{
@@ -231,7 +231,7 @@ impl Shard {
             Input::Tick { now_ms } => self.tick(leased, now_ms),
             Input::Repair => self.step(leased, engine::Input::Repair),
         }
-        self.follow_up();
+        self.follow_up(lease);
     }
 
     /// Handles a frame from a peer. A frame is not an [`Input`], since its copies borrow from the
@@ -262,7 +262,7 @@ impl Shard {
             }
         };
         let read = acks::receive_frame(&mut self.engine, &mut self.out, leased, frame, on_ack);
-        self.follow_up();
+        self.follow_up(lease);
         read
     }
 
@@ -418,7 +418,7 @@ impl Shard {
                 .engine
                 .handle(leased, engine::Input::Install(view), &mut self.out),
         }
-        self.interpret_all();
+        self.interpret_all(lease.is_in(self.engine.view()));
         self.out.exchange.keep_members(self.engine.view());
         self.release(lease.is_in(self.engine.view()));
         for frame in self.early.take() {
@@ -465,13 +465,13 @@ impl Shard {
 
     fn step(&mut self, leased: bool, input: engine::Input) {
         self.engine.handle(leased, input, &mut self.out);
-        self.interpret_all();
+        self.interpret_all(leased);
     }
 
     /// Runs at the end of every input.
     #[inline]
-    fn follow_up(&mut self) {
-        self.interpret_all();
+    fn follow_up(&mut self, lease: Leased) {
+        self.interpret_all(lease.is_in(self.engine.view()));
         if let Some(epoch) = self
             .probation_turn
             .take_if(|_| !self.engine.has_requests_on_probation())
@@ -481,15 +481,15 @@ impl Shard {
     }
 
     #[inline]
-    fn interpret_all(&mut self) {
+    fn interpret_all(&mut self, leased: bool) {
         while let Some(effect) = self.out.next_of_engine() {
-            self.interpret(effect);
+            self.interpret(leased, effect);
         }
     }
 
     /// Executes an effect of the engine, or passes it on to the driver.
     #[inline(never)]
-    fn interpret(&mut self, effect: engine::Effect) {
+    fn interpret(&mut self, leased: bool, effect: engine::Effect) {
         use engine::Effect as Of;
         let effect = match effect {
             Of::Send { to, msg } => return self.out.send(&to, msg),
@@ -510,6 +510,12 @@ impl Shard {
                 }
             }
             Of::Run { key, gen_, request } => {
+                let (engine, out) = (&mut self.engine, &mut self.out);
+                if request.is_committed_read()
+                    && engine.read_committed(leased, (&key, gen_), &request, out)
+                {
+                    return self.stateless.recheck(&key, engine);
+                }
                 self.watchers.read(&key, &request, self.engine.view());
                 Effect::Run { key, gen_, request }
             }

@@ -1,6 +1,6 @@
 //! The timers of one actor, ordered by due time. They are stored in its backup.
 //!
-//! Rule: **Schedule** (casts, timers and sends).
+//! Rule: **Schedule** (casts, timers, sends and jobs).
 //!
 //! No two timers are due in the same millisecond, so a request identifies the timer that it fires
 //! by its time. The version with the changes of the call also ends the timer, or moves it to its

@@ -1,6 +1,6 @@
 //! Change notification: notifies the nodes whose clients watch actors that this node owns.
 //!
-//! Rule: **Watchers** (casts, timers and sends).
+//! Rule: **Watchers** (casts, timers, sends and jobs).
 //!
 //! A node that asks for the version of an actor also subscribes to its next change. It is notified
 //! once, when all keepers have that change, and then asks again. A watched actor is not passivated,

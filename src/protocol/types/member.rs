@@ -89,6 +89,9 @@ pub struct Member {
     /// Whether it supports [sends](crate::protocol::sends). Releases up to 0.2.13 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_sends: bool,
+    /// Whether it supports [jobs](crate::protocol::jobs). Releases up to 0.2.14 do not.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub knows_jobs: bool,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -109,6 +112,7 @@ impl Member {
             knows_outages: false,
             reports_load: false,
             knows_sends: false,
+            knows_jobs: false,
             later: UnknownFields::default(),
         }
     }

@@ -17,9 +17,9 @@ use crate::call::{self, CallTransport, ExistenceProbe, StartedCall, Version};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
-use crate::protocol::sends::SendConditions;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
@@ -35,8 +35,9 @@ use super::shared::Shared;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Shared {
-    /// Stops accepting calls from clients, and ends their subscriptions.
+    /// Stops accepting calls from clients, and ends their subscriptions and the node's jobs.
     pub(crate) fn begin_leave(&self) {
+        self.jobs().close();
         self.leaving.store(true, Ordering::Release);
         self.leaves.send_replace(true);
     }
@@ -302,9 +303,15 @@ impl WeakNodeTransport {
 }
 
 impl CallTransport for WeakNodeTransport {
-    fn send_conditions(&self) -> Arc<SendConditions> {
+    fn conditions(&self) -> Arc<ClusterConditions> {
         let node = self.0.upgrade();
-        node.map_or_else(Arc::default, |node| node.sends().conditions())
+        node.map_or_else(Arc::default, |node| node.conditions())
+    }
+
+    fn spawn_job(&self, task: BoxFuture<'static, ()>) {
+        if let Some(node) = self.0.upgrade() {
+            drop(node.shards[0].runtime.spawn(task));
+        }
     }
 
     fn wake_courier(&self, actor: &Key, has_marks: bool) {

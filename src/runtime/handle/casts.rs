@@ -3,20 +3,30 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
 
-use crate::call::{CallTransport, Version, read_outcome};
+use crate::call::{CallTransport, Operation, Version, read_outcome};
+use crate::error::CallError;
 use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
-use crate::protocol::shard::Cast;
+use crate::protocol::sends::MailRequest;
+use crate::protocol::shard::{Cast, requests};
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
-use super::ShardHandle;
+use super::pending_replies::TICK;
+use super::{ShardHandle, ThisNode};
 
 /// Sends casts from a separate task. A handler may run in the task that calls it, and no handler
 /// may run in the driver.
-pub(crate) fn spawn(shard: Arc<ShardHandle>, casts: Vec<Cast>) {
+pub(crate) fn spawn(shard: Arc<ShardHandle>, mut casts: Vec<Cast>) {
+    let is_wake_up =
+        |it: &mut Cast| requests::mail_of(it.request.call()) == Some(MailRequest::Wake);
+    let wake_ups = Vec::from_iter(casts.extract_if(.., is_wake_up));
+    if !wake_ups.is_empty() {
+        tokio::spawn(send_spread(Arc::clone(&shard.this_node), wake_ups));
+    }
     // A leaving node waits until the casts have been handled.
     let queued = shard.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
@@ -31,6 +41,25 @@ pub(crate) fn spawn(shard: Arc<ShardHandle>, casts: Vec<Cast>) {
     });
 }
 
+/// Sends wake-ups evenly over a tick. Each may activate an actor, so a burst would delay calls.
+async fn send_spread(this_node: Arc<ThisNode>, casts: Vec<Cast>) {
+    let (began, count, mut sent) = (Instant::now(), casts.len(), Vec::new());
+    for (number, cast) in casts.into_iter().enumerate() {
+        let due = began + TICK.mul_f64(number as f64 / count as f64);
+        if due > Instant::now() {
+            sleep_until(due).await;
+        }
+        sent.push(send(
+            &*this_node.transport,
+            &this_node.throttles.casts,
+            vec![cast],
+        ));
+    }
+    for outcome in sent {
+        outcome.await;
+    }
+}
+
 /// Sends the casts of an actor of a durable type, once the version that made them is durable. Its
 /// outcome must be in the shard's inbox.
 pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version, casts: Vec<Cast>) {
@@ -38,7 +67,7 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
         .load
         .queue(casts.iter().map(|it| it.request.weight()).sum());
     let transport = Arc::clone(&shard.this_node.transport);
-    let since = transport.send_conditions().epoch;
+    let since = transport.conditions().epoch;
     let backed_up = transport.backed_up(key.borrowed(), version, None);
     let (begun, next) = oneshot::channel();
     let earlier = lock(&shard.durable_casts).replace(next);
@@ -78,14 +107,27 @@ fn send(
     limit: &Throttle,
     casts: Vec<Cast>,
 ) -> impl Future<Output = ()> {
-    let begin = |Cast { key, request }| (transport.ask(key.borrowed(), request, None), key);
+    let begin = |Cast { key, request }| {
+        let operation = Operation::read(request.call());
+        let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Mail));
+        (
+            transport.ask(key.borrowed(), request, None),
+            key,
+            is_repeated,
+        )
+    };
     let begun: Vec<_> = casts.into_iter().map(begin).collect();
     async move {
-        for (asked, key) in begun {
+        for (asked, key, is_repeated) in begun {
             let outcome = match asked {
                 Ok(asked) => asked.outcome().await,
                 Err(error) => Err(error),
             };
+            // The home repeats a timer or a wake-up until it is handled, so a timeout loses
+            // nothing. If a slow handler is the cause, its own node logs that.
+            if is_repeated && matches!(outcome, Err(CallError::Unknown { .. })) {
+                continue;
+            }
             let failed = outcome.and_then(|outcome| match outcome.is_empty() {
                 true => Ok(()), // the handler gave no answer
                 false => read_outcome(&outcome).map(drop),

@@ -109,6 +109,8 @@ pub(crate) enum ToShard {
     Tick,
     /// The shard stops accepting calls, and reports when it has drained.
     Quiesce(oneshot::Sender<()>),
+    /// The node is slow to drain. From now on, the shard moves the actors that peers wait for.
+    Evacuate,
     /// The shard stops firing timers, and reports when no call is left. It still accepts calls.
     Mute(oneshot::Sender<()>),
     /// The shard rejects the calls that have not started, since this node is not serving.

@@ -15,8 +15,10 @@
 //! | `idle.rs` | idle timeouts for passivation |
 //! | `lease.rs` | the node's lease, readable without a lock |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
+//! | `suspensions.rs` | the handlers that are suspended, and since when |
 //! | `casts.rs` | sends the casts of actors |
 //! | `sends.rs` | what a node shares with its courier |
+//! | `jobs.rs` | the tasks of a node's jobs, and their limits |
 //! | `contain.rs` | isolates user code that panics or blocks |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
 //! | `listing.rs`, `checkpoint_job.rs` | incremental jobs of a shard: a listing, and a checkpoint |
@@ -30,6 +32,7 @@ pub(crate) mod contain;
 pub(crate) mod deadlock;
 pub(crate) mod idle;
 pub(crate) mod inbox;
+pub(crate) mod jobs;
 pub(crate) mod lease;
 pub(crate) mod listing;
 pub(crate) mod messages;
@@ -37,6 +40,7 @@ pub(crate) mod pending_replies;
 pub(crate) mod residents;
 pub(crate) mod sends;
 pub(crate) mod subscriptions;
+pub(crate) mod suspensions;
 
 use std::fmt;
 use std::path::PathBuf;
@@ -62,10 +66,12 @@ use self::backpressure::ShardLoad;
 use self::deadlock::OpenCalls;
 use self::idle::WheelTime;
 use self::inbox::Inbox;
+use self::jobs::NodeJobs;
 use self::lease::SharedLease;
 use self::messages::ToShard;
 use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use self::residents::Residents;
+use self::suspensions::Suspensions;
 use super::memory::NodeMemory;
 
 /// The index of the shard that a key belongs to.
@@ -86,8 +92,10 @@ pub(crate) struct ThisNode {
     pub(crate) release: String,
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
+    pub(crate) suspensions: Suspensions,
     pub(crate) throttles: Throttles,
     pub(crate) memory: NodeMemory,
+    pub(crate) jobs: Arc<NodeJobs>,
 }
 
 impl ThisNode {

@@ -1,13 +1,12 @@
-//! The state that a node shares with its courier: the wake-ups of actors, the conditions of the
-//! cluster, and the courier's report.
+//! The state that a node shares with its courier: the wake-ups of actors, the export pause, and
+//! the courier's report.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use tokio::sync::{Notify, watch};
 
-use crate::protocol::sends::{CourierReport, SendConditions};
-use crate::protocol::types::{Key, NodeId};
-use crate::protocol::view::View;
+use crate::protocol::sends::CourierReport;
+use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
 /// The state of one node's sends.
@@ -17,28 +16,12 @@ pub(crate) struct NodeSends {
     pub(crate) paused: watch::Sender<bool>,
     /// As of the courier's last tick.
     pub(crate) report: Mutex<CourierReport>,
-    conditions: Mutex<Arc<SendConditions>>,
     /// The wake-ups since the courier last ran. Each belongs to a request that was admitted.
     woken: Mutex<Vec<(Key, bool)>>,
     has_woken: Notify,
 }
 
 impl NodeSends {
-    pub(crate) fn conditions(&self) -> Arc<SendConditions> {
-        Arc::clone(&lock(&self.conditions))
-    }
-
-    /// Records a new view. The nodes in `left` have handed over and left.
-    pub(crate) fn install(&self, view: &View, left: &[NodeId]) {
-        let mut conditions = lock(&self.conditions);
-        *conditions = Arc::new(conditions.next(view, left));
-    }
-
-    /// Records that the barrier of the view is complete.
-    pub(crate) fn on_synced(&self) {
-        Arc::make_mut(&mut lock(&self.conditions)).is_repairing = false;
-    }
-
     pub(crate) fn wake(&self, actor: &Key, has_marks: bool) {
         lock(&self.woken).push((actor.clone(), has_marks));
         self.has_woken.notify_one();

@@ -333,7 +333,7 @@ impl MembersActor {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
             self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
-            self.shared.sends().on_synced();
+            self.shared.set_repaired();
             self.step(
                 s,
                 Input::Synced {
@@ -492,7 +492,7 @@ impl MembersActor {
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
-        self.shared.sends().install(&view, &left);
+        self.shared.install_conditions(&view, &left);
         self.shared.for_all_shards(|| ToShard::Install {
             view: view.clone(),
             left: left.clone(),

@@ -154,7 +154,7 @@ impl SoloActor {
         let (now, mut effects) = (self.shared.lease.now(), Vec::new());
         s.durability
             .install(now, &self.shared.me(), &view, &mut effects);
-        self.shared.sends().install(&view, &[]);
+        self.shared.install_conditions(&view, &[]);
         s.view = view;
         self.carry_out(s, effects);
         self.shared.for_all_shards(|| ToShard::Install {

@@ -28,15 +28,19 @@ impl WriteAdmission<'_> {
     #[inline]
     pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
         let (change, timers, reply) = match done {
-            Some(done) => (&done.change, &done.timers[..], &done.reply[..]),
+            Some(done) => (&done.change.state, &done.change.timers[..], &done.reply[..]),
             None => (&StateChange::None, &[][..], &[][..]),
         };
         let (memory, request) = (&self.this_node.memory, self.request);
-        if matches!(change, StateChange::Deleted) && !done.is_some_and(|it| it.mail.has_sends()) {
+        if matches!(change, StateChange::Deleted)
+            && !done.is_some_and(|it| it.change.mail.has_sends())
+        {
             return Ok(());
         }
-        let of_mail = done.map_or(0, |done| done.mail.growth());
-        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_mail > 0;
+        let of_rest = done.map_or(0, |done| {
+            done.change.mail.growth() + backup.jobs().growth(&done.change.jobs)
+        });
+        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_rest > 0;
         let makes_version = is_write || request.once || backup.is_timer_firing();
         let first_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
@@ -62,7 +66,7 @@ impl WriteAdmission<'_> {
             }
             _ => 0,
         };
-        match first_copy + window + of_mail + backup.growth(change, timers) {
+        match first_copy + window + of_rest + backup.growth(change, timers) {
             0 => Ok(()),
             bytes => memory.admit(&self.instance.key, bytes),
         }

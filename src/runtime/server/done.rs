@@ -3,35 +3,41 @@
 use crate::call;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::MailChange;
-use crate::protocol::shard::{Backup, Cast, StateChange, TimerChange};
+use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange};
 
 /// A request that was handled.
 pub(super) struct Done {
     pub(super) reply: Blob,
-    pub(super) change: StateChange,
-    pub(super) timers: Vec<TimerChange>,
-    pub(super) mail: MailChange,
+    pub(super) change: BackupChange,
     pub(super) casts: Vec<Cast>,
 }
 
 impl Done {
-    /// An outcome without casts, which leaves the timers and the mailbox as they are.
-    pub(super) fn plain(reply: Blob, change: StateChange) -> Self {
+    /// An outcome without casts, which changes at most the state.
+    pub(super) fn plain(reply: Blob, state: StateChange) -> Self {
         Self {
             reply,
-            change,
-            timers: Vec::new(),
-            mail: MailChange::None,
+            change: BackupChange {
+                state,
+                ..BackupChange::default()
+            },
             casts: Vec::new(),
         }
+    }
+
+    /// The same outcome, with this change of the mailbox.
+    pub(super) fn with_mail(mut self, mail: MailChange) -> Self {
+        self.change.mail = mail;
+        self
     }
 
     /// Whether the request is a read, and so can safely run again. A refused request is not: a late
     /// duplicate could succeed.
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
-        matches!(self.change, StateChange::None)
-            && self.timers.is_empty()
-            && self.mail.is_none()
+        matches!(self.change.state, StateChange::None)
+            && self.change.timers.is_empty()
+            && self.change.mail.is_none()
+            && self.change.jobs.is_empty()
             && self.casts.is_empty()
             && !backup.is_timer_firing()
             && !call::is_refusal(&self.reply)

@@ -1,5 +1,6 @@
-//! Applies the state, the timers and the sends of an import to an actor. No handler runs, but only
-//! what the actor type can deserialize is accepted, if necessary after an exact conversion.
+//! Applies the state, the timers, the sends and the jobs of an import to an actor. No handler runs,
+//! but only what the actor type can deserialize is accepted, if necessary after an exact
+//! conversion.
 
 use serde::de::DeserializeOwned;
 
@@ -8,15 +9,17 @@ use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::jobs::{JobChange, JobTable};
 use crate::protocol::sends::{MailChange, Mailbox};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
-use crate::transfer::{SavedContent, SavedMail, SavedTimer};
+use crate::transfer::{SavedContent, SavedJob, SavedMail, SavedTimer};
 
 use super::super::handle::contain::discard;
 use super::Live;
 use super::done::Done;
+use super::job_list::type_of;
 
 impl<S: Send + 'static> Live<S> {
     /// Applies the content of an import in this epoch, and answers whether the actor existed.
@@ -63,7 +66,7 @@ fn changes<G: GenServer>(
     };
     if is_deleted {
         let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
-        return Ok(Done { mail, ..deleted });
+        return Ok(deleted.with_mail(mail));
     }
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
@@ -82,11 +85,26 @@ fn changes<G: GenServer>(
         .iter()
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
     let timers = cancels.chain(content.timers.into_iter().map(set::<G>));
-    Ok(Done {
-        timers: timers.collect::<Result<_, _>>()?,
-        mail,
-        ..Done::plain(Blob::EMPTY, StateChange::State(state))
-    })
+    let mut done = Done::plain(Blob::EMPTY, StateChange::State(state)).with_mail(mail);
+    done.change.timers = timers.collect::<Result<_, _>>()?;
+    done.change.jobs = jobs::<G>(backup.jobs(), content.jobs).map_err(CallFailure::Codec)?;
+    Ok(done)
+}
+
+/// The changes that replace the jobs of an actor.
+fn jobs<G: GenServer>(before: &JobTable, saved: Vec<SavedJob>) -> Result<Vec<JobChange>, String> {
+    let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
+    for job in saved {
+        let mut job = job.into_stored()?;
+        type_of::<G>(&job)?;
+        // The number of an attempt that still runs must not be used again.
+        job.attempt = job
+            .attempt
+            .max(before.get(job.id).map_or(0, |it| it.attempt));
+        changes.push(JobChange::Put(Box::new(job)));
+    }
+    before.after(&changes).check_limits()?;
+    Ok(changes)
 }
 
 /// Only the `or_else` calls can be checked here. The others belong to the types of their receivers.

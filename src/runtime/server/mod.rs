@@ -10,17 +10,23 @@
 //! | `slot/` | schedules the actor, and ties it to its ractor actor |
 //! | `turns.rs` | lets one task at a time hold the actor |
 //! | `hosted.rs` | a registered actor type, type-erased |
+//! | `hosting.rs` | what the actors of a type share: its handlers, and the checks of its states |
 //! | `done.rs` | the result of a request before its commit |
 //! | `admission.rs` | checks that there is memory for a write |
 //! | `import.rs` | applies an imported state |
 //! | `outbox.rs` | prepares a handler's sends for the commit |
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
+//! | `job_list.rs` | checks a handler's jobs, and tells the node about them |
+//! | `jobs.rs` | answers the tasks of the actor's jobs |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
 mod done;
 pub(crate) mod hosted;
+mod hosting;
 mod import;
+mod job_list;
+mod jobs;
 mod outbox;
 pub(crate) mod poison_report;
 mod sends;
@@ -29,7 +35,6 @@ mod turns;
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::FutureExt;
 use serde::Serialize;
@@ -45,26 +50,22 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, MailChange};
-use crate::protocol::shard::{Backup, Cast, FailureKind, FinalSnapshot, Retry, StateChange};
+use crate::protocol::shard::{
+    Backup, BackupChange, Cast, FailureKind, FinalSnapshot, Retry, StateChange,
+};
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 use crate::util::clock;
 
 use self::admission::WriteAdmission;
 use self::done::Done;
+use self::hosting::DecodedState;
+pub(crate) use self::hosting::Hosting;
 use super::handle::ThisNode;
 use super::handle::activation::Instance;
 use super::handle::contain::{contained, discard};
-
-/// The handlers and counters that all actors of a type share.
-pub(crate) struct Hosting<G> {
-    pub(super) handlers: G,
-    /// Counts the changed states, to sample the round-trip check.
-    states: AtomicU64,
-    /// Counts the answers marked as unchanged, to sample the check of that claim.
-    reads: AtomicU64,
-}
 
 /// One active actor.
 pub(crate) struct ActiveServer<G: GenServer> {
@@ -87,13 +88,6 @@ struct Live<S> {
     state: Option<DecodedState<S>>,
 }
 
-struct DecodedState<S> {
-    value: S,
-    /// The serialized state, if it differs from the backup: another release wrote the backup, or a
-    /// `HashMap` has another order.
-    written: Option<Box<Blob>>,
-}
-
 /// A call, as its handler receives it.
 struct HandlerInput<'a> {
     encoded: &'a [u8],
@@ -102,6 +96,8 @@ struct HandlerInput<'a> {
     now_ms: u64,
     /// The send that brings the call, if one does.
     delivery: Option<&'a Delivery>,
+    /// The changes of the jobs that precede those of the handler.
+    jobs: Vec<JobChange>,
 }
 
 /// The result of handling a request.
@@ -138,49 +134,6 @@ impl<G: GenServer> Drop for ActiveServer<G> {
     }
 }
 
-impl<G: GenServer> Hosting<G> {
-    pub(crate) fn new(handlers: G) -> Self {
-        Self {
-            handlers,
-            states: AtomicU64::new(0),
-            reads: AtomicU64::new(0),
-        }
-    }
-
-    /// Checks that a serialized state survives a round trip. Release builds check a sample of the
-    /// changed states; debug builds check all states.
-    fn check(&self, state: &G::State, written: &[u8], is_changed: bool) -> Result<(), String> {
-        if cfg!(debug_assertions) || is_changed && is_sampled(&self.states) {
-            encoding::check_state(G::VERSION, state, written, discard)?;
-        }
-        Ok(())
-    }
-
-    /// The state and the call for a crash file, redacted by the actor type.
-    fn redacted(&self, state: Option<&Blob>, call: &[u8]) -> Result<(Option<Blob>, Blob), String> {
-        let mut call = encoding::read(call)?;
-        let state = state.map(|state| encoding::read_state(G::VERSION, state));
-        let mut state = state.transpose()?;
-        self.handlers.redact(state.as_mut(), &mut call);
-        let redacted = state
-            .as_ref()
-            .map(|state| encoding::write_state(G::VERSION, state));
-        discard(state);
-        Ok((
-            redacted.transpose()?,
-            encoding::collect(|to| encoding::append(&call, to))?,
-        ))
-    }
-
-    /// Deserializes the state of a backup.
-    fn read(&self, backup: &Blob) -> Result<DecodedState<G::State>, String> {
-        let value = encoding::read_state(G::VERSION, backup)?;
-        let written = encoding::write_state(G::VERSION, &value)?;
-        let written = (written != *backup).then(|| Box::new(written));
-        Ok(DecodedState { value, written })
-    }
-}
-
 impl<G: GenServer> ActiveServer<G> {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
@@ -212,8 +165,13 @@ impl<G: GenServer> ActiveServer<G> {
                 ((ran, Vec::new()), health)
             }
         };
-        let ver = match &self.content {
-            ServerContent::Live(live) => live.backup.ver(),
+        let ver = match &mut self.content {
+            ServerContent::Live(live) => {
+                if let Some(table) = live.backup.take_jobs_for_tasks() {
+                    job_list::update_tasks(&self.hosting, instance, this_node, table);
+                }
+                live.backup.ver()
+            }
             ServerContent::Encoded(_, ver) => *ver,
         };
         Served {
@@ -238,6 +196,9 @@ impl<G: GenServer> ActiveServer<G> {
             let mut backup = backup
                 .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
             backup.share(data);
+            if backup.mailbox().is_some_and(|it| !it.outbox.is_empty()) {
+                this_node.transport.wake_courier(&instance.key, false);
+            }
             self.content = ServerContent::Live(Live {
                 backup,
                 transport: None,
@@ -265,17 +226,22 @@ impl<G: GenServer> ActiveServer<G> {
                     waiting,
                     now_ms: made_ms(request).unwrap_or_else(now_ms),
                     delivery: None,
+                    jobs: Vec::new(),
                 };
                 live.handle(&self.hosting, instance, this_node, call).await
             }
             Some(Operation::Mail) => {
                 return Box::pin(live.mail(&self.hosting, instance, this_node, request)).await;
             }
+            Some(Operation::Job(asked)) => {
+                return Box::pin(live.job(&self.hosting, (instance, this_node), request, asked))
+                    .await;
+            }
             Some(Operation::Delete) => live.delete(),
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let conditions = this_node.transport.send_conditions();
+                let conditions = this_node.transport.conditions();
                 live.import::<G>(replaces, content, conditions.epoch_of(instance.gen_))
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
@@ -288,6 +254,7 @@ impl<G: GenServer> ActiveServer<G> {
                         waiting: CallChain::new(),
                         now_ms: timer.time(),
                         delivery: None,
+                        jobs: Vec::new(),
                     };
                     let durable = match G::SURE {
                         true => Box::pin(timer_durable(&live.backup, instance, this_node)).await,
@@ -330,7 +297,7 @@ impl<G: GenServer> ActiveServer<G> {
         else {
             return;
         };
-        // The panic of a timer or a send leaves no file.
+        // The panic of a timer, a send or a job's call leaves no file.
         let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
             return;
         };
@@ -444,7 +411,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&self.backup));
         let is_handled = done.is_ok();
         let written = done.and_then(|done| {
-            let (sends, changes) = (done.mail.has_sends(), (done.change, done.timers, done.mail));
+            let (sends, changes) = (done.change.mail.has_sends(), done.change);
             let data = self
                 .backup
                 .write_with(request, &done.reply, changes, now_ms);
@@ -507,6 +474,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             waiting,
             now_ms,
             delivery,
+            mut jobs,
         }: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Self {
@@ -528,10 +496,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
             call_transport,
             waiting,
         );
+        if !backup.jobs().0.is_empty() {
+            cx.set_jobs(&backup.jobs().after(&jobs));
+        }
         let DecodedState { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
-                let value = hosting.handlers.init(&cx).await.map_err(failed(&cx))?;
+                let init = pin!(hosting.handlers.init(&cx));
+                let init = this_node
+                    .suspensions
+                    .track::<G, _>(&instance.key, encoded, init);
+                let value = init.await.map_err(failed(&cx))?;
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
@@ -543,7 +518,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
         backup.end_timer();
-        let handled = hosting.handlers.handle_call(&cx, call, value).await;
+        let handled = {
+            let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
+            let (suspensions, key) = (&this_node.suspensions, &instance.key);
+            suspensions.track::<G, _>(key, encoded, handler).await
+        };
         let Answer {
             outcome: reply,
             is_unchanged,
@@ -561,29 +540,30 @@ impl<S: Serialize + Send + 'static> Live<S> {
             (sends, None) if sends.is_empty() => MailChange::None,
             (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
+        jobs.append(&mut cx.take_jobs());
+        job_list::check_changes(backup.jobs(), this_node, &jobs)?;
+        let change = BackupChange {
+            state: StateChange::None,
+            timers,
+            mail,
+            jobs,
+        };
+        let mut done = Done {
+            reply,
+            change,
+            casts,
+        };
         if cx.deletes() {
             discard(state.take());
-            let change = match backup.state() {
-                Some(_) => StateChange::Deleted,
-                None => StateChange::None,
-            };
-            return Ok(Done {
-                reply,
-                change,
-                timers: Vec::new(),
-                mail,
-                casts,
-            });
+            (done.change.timers, done.change.jobs) = (Vec::new(), Vec::new());
+            if backup.state().is_some() {
+                done.change.state = StateChange::Deleted;
+            }
+            return Ok(done);
         }
         let is_read = is_unchanged && backup.state().is_some();
-        if is_read && !cfg!(debug_assertions) && !is_sampled(&hosting.reads) {
-            return Ok(Done {
-                reply,
-                change: StateChange::None,
-                timers,
-                mail,
-                casts,
-            });
+        if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
+            return Ok(done);
         }
         let now = encoding::write_state(G::VERSION, value);
         let now = now.map_err(|reason| state_failed(name, &reason))?;
@@ -596,19 +576,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         let checked = hosting.check(value, &now, is_changed);
         checked.map_err(|reason| state_failed(name, &reason))?;
-        let change = if is_changed {
+        if is_changed {
             *written = None;
-            StateChange::State(now)
-        } else {
-            StateChange::None
-        };
-        Ok(Done {
-            reply,
-            change,
-            timers,
-            mail,
-            casts,
-        })
+            done.change.state = StateChange::State(now);
+        }
+        Ok(done)
+    }
+
+    /// Whether the state and this call can be deserialized. A codec failure then means that the
+    /// handler has left a state that cannot be stored. Otherwise another release may succeed.
+    fn can_read<G: GenServer>(&self, call: &[u8]) -> bool {
+        self.state.is_some() && encoding::read::<G::Call>(call).is_ok()
     }
 
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
@@ -662,7 +640,7 @@ fn timer_durable<'a>(
     let (generation, number) = (instance.gen_.0, backup.ver());
     let (transport, version) = (&this_node.transport, Version { generation, number });
     async move {
-        if !transport.send_conditions().has_stores {
+        if !transport.conditions().has_stores {
             return Ok(());
         }
         let durable = transport.durable(instance.key.borrowed(), version, None);
@@ -707,12 +685,6 @@ fn next_version(backup: &Backup, gen_: Epoch) -> Version {
         generation: gen_.0,
         number: backup.ver() + 1,
     }
-}
-
-/// Increments the counter, and returns whether it has reached a power of two (exponential
-/// sampling).
-fn is_sampled(count: &AtomicU64) -> bool {
-    (count.fetch_add(1, Relaxed) + 1).is_power_of_two()
 }
 
 /// Converts a handler's error to a failure.

@@ -30,12 +30,12 @@ pub(super) fn of_handler(
     delivery: Option<&Delivery>,
 ) -> Result<MailChange, CallFailure> {
     let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
-    let conditions = transport.send_conditions();
+    let conditions = transport.conditions();
     let (epoch, mut stream) = (conditions.epoch_of(instance.gen_), mailbox.stream);
     if !sends.is_empty() {
-        let refusal = if !conditions.older.is_empty() {
+        let refusal = if !conditions.without_sends.is_empty() {
             let why = "a member's release has no sends; upgrade all nodes";
-            Some((Transient::Suspended(conditions.older.clone()), why))
+            Some((Transient::Suspended(conditions.without_sends.clone()), why))
         } else if !mailbox.has_room(&sends, delivery.is_some()) {
             check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
             // The courier may have receipts that make room.

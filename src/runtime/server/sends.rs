@@ -1,10 +1,9 @@
 //! Handles the sends that arrive at an actor, and answers its courier. The rules are in
-//! `protocol/sends/`.
+//! `protocol/sends/`. A wake-up and the end of an import also concern the actor's jobs.
 
 use serde::Serialize;
 
 use crate::call::{self, CallChain, CallFailure, Transient};
-use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
@@ -14,7 +13,7 @@ use crate::protocol::sends::{
     Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome,
     ReceiptOutcome, Screening, Settlement,
 };
-use crate::protocol::shard::{Cast, StateChange, requests};
+use crate::protocol::shard::{BackupChange, Cast, StateChange, requests};
 use crate::protocol::types::Epoch;
 
 use super::super::handle::ThisNode;
@@ -52,6 +51,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 if has_marks || !mailbox.outbox.is_empty() {
                     this_node.transport.wake_courier(&instance.key, has_marks);
                 }
+                self.backup.set_tasks_outdated();
                 Ok(Done::plain(Blob::EMPTY, StateChange::None))
             }
             Some(MailRequest::Query {
@@ -59,22 +59,22 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 stream,
                 number,
             }) => Ok(replying(&mailbox.query(&receiver, stream, number))),
-            Some(MailRequest::Forget(forgotten)) => Ok(Done {
-                mail: match mailbox.marks.is_empty() {
+            Some(MailRequest::Forget(forgotten)) => Ok(Done::plain(Blob::EMPTY, StateChange::None)
+                .with_mail(match mailbox.marks.is_empty() {
                     true => MailChange::None,
                     false => MailChange::forget(forgotten),
-                },
-                ..Done::plain(Blob::EMPTY, StateChange::None)
-            }),
+                })),
             Some(MailRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);
-                let reply = call::answered(&mailbox.is_paused).map_err(CallFailure::Codec);
-                reply.map(|reply| Done {
-                    mail: match mailbox.is_paused {
-                        true => MailChange::Resume,
-                        false => MailChange::None,
-                    },
-                    ..Done::plain(reply, StateChange::None)
+                let jobs = self.backup.jobs().resumed();
+                let reply = call::answered(&(mailbox.is_paused || !jobs.is_empty()));
+                reply.map_err(CallFailure::Codec).map(|reply| {
+                    let mut done = Done::plain(reply, StateChange::None);
+                    done.change.jobs = jobs;
+                    match mailbox.is_paused {
+                        true => done.with_mail(MailChange::Resume),
+                        false => done,
+                    }
                 })
             }
             None => Err(call::of_another_release()),
@@ -103,9 +103,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         discard(self.state.take());
         let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
         let mail = marking(&delivery, MarkOutcome::Refused, epoch);
-        let (changes, now_ms) = ((StateChange::None, Vec::new(), mail), || {
-            this_node.transport.now_ms()
-        });
+        let (changes, now_ms) = (changing(mail), || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, changes, now_ms);
         data.ok().map(|data| Ran::Done { reply, data })
     }
@@ -117,7 +115,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         this_node: &ThisNode,
         delivery: &Delivery,
     ) -> (Screening, Epoch) {
-        let (conditions, gen_) = (this_node.transport.send_conditions(), instance.gen_);
+        let (conditions, gen_) = (this_node.transport.conditions(), instance.gen_);
         let screening = mailbox_of(&self.backup).screen(delivery, gen_, &conditions, Planted::NONE);
         (screening, conditions.epoch_of(gen_))
     }
@@ -139,10 +137,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             Screening::Reply(reply) => Ok(replying(&reply)),
             Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
-            Screening::Announce => Ok(Done {
-                mail: marking(delivery, MarkOutcome::Announced, epoch),
-                ..replying(&MailReply::Announced)
-            }),
+            Screening::Announce => {
+                let mail = marking(delivery, MarkOutcome::Announced, epoch);
+                Ok(replying(&MailReply::Announced).with_mail(mail))
+            }
             Screening::Quarantine => {
                 let (name, asked) = (instance.key.name(), ("two nodes", request.call()));
                 let crash = poison_report::report(&this_node.name, G::NAME, name, asked);
@@ -155,6 +153,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     waiting: CallChain::new(),
                     now_ms: delivery.made_ms,
                     delivery: Some(delivery),
+                    jobs: Vec::new(),
                 };
                 match self.handle(hosting, instance, this_node, input).await {
                     Ok(done) if call::is_refusal(&done.reply) => {
@@ -164,12 +163,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                         reply: mailbox_of(&self.backup).acceptance().outcome(),
                         ..done
                     }),
-                    // The handler has run, and has left a state that cannot be stored. If the call
-                    // or the state cannot be read, the send waits for a release that can.
-                    Err(CallFailure::Codec(reason))
-                        if self.state.is_some()
-                            && encoding::read::<G::Call>(&delivery.call).is_ok() =>
-                    {
+                    Err(CallFailure::Codec(reason)) if self.can_read::<G>(&delivery.call) => {
                         Err(CallFailure::Failed(reason))
                     }
                     Err(failure @ CallFailure::Failed(_)) => Err(failure),
@@ -198,10 +192,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Err(failure);
         }
         discard(self.state.take());
-        Ok(Done {
-            mail: marking(delivery, MarkOutcome::Postponed, epoch),
-            ..Done::plain(call::failed(&failure), StateChange::None)
-        })
+        let mail = marking(delivery, MarkOutcome::Postponed, epoch);
+        Ok(Done::plain(call::failed(&failure), StateChange::None).with_mail(mail))
     }
 
     /// Settles, and answers with what is left to do. A courier of another node gets no work, since
@@ -214,7 +206,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         mut asked: Collect,
     ) -> Ran {
         let (transport, key, gen_) = (&this_node.transport, &instance.key, instance.gen_);
-        let (conditions, now_ms) = (transport.send_conditions(), transport.now_ms());
+        let (conditions, now_ms) = (transport.conditions(), transport.now_ms());
         let mut data = None;
         if !asked.receipts.is_empty() && !mailbox_of(&self.backup).outbox.is_empty() {
             let mail = MailChange::Settle(Box::new(Settlement {
@@ -223,7 +215,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 epoch: conditions.epoch_of(gen_),
                 now_ms,
             }));
-            let changes = (StateChange::None, Vec::new(), mail);
+            let changes = changing(mail);
             match self.backup.write_with(request, &[], changes, || now_ms) {
                 Ok(written) => data = written,
                 Err(reason) => {
@@ -232,7 +224,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 }
             }
         }
-        let collected = if request.id.is_some() {
+        let collected = if request.is_forwarded() {
             transport.wake_courier(key, false);
             Collected::default()
         } else {
@@ -246,6 +238,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
 
 fn replying(reply: &MailReply) -> Done {
     Done::plain(reply.outcome(), StateChange::None)
+}
+
+fn changing(mail: MailChange) -> BackupChange {
+    BackupChange {
+        mail,
+        ..BackupChange::default()
+    }
 }
 
 fn marking(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> MailChange {

@@ -1,6 +1,6 @@
 //! Tests how an actor deduplicates requests that failed, and how its timers fire.
 
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -84,6 +84,8 @@ fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
         crashes: None,
         release: String::new(),
         open_calls: Default::default(),
+        jobs: Arc::default(),
+        suspensions: Default::default(),
         throttles: Default::default(),
     }
 }
@@ -150,6 +152,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
             dedup,
             named: &[],
             mailbox: None,
+            jobs: &[],
             later: &Default::default(),
         }
         .encode()
@@ -201,6 +204,7 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
         dedup: &DedupWindow::default(),
         named: &timers.each_ref(),
         mailbox: None,
+        jobs: &[],
         later: &Default::default(),
     };
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));

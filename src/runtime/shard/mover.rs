@@ -1,5 +1,8 @@
 //! Rebalancing in one shard: scans the active actors round-robin, and picks those to move. A token
 //! bucket limits the rate.
+//!
+//! A move restarts the actor's jobs. So an actor with jobs moves only for balance, and only after a
+//! whole scan has found no other to move.
 
 use std::sync::Arc;
 
@@ -31,6 +34,9 @@ pub(super) struct Mover {
     /// How many scans have covered all actors. A scan that had to skip an actor does not count.
     pub(crate) scans: u64,
     has_skipped: bool,
+    /// While actors must move: when an actor with jobs was first skipped since the last one without
+    /// was picked. This is the node's count of those picks, and how many scans have ended since.
+    jobs_skipped: Option<(u64, u8)>,
     /// How many actors have moved.
     pub(crate) moves: u64,
     /// The actors whose requests are deferred, until they are idle.
@@ -62,19 +68,39 @@ impl Mover {
             }
         });
         let mut rebalancer = lock(&shared.rebalancer);
-        for (instance, affinity) in candidates {
+        for (instance, mut affinity) in candidates {
+            let (has_jobs, picks) = (
+                shared.jobs().has(&instance.key),
+                rebalancer.picked_without_jobs,
+            );
+            if has_jobs {
+                let skipped = self
+                    .jobs_skipped
+                    .filter(|it| it.0 == picks)
+                    .unwrap_or((picks, 0));
+                self.jobs_skipped = rebalancer.has_quota().then_some(skipped);
+                // The scan in which it was skipped may have been nearly over.
+                if skipped.1 < 2 {
+                    self.has_skipped |= rebalancer.has_quota();
+                    continue;
+                }
+                affinity = Affinity::Anywhere;
+            }
             if self.debt >= TICK_BYTES {
                 self.has_skipped = true;
                 break;
             }
             if let Some(to) = rebalancer.target(shard as u16, instance.key.kind(), affinity) {
                 self.debt += instance.bytes().max(MOVE_BYTES_MIN);
+                rebalancer.picked_without_jobs += u64::from(!has_jobs);
                 picked.push((instance, to));
             }
         }
         self.next = end;
         if end == buckets {
             self.next = 0;
+            let skipped = self.jobs_skipped.filter(|_| rebalancer.has_quota());
+            self.jobs_skipped = skipped.map(|(picks, scans)| (picks, scans.saturating_add(1)));
             self.scans += u64::from(!std::mem::take(&mut self.has_skipped));
         }
         picked

@@ -147,6 +147,7 @@ impl Servers {
     /// Stops the actor of that generation, if it is active here, because the shard no longer owns
     /// it.
     pub(super) fn give_up(&mut self, key: &Key, gen_: Epoch) {
+        self.shared.jobs().stop(key);
         if !self.are_retired
             && let Some(server) = self.get(key, gen_)
         {
@@ -169,6 +170,7 @@ impl Servers {
 
     /// Stops all actors, because the node begins a new incarnation.
     pub(super) fn clear(&mut self) {
+        self.shared.jobs().stop_all();
         self.shard.residents.clear();
         self.idle.clear();
         self.busy.clear();

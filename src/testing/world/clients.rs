@@ -19,8 +19,8 @@ use super::port::{ServerOnNode, SimReplySender, TIMEOUT_MS};
 pub(super) enum SimClient {
     /// The handler of that actor, or the test.
     Caller(Option<ServerOnNode>, SimReplySender),
-    /// A handler that probes for a deadlock, or waits for a backup. It is exempt from faults, and
-    /// is not traced.
+    /// A handler that probes for a deadlock or waits for a backup, or a job between two attempts.
+    /// It is exempt from faults, and is not traced.
     Silent(SimReplySender),
     /// The courier of the node that received the request.
     Courier(Purpose),

@@ -46,6 +46,7 @@ use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::FixedTables;
 use crate::util::panics::caught;
 
+use super::sleep::ClockGuard;
 use driver::{RunAbort, SimDriver};
 use event_queue::EventQueue;
 use port::SimCalls;
@@ -73,7 +74,7 @@ const SETTLE_MS: u64 = 60_000;
 const NEVER_MS: u64 = BEGIN_MS + 1_000 * 365 * 86_400_000;
 
 /// The advice for code that needs a runtime.
-pub(super) const NO_RUNTIME: &str = "A simulation has no tokio runtime and no I/O. Wait with 'cx.timer' or 'sim.sleep', \
+pub(super) const NO_RUNTIME: &str = "A simulation has no tokio runtime and no I/O. Wait with 'cx.timer', 'sim.sleep' or 'testing::sleep', \
     put a fake in place of the I/O, or test with 'testing::Cluster'.";
 
 /// The test, or one of its tasks. An error says why the run failed.
@@ -129,6 +130,7 @@ impl World {
 
     /// Runs until the test ends. An error says why the run failed.
     pub(super) fn run(&mut self, test: SimJob<'_>, steps_max: u64) -> Result<(), String> {
+        let _clock = ClockGuard::enter(self.calls());
         let result = caught(|| self.take_steps(test, steps_max));
         self.port.close();
         result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
@@ -151,6 +153,7 @@ impl World {
         let mut yields = 0;
         for _ in 0..steps_max {
             self.poll_handlers();
+            self.poll_jobs();
             if self.driver.is_idle() {
                 tasks.wake_all();
             }
@@ -173,7 +176,8 @@ impl World {
             if let Some(verdict) = self.verdict() {
                 return verdict;
             }
-            yields = if self.advance(tasks.has_woken()) {
+            yields = if self.advance(tasks.has_woken() || self.driver.servers.job_tasks.has_woken())
+            {
                 0
             } else {
                 yields + 1
@@ -198,6 +202,9 @@ impl World {
                 "the handler waits for something other than an actor, in {}.\n{NO_RUNTIME}",
                 name(key)
             ),
+            RunAbort::JobWaits(key) => {
+                format!("a job of {} needs a runtime.\n{NO_RUNTIME}", name(key))
+            }
             RunAbort::NotRegistered(key) => format!(
                 "the type of {} is unknown; add it with 'Simulation::register'",
                 name(key)
@@ -233,6 +240,19 @@ impl World {
         }
     }
 
+    /// Polls the tasks of jobs until they wait.
+    fn poll_jobs(&mut self) {
+        for _ in 0..ROUNDS_MAX {
+            if !self.driver.servers.job_tasks.has_woken() {
+                return;
+            }
+            for task in self.driver.servers.job_tasks.take_woken() {
+                self.driver.servers.job_tasks.poll(task);
+                self.take_commands();
+            }
+        }
+    }
+
     fn take_commands(&mut self) {
         let driver = &mut self.driver;
         while let Some(command) = self.port.next_command() {
@@ -253,6 +273,7 @@ impl World {
                 WorldCommand::WakeCourier(place, has_marks) => {
                     driver.wake_courier(place, has_marks)
                 }
+                WorldCommand::SpawnJob(task) => _ = driver.servers.job_tasks.spawn(task),
                 WorldCommand::Follow(key, follower) => {
                     driver.followers.add(key.clone(), follower);
                     driver.ask_version(key);
@@ -289,7 +310,7 @@ impl World {
         let event_ms = self.driver.next_ms().unwrap_or(NEVER_MS);
         let other_ms = event_ms.min(self.sleepers.next_ms().unwrap_or(NEVER_MS));
         let mut tick_ms = self.tick_ms;
-        if tick_ms < other_ms && !is_busy && self.driver.is_idle() && !self.driver.has_mail() {
+        if tick_ms < other_ms && !is_busy && self.driver.is_idle() && !self.driver.needs_ticks() {
             tick_ms = tick_ms.max(self.driver.next_timer_ms().unwrap_or(NEVER_MS));
         }
         if tick_ms.min(other_ms) >= NEVER_MS {

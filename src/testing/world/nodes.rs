@@ -77,6 +77,7 @@ impl Nodes {
             planted,
             ..Settings::default()
         };
+        port.set_view(&view);
         let shard = |id: &NodeId| (id.clone(), Shard::new(id.clone(), view.clone(), settings));
         Self {
             port: Arc::clone(port),
@@ -263,6 +264,7 @@ impl Nodes {
                 (id.clone(), SimNodeEvent::Install(view.clone())),
             );
         }
+        self.port.set_view(&view);
         self.view = view;
     }
 

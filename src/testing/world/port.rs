@@ -15,8 +15,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::call::{self, CallTransport, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{Key, KeyRef, NodeId};
+use crate::protocol::view::View;
 use crate::runtime::handle::deadlock::{self, OpenCalls};
 use crate::util::clock;
 use crate::util::sync::lock;
@@ -54,6 +56,8 @@ pub(crate) enum WorldCommand {
     },
     /// An actor wakes the courier of its node, perhaps for its marks.
     WakeCourier(ServerOnNode, bool),
+    /// The task of a job begins.
+    SpawnJob(BoxFuture<'static, ()>),
     Follow(Key, watch::Sender<Version>),
     SleepUntil(u64, oneshot::Sender<()>),
     /// Stop injecting faults, and reply when the cluster is quiescent.
@@ -68,6 +72,8 @@ pub(crate) struct WorldPort {
     pub(crate) seed: u64,
     draws: AtomicU64,
     now_ms: AtomicU64,
+    /// The conditions of the latest view, which all nodes share.
+    conditions: Mutex<ClusterConditions>,
     /// None once the run is over.
     commands: Mutex<Option<VecDeque<WorldCommand>>>,
 }
@@ -78,12 +84,18 @@ impl WorldPort {
             seed,
             draws: AtomicU64::new(0),
             now_ms: AtomicU64::new(BEGIN_MS),
+            conditions: Mutex::default(),
             commands: Mutex::new(Some(VecDeque::new())),
         })
     }
 
     pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms.load(Relaxed)
+    }
+
+    pub(super) fn set_view(&self, view: &View) {
+        let mut conditions = lock(&self.conditions);
+        (conditions.epoch, conditions.members) = (view.epoch, view.ids().cloned().collect());
     }
 
     pub(super) fn advance(&self, to_ms: u64) {
@@ -252,6 +264,16 @@ impl CallTransport for SimCalls {
         self.port
             .command(WorldCommand::Follow(key.to_key(), latest));
         Ok(versions)
+    }
+
+    fn conditions(&self) -> Arc<ClusterConditions> {
+        let mut conditions = lock(&self.port.conditions).clone();
+        conditions.me = self.from.as_ref().map(|(node, _)| node.clone());
+        Arc::new(conditions)
+    }
+
+    fn spawn_job(&self, task: BoxFuture<'static, ()>) {
+        self.port.command(WorldCommand::SpawnJob(task));
     }
 
     fn wake_courier(&self, _: &Key, has_marks: bool) {

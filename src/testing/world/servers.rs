@@ -2,6 +2,7 @@
 //! counterpart in a real node is `runtime/server/slot/mod.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -15,10 +16,12 @@ use crate::protocol::shard::{FinalSnapshot, Input};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
 use crate::runtime::handle::ThisNode;
 use crate::runtime::handle::activation::Instance;
+use crate::runtime::handle::jobs::NodeJobs;
 use crate::runtime::memory::NodeMemory;
 use crate::runtime::server::{ActiveServer, Hosting, Served};
 
 use super::super::no_others::NoOthers;
+use super::super::sleep::ClockGuard;
 use super::event_queue::BEGIN_MS;
 use super::port::{ServerOnNode, SimCalls, WorldPort};
 use super::tasks::{TaskId, Tasks};
@@ -89,6 +92,8 @@ pub(crate) fn this_node(name: NodeName, transport: Arc<dyn CallTransport>) -> Th
         crashes: None,
         release: String::new(),
         open_calls: Default::default(),
+        jobs: Arc::default(),
+        suspensions: Default::default(),
         throttles: Default::default(),
     }
 }
@@ -123,6 +128,9 @@ pub(super) struct SimServers {
     hosts: BTreeMap<(NodeId, ActorKind), Host>,
     slots: BTreeMap<ServerOnNode, SimSlot>,
     pub(super) handlers: Tasks<'static, HandlerResult>,
+    /// The jobs of each node, and the tasks of all.
+    pub(super) jobs: BTreeMap<NodeId, Arc<NodeJobs>>,
+    pub(super) job_tasks: Tasks<'static, ()>,
 }
 
 impl SimServers {
@@ -134,6 +142,8 @@ impl SimServers {
             hosts: BTreeMap::new(),
             slots: BTreeMap::new(),
             handlers: Tasks::new(),
+            jobs: BTreeMap::new(),
+            job_tasks: Tasks::new(),
         }
     }
 
@@ -152,7 +162,10 @@ impl SimServers {
         let slot = SimSlot {
             gen_,
             sim_calls,
-            node: Rc::new(this_node(id.name.clone(), calls)),
+            node: Rc::new(ThisNode {
+                jobs: Arc::clone(self.jobs.entry(id.clone()).or_default()),
+                ..this_node(id.name.clone(), calls)
+            }),
             queue: VecDeque::new(),
             server: Some(host(data, ver)),
             task: None,
@@ -167,6 +180,14 @@ impl SimServers {
         }
     }
 
+    /// Stops an actor that its node no longer owns, with its jobs.
+    pub(super) fn give_up(&mut self, place: &ServerOnNode) {
+        self.stop(place);
+        if let Some(jobs) = self.jobs.get(&place.0) {
+            jobs.stop(&place.1);
+        }
+    }
+
     pub(super) fn stop_all_of(&mut self, node: &NodeId) {
         let places: Vec<ServerOnNode> = self
             .slots
@@ -175,6 +196,9 @@ impl SimServers {
             .cloned()
             .collect();
         places.iter().for_each(|place| self.stop(place));
+        if let Some(jobs) = self.jobs.remove(node) {
+            jobs.close();
+        }
         self.hosts.retain(|(id, _), _| id != node);
     }
 
@@ -255,9 +279,16 @@ impl SimServers {
             Rc::clone(&slot.node),
             request.clone(),
         );
+        let clock: Arc<dyn CallTransport> = Arc::new(slot.sim_calls.clone());
         slot.task = Some(self.handlers.spawn(Box::pin(async move {
             let instance = Instance::new(place.1.clone(), gen_, 0);
-            let served = server.handle(&instance, &node, &request).await;
+            let mut handling = server.handle(&instance, &node, &request);
+            // A sleep on the actor's own clock shows that its handler waits for the simulation.
+            let served = poll_fn(move |cx| {
+                let _clock = ClockGuard::enter(Arc::clone(&clock));
+                handling.as_mut().poll(cx)
+            });
+            let served = served.await;
             HandlerResult(
                 SimHandled {
                     place,

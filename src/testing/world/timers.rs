@@ -12,14 +12,14 @@ use crate::protocol::types::Key;
 
 use super::nodes::Nodes;
 
-/// The actors that have ever had a timer, a send or a mark.
+/// The actors that have ever had a timer, a send, a mark or a job.
 #[derive(Default)]
 pub(super) struct SimTimers(BTreeSet<Key>);
 
 impl SimTimers {
     /// Tracks an actor if its new backup has one of these.
     pub(super) fn track(&mut self, key: &Key, backup: &[u8]) {
-        if snapshot::due(backup).is_some() || snapshot::has_mail(backup) {
+        if snapshot::due(backup).is_some() || snapshot::needs_wake_ups(backup) {
             self.0.insert(key.clone());
         }
     }
@@ -36,6 +36,12 @@ impl SimTimers {
     pub(super) fn have_mail(&self, nodes: &Nodes) -> bool {
         let mut backups = self.0.iter().filter_map(|key| nodes.backup(key));
         backups.any(snapshot::has_mail)
+    }
+
+    /// How many jobs the actors have.
+    pub(super) fn jobs(&self, nodes: &Nodes) -> u64 {
+        let backups = self.0.iter().filter_map(|key| nodes.backup(key));
+        backups.map(snapshot::job_count).sum()
     }
 
     /// Whether any actor has sends.

@@ -8,11 +8,14 @@ use std::sync::Arc;
 
 use smol_str::SmolStr;
 
+use crate::call::job_request;
 use crate::call::{self, Operation};
 use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
+use crate::protocol::jobs::{JobRequest, JobTable};
 use crate::protocol::sends::MailRequest;
 use crate::protocol::shard::{Backup, requests};
 use crate::protocol::snapshot::StoredTimer;
@@ -181,6 +184,12 @@ impl RunTrace {
                 let (node, what) = (&node.name, value(&it.call));
                 return self.record(format!("{server} on {node} is sent {what} by {from}"));
             }
+            (Some(Operation::Job(asked)), _) => {
+                if let Some(what) = job_request(asked).and_then(|it| of_job(&it, backup.jobs())) {
+                    self.record(format!("{} on {}: {what}", self.name(key), node.name));
+                }
+                return;
+            }
             (_, Some(what)) => (what, identity(key, request)),
             (_, None) => return,
         };
@@ -294,6 +303,26 @@ fn timer_label(timer: &StoredTimer) -> String {
     }
 }
 
+/// Describes a request of a job, unless the job has ended.
+fn of_job(request: &JobRequest, jobs: &JobTable) -> Option<String> {
+    let (attempt, what) = match request {
+        JobRequest::Begin(id) => {
+            return Some(format!("its job '{}' asks to run", jobs.get(*id)?.name));
+        }
+        JobRequest::Call(attempt, call) => (attempt, format!("calls {}", value(call))),
+        JobRequest::End(attempt, call) => (attempt, format!("ends with {}", value(call))),
+        JobRequest::Fail(attempt, reason) => (attempt, format!("fails: {reason}")),
+        JobRequest::Release(_) => return None,
+    };
+    let late = jobs
+        .current(attempt, Planted::NONE)
+        .map_or(", too late", |_| "");
+    Some(format!(
+        "attempt {} of its job '{}' {what}{late}",
+        attempt.number, attempt.name
+    ))
+}
+
 /// Describes a request, if the user's code has made it.
 fn asked(request: &Request) -> Option<String> {
     match Operation::read(request.call())? {
@@ -303,6 +332,7 @@ fn asked(request: &Request) -> Option<String> {
         Operation::State => Some("state()".to_owned()),
         Operation::Timer
         | Operation::Mail
+        | Operation::Job(_)
         | Operation::DeadlockProbe
         | Operation::Version
         | Operation::Import { .. } => None,

@@ -123,7 +123,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
             state_version: 2,
             state: Blob::from(b"state"),
             timers: vec![timer],
-            mail: None,
+            ..transfer::SavedContent::default()
         },
     }];
     let next = Some(ExportCursor {
@@ -140,6 +140,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 from: next,
                 allows_incomplete: false,
                 knows_sends: false,
+                knows_jobs: false,
             },
         ),
         (
@@ -148,6 +149,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 from: next,
                 allows_incomplete: true,
                 knows_sends: false,
+                knows_jobs: false,
             },
         ),
         (
@@ -235,6 +237,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         }),
         allows_incomplete: true,
         knows_sends: true,
+        knows_jobs: false,
     };
     let import = TransferRequest::ImportWithSends {
         servers: vec![saved],

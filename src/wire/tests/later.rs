@@ -62,6 +62,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     knows_sends: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    knows_jobs: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -79,6 +81,7 @@ fn zoned(name: &str) -> ZonedMember {
         knows_outages: true,
         reports_load: true,
         knows_sends: true,
+        knows_jobs: true,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }

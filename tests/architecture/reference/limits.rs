@@ -24,6 +24,12 @@ const LIMITS: &str = "
 | Size of the sends for one | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
 | Size of one send | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
 | Senders that one receiver | protocol/sends/mailbox.rs | MARKS_MAX |
+| Jobs of an actor | protocol/jobs.rs | JOBS_MAX |
+| Size of their inputs | protocol/jobs.rs | JOB_BYTES_MAX |
+| Running [jobs] | runtime/handle/jobs.rs | RUNNING_MAX |
+| Waiting jobs | runtime/handle/jobs.rs | WAITING_MAX |
+| Backoff between | protocol/jobs.rs | BACKOFF_MS_MAX |
+| Tries of a job | runtime/job_task.rs | END_TRIES_MAX |
 | Age of an id | protocol/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/dedup/mod.rs | DEDUP_WINDOW_LEN |

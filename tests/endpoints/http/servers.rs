@@ -43,6 +43,13 @@ fn a_client_reads_calls_casts_and_deletes_with_the_names_of_the_rust_types() {
 
     assert_eq!(api.call("ann%2F%C3%A4", r#"{"Add": [5]}"#), (200, json!(5)));
     assert_eq!(read(), total(5));
+    let committed = |value| {
+        api.ask(&format!(
+            "GET /servers/account/ann%2F%C3%A4?committed={value}"
+        ))
+    };
+    assert_eq!(committed("true"), total(5));
+    assert_eq!(committed("perhaps").0, 400);
     assert_eq!(api.ask("GET /servers/account").1["keys"], json!(["ann/ä"]));
     assert_eq!(
         api.call("ann%2F%C3%A4/cast", r#"{"Note": [2026, 7]}"#).0,

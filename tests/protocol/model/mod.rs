@@ -5,6 +5,7 @@ mod data;
 mod drain;
 mod durability;
 mod ids;
+mod jobs;
 mod lease;
 pub(crate) mod loose;
 mod outage;

@@ -4,10 +4,10 @@
 pub(crate) mod bases;
 pub(crate) mod index;
 pub(crate) mod lagging;
-pub(crate) mod mail;
 pub(crate) mod peer_requests;
 pub(crate) mod queue;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 pub(crate) mod timers;
+pub(crate) mod wake_ups;

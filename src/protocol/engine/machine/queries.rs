@@ -128,15 +128,34 @@ impl Engine {
     /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its
     /// state.
     pub fn may_passivate(&self, key: &Key, gen_: Epoch) -> bool {
-        passivation::may_passivate(&self.cx, &self.slots, &self.leave, key, gen_)
+        passivation::may_passivate(&self.cx, &self.slots, &self.leave, &self.moves, key, gen_)
     }
 
     /// Whether the actor of `key` can begin to move to the member `to`.
     pub fn may_move(&self, key: &Key, gen_: Epoch, to: &NodeId) -> bool {
         let layout = &self.cx.layout;
         let is_target = to != layout.me() && layout.placement().hosts(to, key.kind());
-        let is_stable = self.cx.barrier.is_complete() && !self.leave.is_quiescing();
-        is_target && is_stable && self.view().shares_load() && self.owns(key) == Some(gen_)
+        is_target && self.allows_moves() && self.owns(key) == Some(gen_)
+    }
+
+    /// Whether this node is about to leave, and starts no request of a peer.
+    pub fn is_quiescing(&self) -> bool {
+        self.leave.is_quiescing()
+    }
+
+    /// The actors that could move, and whose requests are deferred. Each comes with its generation.
+    pub fn deferred(&self) -> Vec<(Key, Epoch)> {
+        if !self.allows_moves() {
+            return Vec::new();
+        }
+        let owned = |key: Key| self.owns(&key).map(|gen_| (key, gen_));
+        self.unrouted.keys().into_iter().filter_map(owned).collect()
+    }
+
+    /// The member to which a quiescing node should move the actor of `key`. None if no peer waits
+    /// for the actor, or no member can take it.
+    pub fn successor(&self, key: &Key) -> Option<NodeId> {
+        leave::successor(&self.cx, &self.unrouted, key)
     }
 
     /// Whether the requests for `key` are deferred, since its actor is about to move.
@@ -188,6 +207,10 @@ impl Engine {
     ) -> Option<Patch> {
         self.patches
             .make(key, || self.own(key), peer, copied, bases)
+    }
+
+    fn allows_moves(&self) -> bool {
+        self.cx.barrier.is_complete() && self.view().shares_load()
     }
 
     pub(super) fn own(&self, key: &Key) -> Option<&Own> {

@@ -181,6 +181,22 @@ impl Engine {
         self.follow_up(out);
     }
 
+    /// Answers a committed read that an [`Effect::Run`](super::super::Effect::Run) is about to pass
+    /// to its actor. Returns false if the actor must get it.
+    pub(crate) fn read_committed(
+        &mut self,
+        leased: bool,
+        (key, gen_): (&Key, Epoch),
+        request: &Request,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let key = self.touch(key, out);
+        let owner = self.owner(key, gen_);
+        let is_taken = owner.is_some_and(|mut it| it.read_committed(leased, request, out));
+        self.follow_up(out);
+        is_taken
+    }
+
     /// Replaces the snapshot of an actor by one with the same version and more requests in its
     /// dedup window. Those requests changed nothing, so the keepers do not need them yet. Returns
     /// false, and changes nothing, if the actor has another version.
@@ -188,9 +204,9 @@ impl Engine {
         self.slots.remember(key, gen_, ver, data)
     }
 
-    /// Counts a tick, and returns the actors whose courier this node must wake.
-    pub fn due_mail(&mut self) -> Vec<Key> {
-        self.slots.due_mail(&self.cx)
+    /// Counts a tick, and returns the actors that this node must wake.
+    pub fn due_wake_ups(&mut self) -> Vec<Key> {
+        self.slots.due_wake_ups(&self.cx)
     }
 
     /// The actors with a due timer whose home this node is. `now` is in milliseconds since 1970.
@@ -256,7 +272,9 @@ impl Engine {
     fn passivate(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
         let (cx, slots) = (&self.cx, &mut self.slots);
         let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
-        if !passivation::may_passivate(cx, slots, &self.leave, &key, gen_) && !skips_drain {
+        if !passivation::may_passivate(cx, slots, &self.leave, &self.moves, &key, gen_)
+            && !skips_drain
+        {
             return;
         }
         self.passivations.passivate(cx, slots, key, out);

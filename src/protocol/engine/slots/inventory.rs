@@ -11,10 +11,10 @@ use super::retained::Retained;
 use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::containers::lagging::Lagging;
-use crate::protocol::engine::containers::mail::MailIndex;
 use crate::protocol::engine::containers::queue::Queue;
 use crate::protocol::engine::containers::table::SlotTable;
 use crate::protocol::engine::containers::timers::TimerIndex;
+use crate::protocol::engine::containers::wake_ups::WakeUpIndex;
 use crate::protocol::engine::effect::Effects;
 use crate::protocol::engine::pending::{HeldReply, PendingRequest};
 use crate::protocol::snapshot;
@@ -45,27 +45,27 @@ struct Derived {
     /// the lease. A key that only this epoch's barrier waits for is only in the repair lists.
     lagging: Lagging,
     timers: TimerIndex,
-    mail: MailIndex,
+    wake_ups: WakeUpIndex,
     /// None on a node without a disk.
     dirty: Option<Box<DirtyRecords>>,
 }
 
 impl Derived {
-    /// Whether an indexed state has a pending mailbox.
+    /// Whether an indexed state needs wake-ups.
     #[inline]
-    fn had_mail(&self, data: &[u8]) -> bool {
-        !self.mail.is_empty() && snapshot::has_mail(data)
+    fn needed_wake_ups(&self, data: &[u8]) -> bool {
+        !self.wake_ups.is_empty() && snapshot::needs_wake_ups(data)
     }
 
-    /// Indexes the timers and the mailbox in a new state of `key`. `had_mail` is of the last state.
+    /// Indexes a new state of `key`. `needed_wake_ups` refers to the last one.
     #[inline]
-    fn index(&mut self, key: impl Fn() -> Key, data: &[u8], had_mail: bool) {
-        if self.timers.is_empty() && !had_mail && snapshot::is_plain(data) {
+    fn index(&mut self, key: impl Fn() -> Key, data: &[u8], needed_wake_ups: bool) {
+        if self.timers.is_empty() && !needed_wake_ups && snapshot::is_plain(data) {
             return;
         }
         self.timers.update(&key, data);
-        if snapshot::has_mail(data) != had_mail {
-            self.mail.set(&key, !had_mail);
+        if snapshot::needs_wake_ups(data) != needed_wake_ups {
+            self.wake_ups.set(&key, !needed_wake_ups);
         }
     }
 
@@ -142,8 +142,8 @@ impl Inventory {
         self.derived.lagging.take(by)
     }
 
-    pub(super) fn mail(&mut self) -> &mut MailIndex {
-        &mut self.derived.mail
+    pub(super) fn wake_ups(&mut self) -> &mut WakeUpIndex {
+        &mut self.derived.wake_ups
     }
 
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
@@ -152,7 +152,7 @@ impl Inventory {
 
     /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
     pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
-        self.derived.mail.set(|| key.clone(), false);
+        self.derived.wake_ups.set(|| key.clone(), false);
         self.derived.index(|| key.clone(), slot.data(), false);
         self.derived.enter(&mut slot);
         if self.derived.dirty.is_some() {
@@ -174,7 +174,7 @@ impl Inventory {
         if !self.derived.timers.is_empty() {
             self.derived.timers.set(key, None);
         }
-        self.derived.mail.set(|| key.clone(), false);
+        self.derived.wake_ups.set(|| key.clone(), false);
         self.derived.leave(&slot);
         if let Some(dirty) = &mut self.derived.dirty {
             dirty.drop_slot(key, &slot);
@@ -319,8 +319,9 @@ impl OwnedSlot<'_> {
 
     /// Stores the next version of the state.
     pub(crate) fn write(&mut self, data: Blob) {
-        let had_mail = self.derived.had_mail(&self.own.data);
-        self.derived.index(|| self.key.clone(), &data, had_mail);
+        let needed_wake_ups = self.derived.needed_wake_ups(&self.own.data);
+        self.derived
+            .index(|| self.key.clone(), &data, needed_wake_ups);
         self.own.ver += 1;
         self.remember(data);
     }
@@ -413,7 +414,7 @@ pub(crate) struct KeptRecord<'a> {
 impl KeptRecord<'_> {
     /// Stores a later version from the confirmed owner of the record.
     pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
-        let had_mail = self.derived.had_mail(&self.rec.data);
+        let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
         self.rec.ver = ver;
         self.derived
             .mark_dirty(self.key.hash(), &mut self.rec.is_dirty);
@@ -423,7 +424,8 @@ impl KeptRecord<'_> {
             self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
             self.rec.data = RecordState::from_slice(data);
         }
-        self.derived.index(|| self.key.to_key(), data, had_mail);
+        self.derived
+            .index(|| self.key.to_key(), data, needed_wake_ups);
     }
 
     /// Records which nodes have acknowledged the record. None: all copies are in place.

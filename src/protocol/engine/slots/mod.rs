@@ -26,6 +26,7 @@ mod sweep;
 mod tombstones;
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 use super::containers::table::{SlotRole, SlotTable, Tagged};
 use super::containers::timers::TimerIndex;
@@ -396,11 +397,19 @@ impl Slots {
         self.tombstones.first_version()
     }
 
-    /// Counts a tick, and returns the actors whose courier this node, as their home, must wake.
-    pub(super) fn due_mail(&mut self, cx: &StepContext) -> Vec<Key> {
-        let mut keys = self.inventory.mail().tick(cx.layout.epoch());
+    /// Counts a tick, and returns the actors that this node, as their home, must wake.
+    pub(super) fn due_wake_ups(&mut self, cx: &StepContext) -> Vec<Key> {
+        let mut keys = self.inventory.wake_ups().tick(cx.layout.epoch());
         keys.retain(|key| cx.layout.is_home(key) && cx.layout.serves());
         keys.retain(|key| !self.is_unavailable(cx, key));
+        if self.inventory.wake_ups().is_fast() {
+            let is_member = |owner: &Arc<NodeId>| cx.layout.view().contains(owner);
+            keys.retain(|key| match self.inventory.table().get(key) {
+                Some(Slot::Rec(rec)) => !rec.owner.as_ref().is_some_and(is_member),
+                Some(Slot::Own(own)) => own.server != ServerStatus::Up,
+                None => false,
+            });
+        }
         keys
     }
 

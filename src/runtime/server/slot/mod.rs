@@ -164,7 +164,7 @@ impl<G: GenServer> ServerSlot<G> {
     #[inline]
     fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
         let transport = &self.shard.this_node.transport;
-        if G::SURE && !casts.is_empty() && transport.send_conditions().has_stores {
+        if G::SURE && !casts.is_empty() && transport.conditions().has_stores {
             let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
             let (key, gen_) = self.instance.name();
             let (generation, number) = (gen_.0, ver);

@@ -74,6 +74,8 @@ pub(super) struct Driver {
     /// The stateless actors that the shard wants to passivate in this tick.
     stateless: Vec<(Key, Epoch)>,
     mover: Mover,
+    /// See [`ToShard::Evacuate`].
+    is_evacuating: bool,
     sizes: Sizes,
     round: Round,
 }
@@ -112,6 +114,7 @@ impl Driver {
             checkpoint: None,
             stateless: Vec::new(),
             mover: Mover::default(),
+            is_evacuating: false,
             sizes: Sizes::default(),
             round: Round::default(),
             shared,
@@ -324,6 +327,7 @@ impl Driver {
                 self.handle.residents.set_open(false);
                 self.step(Input::Quiesce);
             }
+            ToShard::Evacuate => self.is_evacuating = true,
             ToShard::Mute(reply_tx) => {
                 self.drain_waiters.push(reply_tx);
                 self.step(Input::StopTimers);
@@ -335,6 +339,7 @@ impl Driver {
             ToShard::Kill { key, reply_tx } => self.kill(&key, reply_tx),
             ToShard::Reset { me, view } => {
                 self.servers.clear();
+                self.is_evacuating = false;
                 self.handle.residents.set_open(true);
                 self.step(Input::Reset { me, view });
             }

@@ -30,6 +30,10 @@ impl Driver {
         for (key, gen_) in take(&mut self.stateless) {
             self.try_passivate(&key, gen_);
         }
+        // A leaving node does not rebalance.
+        if self.shard.engine().is_quiescing() {
+            return;
+        }
         for (instance, to) in self
             .mover
             .tick(&self.shared, self.handle.index, &mut self.servers)
@@ -44,14 +48,19 @@ impl Driver {
         }
     }
 
-    /// Ends a round: completes the moves whose actors are idle, and frees memory if the active
-    /// actors take too much.
+    /// Ends a round: completes the moves whose actors are idle, evacuates a leaving node, and frees
+    /// memory if the active actors take too much.
     #[inline]
     pub(super) fn settle_actors(&mut self) {
         if !self.mover.draining.is_empty() {
             let mut draining = take(&mut self.mover.draining);
             draining.retain(|instance| !self.try_move(instance));
             self.mover.draining = draining;
+        }
+        if self.is_evacuating {
+            for (key, gen_) in self.shard.engine().deferred() {
+                self.while_closed(&key, gen_, Self::evacuate);
+            }
         }
         if self.servers.exceed_memory_limit() {
             self.evict();
@@ -60,8 +69,8 @@ impl Driver {
 
     /// Offers an actor for passivation, unless it has received a call since it was chosen.
     pub(super) fn try_passivate(&mut self, key: &Key, gen_: Epoch) {
-        // A move passivates the actor itself.
-        if !self.shard.engine().is_moving(key) {
+        // A move passivates the actor itself. Passivation would stop the actor's jobs.
+        if !self.shard.engine().is_moving(key) && !self.shared.jobs().has(key) {
             self.while_closed(key, gen_, Self::passivate);
         }
     }
@@ -115,6 +124,19 @@ impl Driver {
         let (key, request) = (key.clone(), call::arrival());
         self.round.casts.push(Cast { key, request });
         true
+    }
+
+    /// Moves an idle actor off this leaving node, if a peer waits for it. If its keepers lag, a
+    /// later round completes the move. The peer's request activates the actor on its target.
+    fn evacuate(&mut self, key: &Key, gen_: Epoch) {
+        if let Some(to) = self.shard.engine().successor(key) {
+            self.step(Input::Move {
+                key: key.clone(),
+                gen_,
+                to,
+            });
+            self.passivate(key, gen_);
+        }
     }
 
     /// Calls `end` if the actor is idle. The actor is closed to direct calls meanwhile, so it stays

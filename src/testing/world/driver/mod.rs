@@ -11,11 +11,12 @@ mod strikes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::call::{DeadlockProbe, Version};
+use crate::call::{self, DeadlockProbe, Operation, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
@@ -37,6 +38,8 @@ pub(super) enum RunAbort {
     Quarantined,
     /// The handler of this actor needs a runtime.
     Waits(Key),
+    /// A job of this actor needs a runtime.
+    JobWaits(Key),
     /// The type of this actor is not registered.
     NotRegistered(Key),
     /// An invariant of the protocol does not hold.
@@ -107,19 +110,25 @@ impl SimDriver {
         self.next_ms().is_none() && self.servers.handlers.is_empty() && self.nodes.are_idle()
     }
 
-    /// Whether nothing is in flight, no timer is due, and no send is under way.
+    /// Whether nothing is in flight, no timer is due, and no send or job is under way.
     pub(super) fn is_settled(&self) -> bool {
         let is_due = || self.timers.are_due(&self.nodes, self.port.now_ms());
-        self.is_idle() && !is_due() && !self.timers.have_sends(&self.nodes)
+        self.is_idle()
+            && !is_due()
+            && !self.timers.have_sends(&self.nodes)
+            && self.timers.jobs(&self.nodes) == 0
     }
 
     pub(super) fn next_timer_ms(&self) -> Option<u64> {
         self.timers.next_ms(&self.nodes)
     }
 
-    /// Whether sends or marks need the ticks of the shards or of a courier.
-    pub(super) fn has_mail(&self) -> bool {
-        self.timers.have_mail(&self.nodes) || self.couriers.values().any(|it| !it.is_idle())
+    /// Whether sends, marks or jobs without a task need the ticks of the shards or of a courier.
+    pub(super) fn needs_ticks(&self) -> bool {
+        let tasks: usize = self.servers.jobs.values().map(|it| it.len()).sum();
+        self.timers.jobs(&self.nodes) > tasks as u64
+            || self.timers.have_mail(&self.nodes)
+            || self.couriers.values().any(|it| !it.is_idle())
     }
 
     /// The time of the next event.
@@ -184,7 +193,15 @@ impl SimDriver {
                     .unwrap_or_else(|| self.nodes.any())
             }
         };
-        let client = if DeadlockProbe::read(&request).is_some() {
+        let of_job = match Operation::read(request.call()) {
+            Some(Operation::Job(asked)) => call::job_request(asked),
+            _ => None,
+        };
+        if matches!(&of_job, Some(JobRequest::Fail(_, reason)) if needs_runtime(reason)) {
+            self.stop = Some(RunAbort::JobWaits(key.clone()));
+        }
+        let is_internal = matches!(of_job, Some(JobRequest::Begin(_) | JobRequest::Fail(..)));
+        let client = if is_internal || DeadlockProbe::read(&request).is_some() {
             SimClient::Silent(reply)
         } else if from.is_none() && reply.is_closed() {
             self.trace.sent(None, "casts to", &key, &request);
@@ -459,7 +476,7 @@ impl SimDriver {
                 self.events
                     .add(self.port.later(1..5), DriverEvent::Serve(place));
             }
-            Effect::Stop { key, .. } => self.servers.stop(&(node, key)),
+            Effect::Stop { key, .. } => self.servers.give_up(&(node, key)),
             Effect::Stateless { key, gen_ } => {
                 self.schedule_now(DriverEvent::Passivate((node, key), gen_))
             }

@@ -14,11 +14,11 @@ use std::mem::take;
 use std::sync::Mutex;
 
 use statekeeper::protocol::blob::Blob;
+use statekeeper::protocol::conditions::ClusterConditions;
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::sends::{
     Committed, Courier, CourierEffect, CourierInput, Delivery, MailChange, MailReply, MailRequest,
-    Mailbox, MarkOutcome, Purpose, QueuedSend, ReceiptOutcome, Screening, SendConditions,
-    Settlement,
+    Mailbox, MarkOutcome, Purpose, QueuedSend, ReceiptOutcome, Screening, Settlement,
 };
 use statekeeper::protocol::types::{ActorKind, Epoch, Key};
 use stateright::{Model, Property};
@@ -177,8 +177,8 @@ impl State {
         self.epoch
     }
 
-    fn conditions(&self) -> SendConditions {
-        let mut conditions = SendConditions::default();
+    fn conditions(&self) -> ClusterConditions {
+        let mut conditions = ClusterConditions::default();
         (conditions.epoch, conditions.died_at) = (self.epoch, self.died_at);
         conditions
     }

@@ -13,7 +13,10 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
+use statekeeper::{
+    Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
+    ReplyTo, Status,
+};
 
 use crate::support::depth::at_depth;
 use crate::support::process::KillOnDrop;
@@ -41,14 +44,33 @@ enum Call {
     Fire,
     /// Sends the actor itself an `Abort`, or else an `Add` of 100.
     SendAbort(ReplyTo<u64>),
+    /// Starts a job that aborts. Its failure adds 100.
+    StartAbort(ReplyTo<u64>),
     /// Returns the process id.
     Pid(ReplyTo<i32>),
     Hang(ReplyTo<u64>),
 }
 
+#[derive(Serialize, Deserialize)]
+struct AbortJob;
+
+impl Job for AbortJob {
+    const NAME: &'static str = "abort";
+    type Actor = Sum;
+
+    async fn run(self, _: &Sum, _: &JobContext<Sum>) -> Result<Call, BoxError> {
+        std::process::abort()
+    }
+
+    fn failed(self, failure: JobFailure) -> Call {
+        Call::Add(100 * u64::from(failure.has_lost_nodes), ReplyTo::NOBODY)
+    }
+}
+
 struct Sum;
 
 impl GenServer for Sum {
+    const JOBS: &'static [JobType<Self>] = &[JobType::of::<AbortJob>()];
     const NAME: &'static str = "sum";
     type State = u64;
     type Call = Call;
@@ -82,6 +104,10 @@ impl GenServer for Sum {
             Call::SendAbort(to) => {
                 cx.send::<Self>(cx.key(), Call::Abort(ReplyTo::NOBODY))?
                     .or_else(Call::Add(100, ReplyTo::NOBODY))?;
+                to.reply(sum)
+            }
+            Call::StartAbort(to) => {
+                cx.job("abort").start(AbortJob)?;
                 to.reply(sum)
             }
             Call::Pid(to) => to.reply(&Pid::this().as_raw()),
@@ -137,9 +163,15 @@ fn drive(test: &str, deaths: usize) {
         let mut crashes = log
             .lines()
             .filter(|line| line.contains("statekeeper::crash"));
-        let report = "crashed: each of these processes ended while it had the call";
-        crashes
-            .any(|line| line.contains("sum ") && line.contains("deadly") && line.contains(report))
+        let reports = [
+            "crashed: each of these processes ended while it had the call",
+            "two nodes died while they ran it",
+        ];
+        crashes.any(|line| {
+            line.contains("sum ")
+                && line.contains("deadly")
+                && reports.iter().any(|it| line.contains(it))
+        })
     };
     wait_until("a log names actor and call", || {
         deaths < 2 || HOSTS.into_iter().any(names_the_call)
@@ -323,4 +355,23 @@ async fn with_its_home(node: &Node) -> String {
         }
     }
     unreachable!("there are enough names")
+}
+
+#[test]
+fn a_job_that_aborts_ends_two_nodes_and_its_actor_is_told() {
+    run_scenario(
+        "a_job_that_aborts_ends_two_nodes_and_its_actor_is_told",
+        2,
+        async |node| {
+            let server = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
+            // The job may end the node before the reply has left it.
+            let _ = server.call(Call::StartAbort).await;
+            node.wait_for(|view| view.members.len() == ALL.len() - 2)
+                .await;
+            crate::support::until("the actor is told", async || {
+                server.state().await == Ok(Some(100))
+            })
+            .await;
+        },
+    );
 }

@@ -186,6 +186,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             dedup,
             named: &[],
             mailbox: None,
+            jobs: &[],
             later: &Default::default(),
         }
         .encode()

@@ -211,6 +211,8 @@ impl Bench {
             crashes: None,
             release: String::new(),
             open_calls: Default::default(),
+            jobs: Arc::default(),
+            suspensions: Default::default(),
             throttles: Default::default(),
             name: NodeName::new("a@h"),
             transport: Arc::new(NoTransport),

@@ -1,11 +1,14 @@
-//! The facts about the cluster that the rules for sends depend on, as one node sees them.
+//! The facts about the cluster that the rules for sends and jobs depend on, as one node sees them.
 
-use crate::protocol::types::{ActorKind, Epoch, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, Epoch, Member, NodeId, NodeName};
 use crate::protocol::view::View;
+
+/// How many members that have left are remembered.
+const LEFT_MAX: usize = 64;
 
 /// The conditions of one view. The default is a healthy cluster without disks.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct SendConditions {
+pub struct ClusterConditions {
     /// The epoch of the view.
     pub epoch: Epoch,
     /// Whether the barrier of the view is incomplete.
@@ -13,31 +16,47 @@ pub struct SendConditions {
     /// Whether every member has a disk.
     pub has_stores: bool,
     /// The members whose releases have no sends.
-    pub older: Vec<NodeName>,
+    pub without_sends: Vec<NodeName>,
+    /// The members whose releases have no jobs.
+    pub without_jobs: Vec<NodeName>,
     /// The last epoch that this node saw begin without a member that had not left.
     pub died_at: Epoch,
-    members: Vec<NodeId>,
+    /// This node. None before its first view.
+    pub me: Option<NodeId>,
+    /// The members of the view.
+    pub members: Vec<NodeId>,
+    /// The latest members that this node has seen leave in order.
+    pub left: Vec<NodeId>,
+    /// The epoch of the last cold start.
+    pub restored_at: Epoch,
     lost_at: Epoch,
-    restored_at: Epoch,
     off_disk: Vec<ActorKind>,
 }
 
-impl SendConditions {
-    /// The conditions when `view` is installed. The nodes in `left` have handed over and left.
+impl ClusterConditions {
+    /// The conditions when `me` installs `view`. The nodes in `left` have handed over and left.
     #[must_use]
-    pub fn next(&self, view: &View, left: &[NodeId]) -> Self {
+    pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId]) -> Self {
         let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
         let members = view.members.iter();
-        let older = members.clone().filter(|it| !it.knows_sends);
+        let without = |knows: fn(&Member) -> bool| {
+            let older = members.clone().filter(|it| !knows(it));
+            older.map(|it| it.id.name.clone()).collect()
+        };
+        let just_left = self.members.iter().filter(|it| left.contains(it));
+        let recently_left = just_left.chain(&self.left);
         Self {
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
             has_stores: view.has_stores(),
-            older: older.map(|it| it.id.name.clone()).collect(),
+            without_sends: without(|it| it.knows_sends),
+            without_jobs: without(|it| it.knows_jobs),
+            me: Some(me.clone()),
             died_at: match self.members.iter().any(has_died) {
                 true => view.epoch,
                 false => self.died_at.min(view.epoch),
             },
+            left: recently_left.take(LEFT_MAX).cloned().collect(),
             members: view.ids().cloned().collect(),
             lost_at: view.lost_at(),
             restored_at: view.restored().map(|it| it.epoch).unwrap_or_default(),

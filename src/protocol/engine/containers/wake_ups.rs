@@ -1,11 +1,12 @@
-//! An index of the actors in a shard that have sends or marks.
+//! An index of the actors in a shard that have sends, marks or jobs.
 //!
-//! Rule: **Wake-ups** (casts, timers and sends).
+//! Rule: **Wake-ups** (casts, timers, sends and jobs).
 //!
-//! An actor wakes the courier of its node when it sends. That courier may be lost. So every node
-//! indexes the copies with a pending mailbox, and walks through them. The home of each key then
-//! asks the actor to wake its courier. A walk takes a second after a view change, since only then
-//! is a courier lost, and ten seconds otherwise.
+//! An actor tells its node when it sends, or starts a job. That node may be lost, or may have no
+//! room for the job. So every node indexes the copies with such work, and walks through them. The
+//! home of each key then asks the actor to tell its node again. A walk takes ten seconds. After a
+//! view change it is up to ten times as fast, and wakes only the actors that have no owner: any
+//! other has told its node when it was activated.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -19,12 +20,14 @@ const SLOW_WALK_TICKS: usize = 100;
 /// How many walks after a view change are fast. Copies keep arriving for a while.
 const FAST_WALKS: u8 = 10;
 
-/// The most keys that one tick visits.
+/// The most keys that one tick visits: in a fast walk, unless a slow one visits more, and in any.
+/// Activating many actors at once would delay the calls to others.
+const FAST_VISITED_MAX: usize = 25;
 const VISITED_MAX: usize = 1_000;
 
-/// The actors of this shard, owned or copied, whose mailbox is pending.
+/// The actors of this shard, owned or copied, that need wake-ups.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct MailIndex {
+pub(crate) struct WakeUpIndex {
     keys: BTreeSet<Key>,
     /// The last key that the current walk has visited, and the ticks since it began.
     cursor: Option<Key>,
@@ -34,17 +37,22 @@ pub(crate) struct MailIndex {
     walks: u8,
 }
 
-impl MailIndex {
+impl WakeUpIndex {
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    pub(crate) fn set(&mut self, key: impl FnOnce() -> Key, has_mail: bool) {
-        if has_mail {
+    pub(crate) fn set(&mut self, key: impl FnOnce() -> Key, is_indexed: bool) {
+        if is_indexed {
             self.keys.insert(key());
         } else if !self.keys.is_empty() {
             self.keys.remove(&key());
         }
+    }
+
+    /// Whether the current walk is one of the fast ones after a view change.
+    pub(crate) fn is_fast(&self) -> bool {
+        self.walks < FAST_WALKS
     }
 
     /// The keys that this tick visits.
@@ -56,12 +64,13 @@ impl MailIndex {
         if self.epoch != epoch {
             (self.epoch, self.walks) = (epoch, 0);
         }
-        let walk_ticks = match self.walks {
-            ..FAST_WALKS => FAST_WALK_TICKS,
-            _ => SLOW_WALK_TICKS,
+        let walk_ticks = match self.is_fast() {
+            true => FAST_WALK_TICKS,
+            false => SLOW_WALK_TICKS,
         };
         let from = self.cursor.as_ref().map_or(Unbounded, Excluded);
-        let share = self.keys.len().div_ceil(walk_ticks).min(VISITED_MAX);
+        let [fast, slow] = [walk_ticks, SLOW_WALK_TICKS].map(|it| self.keys.len().div_ceil(it));
+        let share = fast.min(FAST_VISITED_MAX).max(slow).min(VISITED_MAX);
         let remaining = self.keys.range((from, Unbounded));
         let visited = Vec::from_iter(remaining.take(share).cloned());
         self.ticks += 1;

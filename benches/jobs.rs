@@ -1,0 +1,312 @@
+//! Runs 10,000 jobs of a minute through a kill and a rolling restart, and measures ordinary calls
+//! to the same actors. The targets: each job ends exactly once, and the 99th percentile of the
+//! calls is at most twice that without jobs.
+//!
+//! Three nodes with disks host the actors. A fourth has the clients, so that they outlive the
+//! faults. They write to random actors in an open loop, and retry, so a stall counts for each call
+//! that it delays. A job stores its progress six times, evenly spaced from a random offset, and
+//! resumes there.
+//!
+//! Each run takes as long as a job and a quarter. The first node is killed after a sixth of a job's
+//! time. Then each node leaves and restarts in turn, evenly spaced. A round is one run without jobs
+//! and one with them, each in a new cluster.
+//!
+//! ```text
+//!   cargo bench --bench jobs [-- --jobs N] [--seconds N] [--rate N] [--rounds N]
+//! ```
+
+#[allow(dead_code, reason = "the other benches use more of it")]
+mod support;
+
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::{Deserialize, Serialize};
+use statekeeper::{
+    Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
+    ReplyTo, Server,
+};
+use support::fleet::{Fleet, Mode};
+use support::options::Options;
+use support::player::name;
+use support::process::lines;
+use support::{Res, verdict, vitals};
+use tokio::task::{JoinHandle, JoinSet};
+
+/// The allocator of the binary.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The node of the clients.
+const FRONT: &str = "front";
+const HOSTS: [&str; 3] = ["n0", "n1", "n2"];
+const STEPS: u32 = 6;
+/// How many actors are created or read concurrently.
+const AT_A_TIME: usize = 256;
+const RETRY_TIME: Duration = Duration::from_secs(60);
+
+struct Worker;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Tally {
+    writes: u64,
+    steps: u32,
+    ends: u32,
+    failures: u32,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Write(ReplyTo<()>),
+    Start(Steps, ReplyTo<()>),
+    Read(ReplyTo<Tally>),
+    Step(ReplyTo<()>),
+    End,
+    Failed,
+}
+
+/// A job that sleeps for six steps in all. It first stores its progress after `offset`.
+#[derive(Serialize, Deserialize)]
+struct Steps {
+    step: Duration,
+    offset: Duration,
+}
+
+impl Job for Steps {
+    const NAME: &'static str = "steps";
+    type Actor = Worker;
+
+    async fn run(self, _: &Worker, cx: &JobContext<Worker>) -> Result<Call, BoxError> {
+        for done in cx.call(Call::Read).await?.steps..STEPS {
+            cx.sleep(if done == 0 { self.offset } else { self.step })
+                .await;
+            cx.call(Call::Step).await?;
+        }
+        cx.sleep(self.step - self.offset).await;
+        Ok(Call::End)
+    }
+
+    fn failed(self, _: JobFailure) -> Call {
+        Call::Failed
+    }
+}
+
+impl GenServer for Worker {
+    const NAME: &'static str = "worker";
+    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Steps>()];
+    type State = Tally;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Result<Tally, BoxError> {
+        Ok(Tally::default())
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        call: Call,
+        tally: &mut Tally,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            Call::Write(to) => {
+                tally.writes += 1;
+                return to.reply(&());
+            }
+            Call::Start(steps, to) => {
+                cx.job("steps").start(steps)?;
+                return to.reply(&());
+            }
+            Call::Read(to) => return to.reply(tally),
+            Call::Step(to) => {
+                tally.steps += 1;
+                return to.reply(&());
+            }
+            Call::End => tally.ends += 1,
+            Call::Failed => tally.failures += 1,
+        }
+        Ok(Answer::NONE)
+    }
+}
+
+/// The parameters of a run.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct Plan {
+    actors: usize,
+    job_time: Duration,
+    calls_per_second: u32,
+    has_jobs: bool,
+}
+
+/// The result of a run.
+#[derive(Serialize, Deserialize)]
+struct Measured {
+    /// The median, the 99th percentile and the maximum of the calls.
+    latency: [Duration; 3],
+    /// How many jobs have made each step and their end exactly once.
+    ended_once: usize,
+}
+
+fn main() -> ExitCode {
+    support::main(run_role, drive)
+}
+
+fn drive() -> Res<()> {
+    let options = Options::parse(&["--jobs", "--seconds", "--rate", "--rounds"], &[])?;
+    let plan = Plan {
+        actors: options.value("--jobs", 10_000)?,
+        job_time: Duration::try_from_secs_f64(options.value("--seconds", 60.0)?)?,
+        calls_per_second: options.value("--rate", 2_000)?,
+        has_jobs: false,
+    };
+    let (mut ratios, mut all_ended) = (Vec::new(), true);
+    println!("| run | median | p99 | longest | jobs that ended once |");
+    println!("| --- | --- | --- | --- | --- |");
+    for _ in 0..options.value("--rounds", 3_usize)?.max(1) {
+        let without = run(plan)?;
+        let with = run(Plan {
+            has_jobs: true,
+            ..plan
+        })?;
+        for (title, it) in [("without jobs", &without), ("with jobs", &with)] {
+            let [median, p99, longest] = it.latency;
+            println!(
+                "| {title} | {median:.1?} | {p99:.1?} | {longest:.0?} | {} |",
+                it.ended_once
+            );
+        }
+        ratios.push(with.latency[1].div_duration_f64(without.latency[1]));
+        all_ended &= with.ended_once == plan.actors;
+    }
+    ratios.sort_by(f64::total_cmp);
+    let ratio = ratios[ratios.len() / 2];
+    verdict(
+        ratio <= 2.0,
+        &format!("p99 with jobs is at most twice that without: {ratio:.2}"),
+    );
+    match all_ended {
+        true => Ok(()),
+        false => Err("some jobs have not ended exactly once".into()),
+    }
+}
+
+fn run(plan: Plan) -> Res<Measured> {
+    let dir = tempfile::tempdir()?;
+    let mut fleet = Fleet::empty(dir.path().to_owned(), Mode::default());
+    fleet.add_as(FRONT.to_owned(), FRONT)?;
+    for host in HOSTS {
+        add(&mut fleet, host)?;
+    }
+    fleet.settle()?;
+    let order = format!("begin {}", serde_json::to_string(&plan)?);
+    fleet.nodes[0].process.order(&order, "begun")?;
+    let began = Instant::now();
+    for (turn, host) in (1..).zip([HOSTS[0]].into_iter().chain(HOSTS)) {
+        sleep((plan.job_time * turn / STEPS).saturating_sub(began.elapsed()));
+        let number = fleet.nodes.iter().position(|it| it.name == host);
+        let number = number.ok_or("a node is missing")?;
+        if turn > 1 {
+            fleet.nodes[number].process.order("leave", "left")?;
+        }
+        fleet.kill9(number)?;
+        add(&mut fleet, host)?;
+        fleet.settle()?;
+    }
+    Ok(serde_json::from_str(
+        &fleet.nodes[0].process.ask("result")?,
+    )?)
+}
+
+fn add(fleet: &mut Fleet, host: &str) -> Res<()> {
+    fleet.add_as(host.to_owned(), host)?;
+    fleet.join()
+}
+
+/// Runs the node of that name. It answers the commands of `support/vitals.rs`, and these:
+///
+/// ```text
+///   begin PLAN  ->  begun, when the actors exist, and their jobs have started
+///   result      ->  the result in JSON, when the run and all jobs have ended
+///   leave       ->  left
+/// ```
+async fn run_role(name: String) -> Res<()> {
+    let builder = Node::builder(vitals::config(&name)?).disk();
+    let node = match &*name {
+        FRONT => builder.start().await?,
+        _ => builder.register(Worker).start().await?,
+    };
+    println!("up");
+    let (mut lines, mut running) = (lines(), None::<JoinHandle<Res<Measured>>>);
+    while let Some(line) = lines.recv().await {
+        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
+            ["begin", plan] => {
+                let plan = serde_json::from_str(plan)?;
+                create(&node, plan).await?;
+                running = Some(tokio::spawn(measure(node.clone(), plan)));
+                "begun".to_owned()
+            }
+            ["result"] => serde_json::to_string(&running.take().ok_or("no run")?.await??)?,
+            ["leave"] => node.leave().await.map(|()| "left".to_owned())?,
+            ref words => vitals::answer(&node, words).await?,
+        };
+        println!("{answer}");
+    }
+    Ok(())
+}
+
+fn worker(node: &Node, number: usize) -> Server<Worker> {
+    node.server(&name("worker", number)).retry_for(RETRY_TIME)
+}
+
+async fn create(node: &Node, plan: Plan) -> Result<(), CallError> {
+    let create = async |number| {
+        let step = plan.job_time / STEPS;
+        let offset = step.mul_f64(rand::random());
+        let call = |to| match plan.has_jobs {
+            true => Call::Start(Steps { step, offset }, to),
+            false => Call::Write(to),
+        };
+        worker(node, number).call(call).await
+    };
+    stream::iter(0..plan.actors)
+        .map(create)
+        .buffer_unordered(AT_A_TIME)
+        .try_collect()
+        .await
+}
+
+async fn measure(node: Node, plan: Plan) -> Res<Measured> {
+    let (mut calls, mut latencies) = (JoinSet::new(), Vec::new());
+    let mut ticks = tokio::time::interval(Duration::from_secs(1) / plan.calls_per_second);
+    let began = Instant::now();
+    while began.elapsed() < plan.job_time.mul_f64(1.25) {
+        ticks.tick().await;
+        let (actor, asked) = (
+            worker(&node, rand::random_range(0..plan.actors)),
+            Instant::now(),
+        );
+        calls.spawn(async move { actor.call(Call::Write).await.map(|()| asked.elapsed()) });
+        while let Some(call) = calls.try_join_next() {
+            latencies.push(call??);
+        }
+    }
+    for call in calls.join_all().await {
+        latencies.push(call?);
+    }
+    latencies.sort_unstable();
+    let latency = [50, 99, 100].map(|percent| latencies[(latencies.len() - 1) * percent / 100]);
+    let mut ended_once = 0;
+    for number in 0..if plan.has_jobs { plan.actors } else { 0 } {
+        let mut tally = worker(&node, number).call(Call::Read).await?;
+        while tally.ends + tally.failures == 0 && began.elapsed() < plan.job_time * 4 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            tally = worker(&node, number).call(Call::Read).await?;
+        }
+        ended_once += usize::from((tally.steps, tally.ends, tally.failures) == (STEPS, 1, 0));
+    }
+    Ok(Measured {
+        latency,
+        ended_once,
+    })
+}

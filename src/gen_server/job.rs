@@ -1,0 +1,335 @@
+//! The API for jobs: what users implement, how a handler starts one, and what a running job can do.
+//! `protocol/jobs.rs` has their rules.
+
+use std::error::Error;
+use std::fmt;
+use std::iter::successors;
+use std::sync::{Arc, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use crate::call::{self, CallTransport};
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::{AttemptId, JobChange, JobId, JobRequest, JobTable, StoredJob};
+use crate::protocol::types::Key;
+use crate::util::clock;
+use crate::util::sync::lock;
+
+use super::handle::Server;
+use super::job_type::{AttemptFuture, AttemptStart, JobType};
+use super::retry::RETRIES_MAX;
+use super::{BoxError, Context, GenServer, ReplyTo};
+
+/// How many errors of a chain are reported.
+const CAUSES_MAX: usize = 8;
+
+/// Slow work of an actor, which runs beside its handlers and survives the loss of its node. A value
+/// of this type is the job's input. See [jobs](crate::guide::jobs).
+///
+/// ```
+/// # use serde::{Deserialize, Serialize};
+/// use statekeeper::{BoxError, Job, JobContext, JobFailure, JobType};
+/// # use statekeeper::{Answer, Context, GenServer};
+/// # struct Video;
+/// # async fn transcode(_: &str) -> Result<String, BoxError> { Ok(String::new()) }
+///
+/// #[derive(Serialize, Deserialize)]
+/// enum Call { Upload(String), Ready(String), Broken(JobFailure) }
+///
+/// #[derive(Serialize, Deserialize)]
+/// struct Transcode { url: String }
+///
+/// impl Job for Transcode {
+///     const NAME: &'static str = "transcode";
+///     type Actor = Video;
+///
+///     async fn run(self, _: &Video, _: &JobContext<Video>) -> Result<Call, BoxError> {
+///         Ok(Call::Ready(transcode(&self.url).await?))
+///     }
+///
+///     fn failed(self, failure: JobFailure) -> Call {
+///         Call::Broken(failure)
+///     }
+/// }
+///
+/// impl GenServer for Video {
+///     const JOBS: &'static [JobType<Self>] = &[JobType::of::<Transcode>()];
+///     // In a handler: cx.job("transcode").start(Transcode { url })?;
+/// #   const NAME: &'static str = "video";
+/// #   type State = ();
+/// #   type Call = Call;
+/// #   async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> { Ok(()) }
+/// #   async fn handle_call(&self, _: &Context<Self>, _: Call, _: &mut ())
+/// #       -> Result<Answer, BoxError> { Ok(Answer::NONE) }
+/// }
+/// ```
+#[doc(alias = "task", alias = "background", alias = "activity")]
+pub trait Job: Serialize + DeserializeOwned + Send + 'static {
+    /// The name of the job type in backups. It must be unique among the jobs of its actor type, and
+    /// the same in each release.
+    const NAME: &'static str;
+
+    /// How many attempts may return an error or panic before the job has failed. Attempts that a
+    /// move or a shutdown has interrupted do not count.
+    const ATTEMPTS: u32 = 5;
+
+    /// The pause after the first failed attempt. It doubles with each, up to a minute.
+    const BACKOFF: Duration = Duration::from_secs(1);
+
+    /// The actor type that starts such jobs. It must list this type in [`GenServer::JOBS`].
+    type Actor: GenServer;
+
+    /// Runs one attempt, and returns the job's last call to its actor. That call and the end of the
+    /// job take effect together, exactly once. If its handler refuses or fails, the attempt has
+    /// failed.
+    ///
+    /// An attempt can be dropped at any `await`, and may overlap with the next one for a moment. So
+    /// its external effects must be idempotent: see [`JobContext::id`]. It has no timeout.
+    fn run(
+        self,
+        actor: &Self::Actor,
+        cx: &JobContext<Self::Actor>,
+    ) -> impl Future<Output = Result<<Self::Actor as GenServer>::Call, BoxError>> + Send;
+
+    /// The last call of a job that has failed. Its handler must not refuse or fail: the job would
+    /// then be dropped, and only logged.
+    fn failed(self, failure: JobFailure) -> <Self::Actor as GenServer>::Call;
+}
+
+/// Why a job has failed: see [`Job::failed`]. Its external effects may or may not have happened.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{reason}")]
+#[non_exhaustive]
+pub struct JobFailure {
+    /// The name of the job.
+    pub name: String,
+    /// Its [id](JobContext::id).
+    pub id: String,
+    /// The error of the last attempt, or that nodes were lost. The text is for people.
+    pub reason: String,
+    /// Whether two nodes died while they ran the job. It may be innocent. But if it has crashed
+    /// them, starting it again costs two more nodes.
+    pub has_lost_nodes: bool,
+}
+
+/// A named job of an actor, whether it runs or not: see [`Context::job`].
+#[must_use = "this only names a job: start it, or cancel it"]
+pub struct NamedJob<'a, G> {
+    cx: &'a Context<G>,
+    name: SmolStr,
+}
+
+/// What a running [`Job`] can do. It has no access to the state.
+pub struct JobContext<G> {
+    actor: Server<G>,
+    key: Key,
+    attempt: AttemptId,
+}
+
+impl<G: GenServer> Context<G> {
+    /// The [`Job`] with this name. Starting or cancelling it takes effect if the handler succeeds,
+    /// and ends the previous job of that name: the actor gets no further call from it.
+    pub fn job(&self, name: impl AsRef<str>) -> NamedJob<'_, G> {
+        let name = SmolStr::new(name);
+        NamedJob { cx: self, name }
+    }
+
+    /// Tells the handler which jobs its actor has.
+    pub(crate) fn set_jobs(&mut self, jobs: &JobTable) {
+        self.job_names = jobs.0.iter().map(|it| it.name.clone()).collect();
+    }
+
+    /// Takes the changes that the handler has made to the jobs.
+    pub(crate) fn take_jobs(&mut self) -> Vec<JobChange> {
+        std::mem::take(self.jobs.get_mut().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl<G: GenServer> NamedJob<'_, G> {
+    /// Starts the job, once this handler's change is replicated and, with disks, durable. Returns
+    /// its [id](JobContext::id).
+    ///
+    /// A call that would leave more than [`JOBS_MAX`](crate::JOBS_MAX) jobs, or more than 1 MiB of
+    /// inputs, fails and changes nothing.
+    ///
+    /// # Errors
+    /// The job's type is not in [`GenServer::JOBS`], or the job cannot be serialized. Or the name
+    /// is empty, longer than 255 bytes, or has control characters.
+    pub fn start<J: Job<Actor = G>>(self, job: J) -> Result<String, BoxError> {
+        let Self { cx, name } = self;
+        Key::check(&name).map_err(|reason| format!("bad name of a job: {reason}"))?;
+        if G::JOBS.iter().filter(|it| it.name == J::NAME).count() != 1 {
+            let (kind, actor) = (J::NAME, G::NAME);
+            let reason = format!("'{actor}' must list the job type '{kind}' once in its JOBS");
+            return Err(reason.into());
+        }
+        let input = serialized(&job)?;
+        // Otherwise the job would wait forever for a release that can read it.
+        encoding::read::<J>(&input).map_err(|reason| format!("the job '{name}': {reason}"))?;
+        let job = StoredJob {
+            name,
+            kind: SmolStr::new_static(J::NAME),
+            id: JobId(cx.transport().random().to_be_bytes()),
+            input,
+            started_ms: cx.time.now_ms,
+            ..StoredJob::default()
+        };
+        let id = job.id.to_string();
+        lock(&cx.jobs).push(JobChange::Put(Box::new(job)));
+        Ok(id)
+    }
+
+    /// Whether the actor had this job when the handler began: the job runs, or waits for an
+    /// attempt. False in the handler of the job's last call, and in a
+    /// [replay](crate::testing::replay).
+    #[doc(alias = "is_running")]
+    pub fn exists(&self) -> bool {
+        self.cx.job_names.contains(&self.name)
+    }
+
+    /// Cancels the job, if there is one. Its running attempt is dropped.
+    pub fn cancel(self) {
+        lock(&self.cx.jobs).push(JobChange::Remove(self.name));
+    }
+}
+
+impl<G: GenServer> JobContext<G> {
+    fn new(transport: &Arc<dyn CallTransport>, key: Key, attempt: AttemptId) -> Self {
+        Self {
+            actor: Server::new(transport, key.name()).retry_for(RETRIES_MAX),
+            key,
+            attempt,
+        }
+    }
+
+    /// The key of the job's actor.
+    pub fn key(&self) -> &str {
+        self.key.name()
+    }
+
+    /// The name that the handler gave the job.
+    pub fn name(&self) -> &str {
+        &self.attempt.name
+    }
+
+    /// A random id of 32 hexadecimal digits. All attempts of this job share it, and no other job
+    /// has it. Use it as the idempotency key towards external services.
+    #[doc(alias = "idempotency key")]
+    pub fn id(&self) -> String {
+        self.attempt.id.to_string()
+    }
+
+    /// The number of this attempt, from 1. It rises with each attempt, also with those that follow
+    /// a move or a failover, and may skip numbers.
+    pub fn attempt(&self) -> u32 {
+        self.attempt.number
+    }
+
+    /// Calls the job's actor, to store or to read progress. The call is deduplicated, and retried
+    /// for up to four minutes.
+    ///
+    /// # Errors
+    /// As for [`Server::call`]. If the job was cancelled or replaced, or a later attempt has begun,
+    /// no handler runs, and the error is [`CallError::Failed`].
+    pub async fn call<T: DeserializeOwned>(
+        &self,
+        ask: impl FnOnce(ReplyTo<T>) -> G::Call,
+    ) -> Result<T, CallError> {
+        let call = serialized(&ask(ReplyTo::NOBODY)).map_err(CallError::Codec)?;
+        let request = call::of_job(&JobRequest::Call(self.attempt.clone(), call));
+        self.actor.ask(request).await
+    }
+
+    /// A handle to another actor. Its calls are those of any client: they are not refused after a
+    /// cancellation, and each attempt repeats them unless they have an [id](Server::with_id).
+    pub fn server<H: GenServer>(&self, key: &str) -> Server<H> {
+        Server::new(&self.actor.transport, key)
+    }
+
+    /// Sleeps, in virtual time in a [simulation](crate::testing::Simulation).
+    pub async fn sleep(&self, time: Duration) {
+        self.actor.transport.sleep(time).await;
+    }
+
+    /// The current time, which is virtual in a simulation.
+    pub fn now(&self) -> SystemTime {
+        clock::from_ms(self.actor.transport.now_ms())
+    }
+}
+
+impl<G: GenServer> JobType<G> {
+    /// The entry for the job type `J`.
+    pub const fn of<J: Job<Actor = G>>() -> Self {
+        assert!(J::ATTEMPTS > 0, "a job needs at least one attempt");
+        Self {
+            name: J::NAME,
+            attempts: J::ATTEMPTS,
+            backoff: J::BACKOFF,
+            check: |input| encoding::read::<J>(input).map(drop),
+            run: run::<J>,
+        }
+    }
+}
+
+fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
+    Box::pin(async move {
+        let AttemptStart {
+            transport,
+            key,
+            job: stored,
+            is_report,
+        } = start;
+        let job: J = encoding::read(&stored.input)?;
+        if is_report {
+            let has_lost_nodes = stored.has_lost_nodes();
+            let reason = match has_lost_nodes {
+                true => "two nodes died while they ran the job".to_owned(),
+                false => stored.error,
+            };
+            return serialized(&job.failed(JobFailure {
+                name: stored.name.into(),
+                id: stored.id.to_string(),
+                reason,
+                has_lost_nodes,
+            }));
+        }
+        let cx = JobContext::new(&transport, key, stored.attempt_id());
+        let call = job
+            .run(actor, &cx)
+            .await
+            .map_err(|error| described(&*error))?;
+        serialized(&call)
+    })
+}
+
+/// An error with its first causes.
+fn described(error: &(dyn Error + 'static)) -> String {
+    let causes = successors(Some(error), |error| Error::source(*error)).take(CAUSES_MAX);
+    Vec::from_iter(causes.map(ToString::to_string)).join(": ")
+}
+
+fn serialized<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
+    let bytes = encoding::collect(|to| encoding::append(value, to))?;
+    encoding::check_wide(value, &bytes)?;
+    Ok(bytes)
+}
+
+impl<G> fmt::Debug for NamedJob<'_, G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("NamedJob").field(&self.name).finish()
+    }
+}
+
+impl<G> fmt::Debug for JobContext<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobContext")
+            .field("key", &self.key)
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
+    }
+}

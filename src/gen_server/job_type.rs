@@ -1,0 +1,50 @@
+//! A job type, type-erased so that an actor type can list all of its own.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use crate::call::CallTransport;
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::{RetryPolicy, StoredJob};
+use crate::protocol::types::Key;
+use crate::util::clock;
+
+/// An entry of [`GenServer::JOBS`](crate::GenServer::JOBS).
+pub struct JobType<G> {
+    pub(crate) name: &'static str,
+    pub(super) attempts: u32,
+    pub(super) backoff: Duration,
+    /// Checks that an input can be deserialized.
+    pub(crate) check: fn(&[u8]) -> Result<(), String>,
+    pub(crate) run: fn(&G, AttemptStart) -> AttemptFuture<'_>,
+}
+
+/// A running attempt. It ends with the job's last call, serialized, or with its error.
+pub(crate) type AttemptFuture<'a> = BoxFuture<'a, Result<Blob, String>>;
+
+/// What an attempt starts with.
+pub(crate) struct AttemptStart {
+    pub(crate) transport: Arc<dyn CallTransport>,
+    pub(crate) key: Key,
+    pub(crate) job: StoredJob,
+    /// Whether the attempt only reports that the job has failed.
+    pub(crate) is_report: bool,
+}
+
+impl<G> JobType<G> {
+    pub(crate) fn policy(&self) -> RetryPolicy {
+        RetryPolicy {
+            failures_max: self.attempts,
+            backoff_ms: clock::ms_of(self.backoff),
+        }
+    }
+}
+
+impl<G> fmt::Debug for JobType<G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("JobType").field(&self.name).finish()
+    }
+}

@@ -1,0 +1,145 @@
+//! The jobs of a node as a whole: stops them when the node loses its lease or leaves, and lists
+//! them for operators.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::call;
+use crate::log::{one_line, warn};
+use crate::protocol::jobs::JobRequest;
+use crate::runtime::handle::jobs::JobTask;
+use crate::runtime::handle::pending_replies::TICK;
+use crate::runtime::shared::Shared;
+use crate::util::clock::{self, Utc};
+use crate::util::sync::lock;
+
+/// How long jobs outlast the lease. Each view change interrupts the lease for a moment.
+const LEASE_GRACE: Duration = Duration::from_secs(1);
+
+/// How long a node that stops waits for the releases of its attempts. It must not miss the window
+/// of a full shutdown.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// A job of an active actor: see [`Node::jobs`](crate::Node::jobs).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct JobInfo {
+    /// The type of its actor.
+    pub actor_type: String,
+    /// The key of its actor.
+    pub key: String,
+    /// The name that the handler gave it.
+    pub name: String,
+    /// The [`NAME`](crate::Job::NAME) of its type.
+    pub job_type: String,
+    /// When the handler started it.
+    pub since: SystemTime,
+    /// The number of its latest attempt. 0 before the first.
+    pub attempt: u32,
+    /// Why it waits. None while an attempt runs. The text is for people, and may change.
+    pub waits_for: Option<String>,
+}
+
+/// One line, as shells show it.
+impl fmt::Display for JobInfo {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (key, name, kind) = (
+            one_line(&self.key),
+            one_line(&self.name),
+            one_line(&self.job_type),
+        );
+        let (since, attempt) = (Utc(clock::to_ms(self.since)), self.attempt);
+        write!(f, "{} '{key}', job '{name}' ({kind}): ", self.actor_type)?;
+        write!(f, "since {since}, attempt {attempt}, ")?;
+        match &self.waits_for {
+            Some(reason) => write!(f, "waits: {}", one_line(reason)),
+            None => f.write_str("runs"),
+        }
+    }
+}
+
+/// The figures about a node's current jobs.
+#[derive(Default)]
+pub(super) struct JobSummary {
+    pub(super) running: u64,
+    pub(super) waiting: u64,
+    pub(super) oldest_ms: u64,
+    pub(super) highest_attempt: u64,
+}
+
+/// Lists the jobs, the oldest first.
+pub(super) fn list(shared: &Shared) -> Vec<JobInfo> {
+    let describe = |task: &JobTask| {
+        let (hosted, status) = (
+            shared.types.get(&task.key.kind()),
+            lock(&task.status).clone(),
+        );
+        JobInfo {
+            actor_type: hosted.map_or("actor", |it| it.name()).to_owned(),
+            key: task.key.name().to_owned(),
+            name: task.name.to_string(),
+            job_type: task.kind.to_string(),
+            since: clock::from_ms(task.started_ms),
+            attempt: status.attempt,
+            waits_for: status.waits_for.map(Into::into),
+        }
+    };
+    let mut jobs = Vec::from_iter(shared.jobs().all().iter().map(|it| describe(it)));
+    jobs.sort_by_key(|it| it.since);
+    jobs
+}
+
+pub(super) fn summary(shared: &Shared) -> JobSummary {
+    let (mut summary, now_ms) = (JobSummary::default(), clock::now_ms());
+    for task in shared.jobs().all() {
+        let status = lock(&task.status);
+        summary.running += u64::from(status.waits_for.is_none());
+        summary.waiting += u64::from(status.waits_for.is_some());
+        summary.oldest_ms = summary
+            .oldest_ms
+            .max(now_ms.saturating_sub(task.started_ms));
+        summary.highest_attempt = summary.highest_attempt.max(status.attempt.into());
+    }
+    summary
+}
+
+/// Stops the jobs whenever the node has no lease, since other nodes may have taken them over.
+pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
+    let jobs = shared.jobs();
+    loop {
+        jobs.added.notified().await;
+        let mut leased_at = Instant::now();
+        while jobs.len() > 0 {
+            sleep(TICK).await;
+            if !shared.lease.left().is_zero() {
+                leased_at = Instant::now();
+            } else if leased_at.elapsed() >= LEASE_GRACE {
+                let count = jobs.stop_all().len();
+                warn!(node = %shared.name, count, "this node has no lease, and stops its jobs; they start again where their actors run");
+            }
+        }
+    }
+}
+
+/// Stops the jobs of a node that stops in order, and tells their actors. After a full shutdown, an
+/// attempt that was not released counts as lost.
+pub(super) async fn release(shared: &Shared) {
+    let release = |task: Arc<JobTask>| {
+        let request = call::of_job(&JobRequest::Release(task.id));
+        shared
+            .transport
+            .ask(task.key.borrowed(), request, None)
+            .ok()
+    };
+    let begun = Vec::from_iter(shared.jobs().close().into_iter().filter_map(release));
+    let answered = async {
+        for call in begun {
+            let _ = call.outcome().await;
+        }
+    };
+    let _ = timeout(RELEASE_TIMEOUT, answered).await;
+}

@@ -1,0 +1,456 @@
+//! Jobs: slow work that runs beside the handlers of an actor, and is stored in its backup.
+//!
+//! ```text
+//!   actor                                task, on the actor's node
+//!   commit: state, job ────────────────▶ waits for its turn
+//!   commit: attempt + 1, runner ◀─────── begin
+//!                              └───────▶ durable? ── run ──┬── call: progress
+//!   commit: state, remove the job ◀───── end ──────────────┤
+//!   commit: failures + 1, backoff ◀───── fail ─────────────┘
+//! ```
+//!
+//! Rule: **Jobs** (casts, timers, sends and jobs).
+//!
+//! - *At least once.* Only a handler removes a job: the one that cancels it, or the one that gets
+//!   its last call. Until then the actor's home keeps waking the actor, and the node of an actor
+//!   with a job starts a task for it.
+//! - *Fencing.* Each attempt has a higher number, which is durable before the attempt runs. So no
+//!   two attempts that ran share a number, and the actor accepts only the latest.
+//! - *The end counts once.* The last call and the removal of the job are one version.
+//! - *Poison jobs.* An attempt that has not ended was *lost* if its node is no longer a member, and
+//!   has not left in order. No node remembers a full shutdown, so a node that stops also *releases*
+//!   its attempts. After a loss, the job waits until all copies are in place, so that a second loss
+//!   costs no state. After two it fails.
+//! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
+//!   call fails for good, or loses two nodes as well, the job is dropped and logged.
+//!
+//! A task has no state that matters. This file touches no other state.
+
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use super::blob::Blob;
+use super::codec::UnknownFields;
+use super::conditions::ClusterConditions;
+use super::defect::{Defect, Planted};
+use super::types::{Epoch, NodeId};
+
+/// The most jobs of one actor.
+pub const JOBS_MAX: usize = 100;
+
+/// The most bytes in the inputs of one actor's jobs.
+pub const JOB_BYTES_MAX: usize = 1024 * 1024;
+
+/// How many lost attempts make a job fail.
+const LOSSES_MAX: u32 = 2;
+
+/// The longest backoff between two attempts.
+const BACKOFF_MS_MAX: u64 = 60_000;
+
+/// How long a lost job waits before it checks the copies again.
+const REPAIR_POLL_MS: u64 = 200;
+
+/// How long a job waits that needs an operator: for the end of an import, or for another release.
+pub const BLOCKED_POLL_MS: u64 = 10_000;
+
+/// The most characters of an error that a job stores.
+const ERROR_CHARS_MAX: usize = 256;
+
+/// The most bytes that a serialized job takes, without its texts and its input.
+const ENTRY_BYTES: usize = 160;
+
+/// Identifies one start of a job. It is random, and the same in all attempts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct JobId(pub [u8; 16]);
+
+/// A job in the backup of its actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct StoredJob {
+    /// Its name, unique within the actor.
+    pub name: SmolStr,
+    /// The name of its type.
+    pub kind: SmolStr,
+    /// Tells it from other jobs that have had its name.
+    pub id: JobId,
+    /// Its input, as the layer above serializes it.
+    pub input: Blob,
+    /// The time that the handler saw which started it.
+    pub started_ms: u64,
+    /// The number of the latest attempt. 0 before the first.
+    pub attempt: u32,
+    /// The node of that attempt, and the epoch in which it began. None once it has ended.
+    pub runner: Option<(NodeId, Epoch)>,
+    /// How many attempts have failed, and how many were lost.
+    pub failures: u32,
+    /// See `failures`.
+    pub losses: u32,
+    /// The earliest time of the next attempt.
+    pub retry_ms: u64,
+    /// Why the last failed attempt has failed.
+    pub error: String,
+    /// Whether an import has not ended yet, so that other actors may still be missing.
+    pub is_paused: bool,
+    /// Unknown fields of later releases.
+    #[serde(default)]
+    pub later: UnknownFields,
+}
+
+/// The fencing token of one attempt.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct AttemptId {
+    /// The name of the job.
+    pub name: SmolStr,
+    /// Its id.
+    pub id: JobId,
+    /// The number of the attempt.
+    pub number: u32,
+}
+
+/// The retry policy of a job type.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct RetryPolicy {
+    /// How many failed attempts make the job fail.
+    pub failures_max: u32,
+    /// The backoff after the first. It doubles with each.
+    pub backoff_ms: u64,
+}
+
+/// A request of a job's task to its actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum JobRequest {
+    /// Begin the next attempt.
+    Begin(JobId),
+    /// Handle this call, and answer as the handler does.
+    Call(AttemptId, Blob),
+    /// Handle this call, and remove the job.
+    End(AttemptId, Blob),
+    /// Record that the attempt has failed for this reason.
+    Fail(AttemptId, String),
+    /// Record that this node has stopped its attempt, since it leaves.
+    Release(JobId),
+}
+
+/// The reply to a [`JobRequest`] other than a call.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum JobReply {
+    /// Run this attempt.
+    Run(Box<StoredJob>),
+    /// This attempt only reports that the job has failed.
+    Report(Box<StoredJob>),
+    /// Ask for the next attempt after this many milliseconds, for this reason.
+    Wait(u64, String),
+    /// The job has ended, or its actor has another node.
+    Gone,
+    /// The actor could not be told that its job has failed, for this reason.
+    Dropped(String),
+}
+
+/// A change to the jobs of an actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum JobChange {
+    /// Adds a job, in place of any with its name.
+    Put(Box<StoredJob>),
+    /// Removes the job with this name.
+    Remove(SmolStr),
+}
+
+/// A reply, and the change that must be committed before it.
+pub type JobDecision = (JobReply, Option<JobChange>);
+
+/// The jobs of one actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct JobTable(pub Vec<StoredJob>);
+
+impl StoredJob {
+    /// The token of the latest attempt.
+    pub fn attempt_id(&self) -> AttemptId {
+        AttemptId {
+            name: self.name.clone(),
+            id: self.id,
+            number: self.attempt,
+        }
+    }
+
+    /// Whether the job has lost too many nodes to run again.
+    pub fn has_lost_nodes(&self) -> bool {
+        self.losses >= LOSSES_MAX
+    }
+
+    /// Decides about the next attempt, on an owner with the generation `gen_`.
+    pub fn begin(
+        &self,
+        policy: RetryPolicy,
+        (gen_, conditions): (Epoch, &ClusterConditions),
+        now_ms: u64,
+        planted: Planted,
+    ) -> JobDecision {
+        let wait = |ms, reason: &str| (JobReply::Wait(ms, reason.to_owned()), None);
+        let Some(me) = conditions.me.clone().filter(|_| conditions.epoch >= gen_) else {
+            return wait(REPAIR_POLL_MS, "its node is installing a view");
+        };
+        let runner = self.runner.as_ref();
+        let has_left = runner.is_some_and(|(node, _)| conditions.left.contains(node));
+        let is_lost = !has_left
+            && runner.is_some_and(|(node, epoch)| {
+                !conditions.members.contains(node) || *epoch < conditions.restored_at
+            });
+        if self.is_paused {
+            return wait(
+                BLOCKED_POLL_MS,
+                "its import has not ended; repeat the import",
+            );
+        } else if is_lost && conditions.is_repairing {
+            return wait(
+                REPAIR_POLL_MS,
+                "its node was lost, and not all copies are in place yet",
+            );
+        }
+        // A longer wait means that the clock was set back.
+        if let wait_ms @ 1..=BACKOFF_MS_MAX = self.retry_ms.saturating_sub(now_ms) {
+            return (self.backoff(wait_ms), None);
+        }
+        let is_counted = is_lost && !planted.has(Defect::JobLossUncounted);
+        let next = Box::new(Self {
+            attempt: self.attempt.saturating_add(1),
+            runner: Some((me, conditions.epoch)),
+            losses: match has_left {
+                true => self.losses_after_leave(),
+                false => self.losses.saturating_add(is_counted.into()),
+            },
+            ..self.clone()
+        });
+        // The report may lose as many nodes as the job. The last error has reset the count.
+        let losses_max = match next.failures >= policy.failures_max {
+            true => LOSSES_MAX,
+            false => 2 * LOSSES_MAX,
+        };
+        if next.losses >= losses_max || next.has_lost_nodes() && planted.has(Defect::LostJobDropped)
+        {
+            return self.dropped("two nodes died while they had that call");
+        }
+        let reply = match next.has_failed(policy) {
+            true => JobReply::Report(next.clone()),
+            false => JobReply::Run(next.clone()),
+        };
+        (reply, Some(JobChange::Put(next)))
+    }
+
+    /// Records that the latest attempt has failed.
+    pub fn fail(&self, policy: RetryPolicy, reason: &str, now_ms: u64) -> JobDecision {
+        if self.has_failed(policy) {
+            return self.dropped(reason);
+        }
+        let mut next = Box::new(Self {
+            runner: None,
+            failures: self.failures + 1,
+            error: reason.chars().take(ERROR_CHARS_MAX).collect(),
+            ..self.clone()
+        });
+        let mut wait_ms = 0;
+        if next.has_failed(policy) {
+            next.losses = 0;
+        } else {
+            let doubled = 2_u64.saturating_pow(self.failures);
+            let full = policy
+                .backoff_ms
+                .saturating_mul(doubled)
+                .min(BACKOFF_MS_MAX);
+            // Up to a quarter is jitter, so that jobs that fail together do not retry together.
+            wait_ms = full - full * u64::from(self.id.0[0]) / 1_024;
+        }
+        next.retry_ms = now_ms.saturating_add(wait_ms);
+        (next.backoff(wait_ms), Some(JobChange::Put(next)))
+    }
+
+    /// Ends the attempt of a node that stops in order.
+    pub fn release(&self, conditions: &ClusterConditions) -> Option<JobChange> {
+        let (node, _) = self.runner.as_ref()?;
+        (Some(node) == conditions.me.as_ref()).then(|| {
+            JobChange::Put(Box::new(Self {
+                runner: None,
+                losses: self.losses_after_leave(),
+                ..self.clone()
+            }))
+        })
+    }
+
+    /// The change that goes into one version with the job's last call.
+    pub fn end(&self, planted: Planted) -> Option<JobChange> {
+        (!planted.has(Defect::JobKeptAfterEnd)).then(|| JobChange::Remove(self.name.clone()))
+    }
+
+    /// Whether the job's attempts only report its failure.
+    pub fn has_failed(&self, policy: RetryPolicy) -> bool {
+        self.failures >= policy.failures_max || self.has_lost_nodes()
+    }
+
+    /// An attempt whose node stops in order has crashed no node, so an earlier loss is forgiven.
+    fn losses_after_leave(&self) -> u32 {
+        match self.has_lost_nodes() {
+            true => self.losses,
+            false => 0,
+        }
+    }
+
+    fn backoff(&self, wait_ms: u64) -> JobReply {
+        JobReply::Wait(wait_ms, format!("it has failed: {}", self.error))
+    }
+
+    fn dropped(&self, reason: &str) -> JobDecision {
+        let removal = JobChange::Remove(self.name.clone());
+        (JobReply::Dropped(reason.to_owned()), Some(removal))
+    }
+
+    fn weight(&self) -> usize {
+        let texts = self.name.len() + self.kind.len() + self.error.len();
+        ENTRY_BYTES + texts + self.input.len() + self.later.len()
+    }
+}
+
+impl JobTable {
+    /// The job with this id.
+    pub fn get(&self, id: JobId) -> Option<&StoredJob> {
+        self.0.iter().find(|it| it.id == id)
+    }
+
+    /// The job of an attempt, unless that attempt has ended, or is cancelled or superseded.
+    pub fn current(&self, attempt: &AttemptId, planted: Planted) -> Option<&StoredJob> {
+        let job = self.0.iter().find(|it| it.name == attempt.name)?;
+        let is_same = job.id == attempt.id || planted.has(Defect::ReplacedJobAccepted);
+        let is_latest = job.attempt == attempt.number || planted.has(Defect::StaleAttemptAccepted);
+        (is_same && is_latest && job.runner.is_some()).then_some(job)
+    }
+
+    /// The table after these changes.
+    #[must_use]
+    pub fn after(&self, changes: &[JobChange]) -> Self {
+        let mut jobs = self.0.clone();
+        for change in changes {
+            match change {
+                JobChange::Put(job) => match jobs.iter_mut().find(|it| it.name == job.name) {
+                    Some(earlier) => earlier.clone_from(job),
+                    None => jobs.push((**job).clone()),
+                },
+                JobChange::Remove(name) => jobs.retain(|it| it.name != *name),
+            }
+        }
+        Self(jobs)
+    }
+
+    /// The changes that end the pause of imported jobs.
+    pub fn resumed(&self) -> Vec<JobChange> {
+        let paused = self.0.iter().filter(|it| it.is_paused);
+        let resumed = paused.map(|it| StoredJob {
+            is_paused: false,
+            ..it.clone()
+        });
+        resumed.map(|it| JobChange::Put(Box::new(it))).collect()
+    }
+
+    /// Checks the limits for one actor.
+    ///
+    /// # Errors
+    /// Which limit is exceeded, and what to do.
+    pub fn check_limits(&self) -> Result<(), String> {
+        let bytes: usize = self.0.iter().map(|it| it.input.len()).sum();
+        if self.0.len() > JOBS_MAX {
+            Err(format!(
+                "the actor would have more than {JOBS_MAX} jobs; keep further work in its state, and start it when a job ends"
+            ))
+        } else if bytes > JOB_BYTES_MAX {
+            Err(format!(
+                "the actor's jobs would have {bytes} bytes, and the limit is {JOB_BYTES_MAX}; let a job fetch its data with a call"
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// By how many bytes these changes grow the jobs. The progress of a job counts as nothing, so
+    /// that jobs can end while memory is short.
+    pub fn growth(&self, changes: &[JobChange]) -> usize {
+        let added = changes.iter().map(|change| match change {
+            JobChange::Put(job) if self.get(job.id).is_none() => job.weight(),
+            JobChange::Put(_) | JobChange::Remove(_) => 0,
+        });
+        added.sum()
+    }
+
+    /// How many bytes the jobs take in a backup, at most.
+    pub fn weight(&self) -> usize {
+        self.0.iter().map(StoredJob::weight).sum()
+    }
+}
+
+impl std::fmt::Display for JobId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POLICY: RetryPolicy = RetryPolicy {
+        failures_max: 20,
+        backoff_ms: 1_000,
+    };
+
+    /// The conditions of the only member, which has that incarnation.
+    fn conditions(incarnation: u64) -> ClusterConditions {
+        let (mut conditions, me) = (
+            ClusterConditions::default(),
+            NodeId::new("a@h", incarnation),
+        );
+        (conditions.members, conditions.me) = (vec![me.clone()], Some(me));
+        conditions
+    }
+
+    fn begin(job: &StoredJob, conditions: &ClusterConditions, now_ms: u64) -> JobDecision {
+        job.begin(POLICY, (Epoch(0), conditions), now_ms, Planted::NONE)
+    }
+
+    fn stored((_, change): JobDecision) -> StoredJob {
+        match change {
+            Some(JobChange::Put(job)) => *job,
+            other => panic!("no job is stored: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn the_backoff_doubles_up_to_a_minute_and_survives_a_clock_that_is_set_back() {
+        let (mut job, mut waits) = (StoredJob::default(), Vec::new());
+        for _ in 0..8 {
+            job = stored(job.fail(POLICY, "no answer", 1_000_000));
+            waits.push((job.retry_ms - 1_000_000) / 1_000);
+        }
+        assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
+        let at = |now_ms| begin(&job, &conditions(1), now_ms).0;
+        assert_eq!(at(1_059_000), job.backoff(1_000));
+        assert!(matches!(
+            [at(1_060_000), at(5)],
+            [JobReply::Run(_), JobReply::Run(_)]
+        ));
+    }
+
+    #[test]
+    fn a_lost_job_waits_for_the_copies_and_one_whose_node_has_left_does_not() {
+        let running = stored(begin(&StoredJob::default(), &conditions(1), 0));
+        let mut repairing = conditions(2);
+        repairing.is_repairing = true;
+        assert!(matches!(
+            begin(&running, &repairing, 0),
+            (JobReply::Wait(..), None)
+        ));
+        assert_eq!(running.release(&repairing), None, "another node runs it");
+
+        let lost_once = stored(begin(&running, &conditions(3), 0));
+        assert_eq!(lost_once.losses, 1);
+        let released = stored((JobReply::Gone, lost_once.release(&conditions(3))));
+        assert_eq!(stored(begin(&released, &repairing, 0)).losses, 0);
+        repairing.left = conditions(3).members;
+        assert_eq!(stored(begin(&lost_once, &repairing, 0)).losses, 0);
+    }
+}

@@ -1,0 +1,149 @@
+//! The task of one job: asks its actor for an attempt, runs it, and reports its result. Real and
+//! simulated nodes run this same code. The rules are in `protocol/jobs.rs`.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::Abortable;
+
+use crate::call::{self, CallTransport};
+use crate::encoding;
+use crate::error::CallError;
+use crate::gen_server::job_type::{AttemptFuture, AttemptStart};
+use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
+use crate::protocol::types::Key;
+use crate::util::sync::lock;
+
+use super::handle::ThisNode;
+use super::handle::contain::contained;
+use super::handle::jobs::{JobGuard, JobStatus};
+
+/// The pause before a request that has failed is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Restarted jobs wait for the disks at multiples of this time, so that many share a sync round.
+const SYNC_INTERVAL_MS: u64 = 50;
+
+/// How often the result of an attempt is offered to an actor that cannot take it now. Then the
+/// attempt has failed.
+const END_TRIES_MAX: usize = 300;
+
+/// Starts the user's code of an attempt.
+pub(crate) type RunAttempt = Arc<dyn Fn(AttemptStart) -> AttemptFuture<'static> + Send + Sync>;
+
+/// Makes the tasks of a node match the jobs of one of its actors.
+pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &RunAttempt) {
+    for (guard, registration) in this_node.jobs.update(key, table) {
+        let driver = JobDriver {
+            guard,
+            transport: Arc::clone(&this_node.transport),
+            run: Arc::clone(run),
+        };
+        let task = Abortable::new(driver.drive(), registration);
+        this_node.transport.spawn_job(task.map(drop).boxed());
+    }
+}
+
+struct JobDriver {
+    guard: JobGuard,
+    transport: Arc<dyn CallTransport>,
+    run: RunAttempt,
+}
+
+impl JobDriver {
+    async fn drive(self) {
+        loop {
+            let (pause, reason) = match self.attempt().await {
+                Ok(JobReply::Wait(ms, reason)) => (Duration::from_millis(ms), reason),
+                Ok(_) => return,
+                Err(error) => (RETRY_PAUSE, error.to_string()),
+            };
+            // The backup has the backoff, and a wake-up of the actor starts a new task.
+            if pause >= RETRY_PAUSE && self.guard.jobs.is_nearly_full() {
+                return;
+            }
+            self.guard.task.set_waiting(reason);
+            self.transport.sleep(pause).await;
+        }
+    }
+
+    /// Makes one attempt, if the actor allows it. Returns the actor's last reply.
+    async fn attempt(&self) -> Result<JobReply, CallError> {
+        let (JobGuard { jobs, task }, transport) = (&self.guard, &self.transport);
+        let _turn = jobs.turn(task).await;
+        let is_restart = lock(&task.status).attempt > 0;
+        if is_restart {
+            transport
+                .sleep(jobs.restart_delay(transport.now_ms()))
+                .await;
+        }
+        let has_stores = transport.conditions().has_stores;
+        let since = has_stores.then(|| transport.begin_durable()).transpose()?;
+        let (job, is_report) = match self.ask(&JobRequest::Begin(task.id)).await? {
+            JobReply::Run(job) => (*job, false),
+            JobReply::Report(job) => (*job, true),
+            other => return Ok(other),
+        };
+        if let Some(since) = since {
+            if is_restart {
+                let wait_ms = SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS;
+                transport.sleep(Duration::from_millis(wait_ms)).await;
+            }
+            transport.on_disk(since, None).await?;
+        }
+        let attempt = job.attempt_id();
+        *lock(&task.status) = JobStatus {
+            attempt: attempt.number,
+            waits_for: None,
+        };
+        let running = pin!((self.run)(AttemptStart {
+            transport: Arc::clone(transport),
+            key: task.key.clone(),
+            job,
+            is_report,
+        }));
+        let reason = match contained(None, running).await {
+            Ok(Ok(call)) => match self
+                .ask_repeatedly(&JobRequest::End(attempt.clone(), call))
+                .await
+            {
+                Ok(reply) => return Ok(reply),
+                // The report of a failure must not be dropped while it can still succeed.
+                Err(error) if is_report && may_pass(&error) => return Err(error),
+                Err(error) => format!("its last call has failed: {error}"),
+            },
+            Ok(Err(error)) => error,
+            Err(panic) => format!("it has panicked: {panic}"),
+        };
+        self.ask_repeatedly(&JobRequest::Fail(attempt, reason))
+            .await
+    }
+
+    /// Repeats a request while it may still succeed. A duplicate finds its attempt ended.
+    async fn ask_repeatedly(&self, request: &JobRequest) -> Result<JobReply, CallError> {
+        for _ in 1..END_TRIES_MAX {
+            match self.ask(request).await {
+                Err(error) if may_pass(&error) => {
+                    let reason = format!("its actor does not take its result: {error}");
+                    self.guard.task.set_waiting(reason);
+                    self.transport.sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+        self.ask(request).await
+    }
+
+    async fn ask(&self, request: &JobRequest) -> Result<JobReply, CallError> {
+        let (key, request) = (self.guard.task.key.borrowed(), call::of_job(request));
+        let outcome = self.transport.ask(key, request, None)?.outcome().await?;
+        encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Codec)
+    }
+}
+
+/// Whether the cause of an error may end. Another release may be able to read a state.
+fn may_pass(error: &CallError) -> bool {
+    error.is_temporary() || matches!(error, CallError::Codec(_))
+}

@@ -1,0 +1,70 @@
+//! The exported form of a job. Its running attempt is not exported: an import begins the next one.
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::{JobId, StoredJob};
+use crate::protocol::types::Key;
+
+/// A job of an exported actor.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedJob {
+    /// Its name.
+    pub name: String,
+    /// The [`NAME`](crate::Job::NAME) of its type.
+    pub kind: String,
+    /// Its [id](crate::JobContext::id).
+    pub id: String,
+    /// When it was started, in milliseconds since 1970.
+    pub started_ms: u64,
+    /// The number of its latest attempt.
+    pub attempt: u32,
+    /// How many attempts have failed.
+    pub failures: u32,
+    /// Why the last of those has failed.
+    pub error: String,
+    /// Its input, in MessagePack.
+    pub input: Blob,
+}
+
+impl SavedJob {
+    pub(crate) fn of(job: StoredJob) -> Self {
+        Self {
+            name: job.name.into(),
+            kind: job.kind.into(),
+            id: job.id.to_string(),
+            started_ms: job.started_ms,
+            attempt: job.attempt,
+            failures: job.failures,
+            error: job.error,
+            input: job.input,
+        }
+    }
+
+    /// The job for an import, paused. An error is a text for the user.
+    pub(crate) fn into_stored(self) -> Result<StoredJob, String> {
+        Key::check(&self.name).map_err(|reason| format!("bad name of a job: {reason}"))?;
+        let id = u128::from_str_radix(&self.id, 16)
+            .ok()
+            .filter(|_| self.id.len() == 32);
+        let id = id.ok_or("the id of a job must have 32 hexadecimal digits")?;
+        Ok(StoredJob {
+            name: self.name.into(),
+            kind: self.kind.into(),
+            id: JobId(id.to_be_bytes()),
+            input: self.input,
+            started_ms: self.started_ms,
+            attempt: self.attempt,
+            failures: self.failures,
+            error: self.error,
+            is_paused: true,
+            ..StoredJob::default()
+        })
+    }
+
+    /// The approximate size in bytes.
+    pub(super) fn approx_bytes(&self) -> usize {
+        let texts = self.name.len() + self.kind.len() + self.id.len() + self.error.len();
+        texts + self.input.len() + 32
+    }
+}

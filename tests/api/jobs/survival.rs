@@ -1,0 +1,198 @@
+//! Jobs through kills, shutdowns, partitions, upgrades, imports and moves.
+
+use super::*;
+
+#[tokio::test]
+async fn a_job_starts_again_without_a_call_after_a_kill_and_after_each_graceful_stop() -> Res {
+    let (cluster, outside) = cluster(Node::builder).await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    for (begun, is_graceful) in (1..).zip([false, true, true, false, true]) {
+        outside.has(begun, 1).await;
+        let node = runner(&cluster)?;
+        if is_graceful {
+            cluster.node(node).leave().await?;
+        }
+        cluster.restart(node).await?;
+        cluster.ready().await?;
+    }
+    outside.has(6, 1).await;
+    outside.is_open.store(true, SeqCst);
+    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
+    let attempts = outside.attempts();
+    assert!(
+        attempts.is_sorted_by(|a, b| a.0 == b.0 && a.1 < b.1),
+        "{attempts:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_innocent_job_that_loses_two_nodes_is_reported_to_its_actor() -> Res {
+    let (cluster, outside) = cluster(Node::builder).await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    for begun in 1..=2 {
+        outside.has(begun, 1).await;
+        cluster.restart(runner(&cluster)?).await?;
+        cluster.ready().await?;
+    }
+    let lines = lines_at_end(&nodes(&cluster), "ann").await?;
+    assert_eq!(lines, ["failed: two nodes died while they ran the job"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_node_without_a_lease_stops_its_jobs() -> Res {
+    let (cluster, outside) = cluster(|mut config| {
+        // The partitioned node must not be evicted, so that nothing else stops its job.
+        config.timings.suspicion = Millis(60_000);
+        Node::builder(config)
+    })
+    .await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    outside.has(1, 1).await;
+    let node = runner(&cluster)?;
+    for other in (0..3).filter(|it| *it != node) {
+        cluster.cut(node, other);
+    }
+    outside.has(1, 0).await;
+    cluster.heal();
+    outside.has(2, 1).await;
+    outside.is_open.store(true, SeqCst);
+    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
+    Ok(())
+}
+
+/// The power fails as soon as the job has had an effect outside the nodes.
+#[tokio::test]
+async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res {
+    let (cluster, outside) = cluster(|config| Node::builder(config).disk()).await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    for begun in 1..=3 {
+        outside.has(begun, 1).await;
+        match begun {
+            1 => cluster.power_off().await,
+            _ => {
+                cluster.ready().await?;
+                cluster.node(0).stop_all().await?;
+                for node in nodes(&cluster) {
+                    node.stopped().await;
+                }
+            }
+        }
+        cluster.power_on().await?;
+    }
+    outside.has(4, 1).await;
+    outside.is_open.store(true, SeqCst);
+    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
+    let attempts = outside.attempts();
+    assert!(
+        attempts.is_sorted_by(|a, b| a.0 == b.0 && a.1 < b.1),
+        "{attempts:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
+    let (worker, has_jobs): (Worker, _) = (Worker::default(), Arc::new(AtomicBool::new(true)));
+    let (outside, deployed) = (Arc::clone(&worker.0), Arc::clone(&has_jobs));
+    let cluster = Cluster::start(3, move |config| match deployed.load(SeqCst) {
+        true => Node::builder(config).register(worker.clone()),
+        false => Node::builder(config).register(Worker::<false>::default()),
+    });
+    let cluster = cluster.await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    let deploy = async |with_jobs| -> Res {
+        has_jobs.store(with_jobs, SeqCst);
+        for node in 0..3 {
+            cluster.node(node).leave().await?;
+            cluster.restart(node).await?;
+            cluster.ready().await?;
+        }
+        Ok(())
+    };
+    deploy(false).await?;
+    until("the job says why it waits", async || {
+        let mut jobs = nodes(&cluster).into_iter().flat_map(|it| it.jobs());
+        jobs.any(|it| {
+            it.to_string()
+                .contains("'worker' has no job type 'work' in its JOBS")
+        })
+    })
+    .await;
+    outside.is_open.store(true, SeqCst);
+    deploy(true).await?;
+    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -> Res {
+    let (node, outside) = solo(Node::builder("old")).await?;
+    start(&actor(&node, "ann"), wait("done")).await?;
+    outside.has(1, 1).await;
+    let mut lines = Vec::new();
+    node.export(&mut lines).await?;
+
+    let (restored, there) = solo(Node::builder("new")).await?;
+    there.is_open.store(true, SeqCst);
+    let other = String::from_utf8(lines.clone())?.replace(r#""type":"work""#, r#""type":"rest""#);
+    let error = restored
+        .import(other.as_bytes())
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("has no job type 'rest'"), "{error}");
+    let old_shell = super::super::transfer::pages(&node, None, true).await;
+    assert!(old_shell.is_err_and(|it| it.contains("actors have jobs")));
+
+    let invalid = [&lines[..], b"{}\n"].concat();
+    let error = restored.import(&invalid[..]).await.unwrap_err().to_string();
+    assert!(error.contains("jobs and sends stay paused"), "{error}");
+    until("the job waits for the import", async || {
+        let mut jobs = restored.jobs().into_iter();
+        jobs.any(|it| it.to_string().contains("its import has not ended"))
+    })
+    .await;
+    restored.import(&lines[..]).await?;
+    assert_eq!(lines_at_end(&[restored], "ann").await?, ["done"]);
+    assert_eq!(there.attempts(), [(outside.attempts()[0].0.clone(), 2)]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_rebalancer_moves_actors_with_jobs_only_if_it_must() -> Res {
+    for (with_jobs, must_move) in [(10, false), (60, true)] {
+        let (cluster, outside) = cluster(Node::builder).await?;
+        let keys = Vec::from_iter((0..60).map(|it: usize| it.to_string()));
+        for (number, key) in keys.iter().enumerate() {
+            match number < with_jobs {
+                true => start(&actor(&cluster.node(0), key), wait("done")).await?,
+                false => _ = actor(&cluster.node(0), key).call(Call::Lines).await?,
+            }
+        }
+        outside.has(with_jobs, with_jobs).await;
+        let load = async {
+            for (round, key) in keys.iter().cycle().enumerate() {
+                let node = cluster.node(round / keys.len() % 3);
+                let _ = actor(&node, key).call(Call::Lines).await;
+            }
+        };
+        let rebalanced = async {
+            let node = cluster.node(0);
+            until("the actors are busy", async || node.vitals().busy == 60).await;
+            node.rebalance().await
+        };
+        tokio::select! {
+            () = load => {}
+            rebalanced = rebalanced => assert!(rebalanced.is_ok(), "{rebalanced:?}"),
+        }
+        assert!(cluster.node(0).vitals().moves > 0);
+        // The jobs of an actor that has moved start again on its new node.
+        outside
+            .has(with_jobs + usize::from(must_move), with_jobs)
+            .await;
+        assert_eq!(cluster.node(0).jobs().len() < with_jobs, must_move);
+    }
+    Ok(())
+}
