@@ -227,7 +227,7 @@ impl StoredJob {
         };
         if next.losses >= losses_max || next.has_lost_nodes() && planted.has(Defect::LostJobDropped)
         {
-            return self.dropped("two nodes died while they had that call");
+            return self.dropped("two nodes were lost while they had that call");
         }
         let reply = match next.has_failed(policy) {
             true => JobReply::Report(next.clone()),

@@ -146,7 +146,7 @@ fn decide<'a, G: GenServer>(
         }
         (JobReply::Report(job), _) if job.has_lost_nodes() => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: two nodes died while they ran it");
+                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: two nodes were lost while they ran it");
             }
             None
         }

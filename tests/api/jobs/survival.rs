@@ -36,7 +36,10 @@ async fn an_innocent_job_that_loses_two_nodes_is_reported_to_its_actor() -> Res 
         cluster.ready().await?;
     }
     let lines = lines_at_end(&nodes(&cluster), "ann").await?;
-    assert_eq!(lines, ["failed: two nodes died while they ran the job"]);
+    assert_eq!(
+        lines,
+        ["failed: two nodes were lost while they ran the job"]
+    );
     Ok(())
 }
 

@@ -165,7 +165,7 @@ fn drive(test: &str, deaths: usize) {
             .filter(|line| line.contains("statekeeper::crash"));
         let reports = [
             "crashed: each of these processes ended while it had the call",
-            "two nodes died while they ran it",
+            "two nodes were lost while they ran it",
         ];
         crashes.any(|line| {
             line.contains("sum ")
