@@ -69,7 +69,7 @@ pub(crate) trait CallTransport: Send + Sync {
         Box::pin(async { Ok(()) })
     }
 
-    /// What the rules for sends and jobs need to know about the cluster.
+    /// The facts about the cluster that the rules for sends and jobs depend on.
     fn conditions(&self) -> Arc<ClusterConditions> {
         Arc::default()
     }

@@ -124,7 +124,7 @@ pub struct NamedJob<'a, G> {
     name: SmolStr,
 }
 
-/// What a running [`Job`] can do. It has no access to the state.
+/// The context of a running [`Job`]. It can call actors, but has no access to their states.
 pub struct JobContext<G> {
     actor: Server<G>,
     key: Key,

@@ -25,7 +25,7 @@ pub struct JobType<G> {
 /// A running attempt. It ends with the job's last call, serialized, or with its error.
 pub(crate) type AttemptFuture<'a> = BoxFuture<'a, Result<Blob, String>>;
 
-/// What an attempt starts with.
+/// The arguments with which an attempt starts.
 pub(crate) struct AttemptStart {
     pub(crate) transport: Arc<dyn CallTransport>,
     pub(crate) key: Key,

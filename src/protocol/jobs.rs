@@ -351,7 +351,7 @@ impl JobTable {
     /// Checks the limits for one actor.
     ///
     /// # Errors
-    /// Which limit is exceeded, and what to do.
+    /// A limit is exceeded. The text names it, and says what to do.
     pub fn check_limits(&self) -> Result<(), String> {
         let bytes: usize = self.0.iter().map(|it| it.input.len()).sum();
         if self.0.len() > JOBS_MAX {

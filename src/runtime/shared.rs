@@ -174,7 +174,7 @@ impl Shared {
         &self.shards[0].this_node.jobs
     }
 
-    /// What the rules for sends and jobs need to know about the cluster.
+    /// The facts about the cluster that the rules for sends and jobs depend on.
     pub(crate) fn conditions(&self) -> Arc<ClusterConditions> {
         Arc::clone(&lock(&self.conditions))
     }

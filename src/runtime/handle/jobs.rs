@@ -47,7 +47,7 @@ struct JobTasks {
     is_closed: bool,
 }
 
-/// What has become of the jobs of a node since it started. See [`Vitals`](crate::Vitals).
+/// The counters of a node's attempts and ended jobs. See [`Vitals`](crate::Vitals).
 #[derive(Default)]
 pub(crate) struct JobCounts {
     pub(crate) attempts: AtomicU64,
@@ -69,7 +69,7 @@ pub(crate) struct JobTask {
     abort: AbortHandle,
 }
 
-/// What a task is doing.
+/// The status of a job's task, for the listing and the metrics.
 #[derive(Clone, Default)]
 pub(crate) struct JobStatus {
     /// The number of the latest attempt.
