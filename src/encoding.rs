@@ -52,6 +52,12 @@ pub(crate) fn append<T: Serialize>(value: &T, to: &mut Vec<u8>) -> Result<(), St
     Ok(())
 }
 
+/// Serializes a value that is stored for later, and checks it with [`check_wide`].
+pub(crate) fn write_checked<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
+    let bytes = collect(|to| append(value, to))?;
+    check_wide(value, &bytes).map(|()| bytes)
+}
+
 /// Checks that a value survives a round trip, if the `written` bytes may contain a 128-bit integer.
 /// MessagePack has no such integers, so they are serialized as 16 bytes. Inside `flatten` and some
 /// enums, serde buffers the bytes first, and then looks for a type that they fit.

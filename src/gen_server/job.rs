@@ -14,7 +14,6 @@ use smol_str::SmolStr;
 use crate::call::{self, CallTransport};
 use crate::encoding;
 use crate::error::CallError;
-use crate::protocol::blob::Blob;
 use crate::protocol::jobs::{AttemptId, JobChange, JobId, JobRequest, JobTable, StoredJob};
 use crate::protocol::types::Key;
 use crate::util::clock;
@@ -168,7 +167,7 @@ impl<G: GenServer> NamedJob<'_, G> {
             let reason = format!("'{actor}' must list the job type '{kind}' once in its JOBS");
             return Err(reason.into());
         }
-        let input = serialized(&job)?;
+        let input = encoding::write_checked(&job)?;
         // Otherwise the job would wait forever for a release that can read it.
         encoding::read::<J>(&input).map_err(|reason| format!("the job '{name}': {reason}"))?;
         let job = StoredJob {
@@ -240,7 +239,7 @@ impl<G: GenServer> JobContext<G> {
         &self,
         ask: impl FnOnce(ReplyTo<T>) -> G::Call,
     ) -> Result<T, CallError> {
-        let call = serialized(&ask(ReplyTo::NOBODY)).map_err(CallError::Codec)?;
+        let call = encoding::write_checked(&ask(ReplyTo::NOBODY)).map_err(CallError::Codec)?;
         let request = call::of_job(&JobRequest::Call(self.attempt.clone(), call));
         self.actor.ask(request).await
     }
@@ -291,7 +290,7 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
                 true => "two nodes were lost while they ran the job".to_owned(),
                 false => stored.error,
             };
-            return serialized(&job.failed(JobFailure {
+            return encoding::write_checked(&job.failed(JobFailure {
                 name: stored.name.into(),
                 id: stored.id.to_string(),
                 reason,
@@ -303,7 +302,7 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
             .run(actor, &cx)
             .await
             .map_err(|error| described(&*error))?;
-        serialized(&call)
+        encoding::write_checked(&call)
     })
 }
 
@@ -311,12 +310,6 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
 fn described(error: &(dyn Error + 'static)) -> String {
     let causes = successors(Some(error), |error| Error::source(*error)).take(CAUSES_MAX);
     Vec::from_iter(causes.map(ToString::to_string)).join(": ")
-}
-
-fn serialized<T: Serialize + DeserializeOwned>(value: &T) -> Result<Blob, String> {
-    let bytes = encoding::collect(|to| encoding::append(value, to))?;
-    encoding::check_wide(value, &bytes)?;
-    Ok(bytes)
 }
 
 impl<G> fmt::Debug for NamedJob<'_, G> {

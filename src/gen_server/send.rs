@@ -92,8 +92,7 @@ impl<G> fmt::Debug for Sent<'_, G> {
 
 /// Serializes a call of a send that has `taken` bytes already.
 fn serialized<C: Serialize + DeserializeOwned>(call: &C, taken: usize) -> Result<Blob, CallError> {
-    let bytes = encoding::collect(|to| encoding::append(call, to)).map_err(CallError::Codec)?;
-    encoding::check_wide(call, &bytes).map_err(CallError::Codec)?;
+    let bytes = encoding::write_checked(call).map_err(CallError::Codec)?;
     match taken + bytes.len() {
         len if len > RECEIVER_BYTES_MAX => Err(CallError::Codec(format!(
             "a send has {len} bytes, and the limit is {RECEIVER_BYTES_MAX}; send a key in place of the data"
