@@ -24,7 +24,7 @@ use super::handle::jobs::{JobGuard, JobStatus};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Restarted jobs wait for the disks at multiples of this time, so that many share a sync round.
-const SYNC_INTERVAL_MS: u64 = 50;
+const SYNC_INTERVAL_MS: u64 = 250;
 
 /// How often the result of an attempt is offered to an actor that cannot take it now. Then the
 /// attempt has failed.
@@ -87,11 +87,15 @@ impl JobDriver {
             other => return Ok(other),
         };
         if let Some(since) = since {
-            if is_restart {
-                let wait_ms = SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS;
-                transport.sleep(Duration::from_millis(wait_ms)).await;
-            }
+            let pause = async |ms| {
+                if is_restart {
+                    transport.sleep(Duration::from_millis(ms)).await;
+                }
+            };
+            pause(SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS).await;
             transport.on_disk(since, None).await?;
+            // Otherwise all jobs of a sync round start at once, and delay the node's calls.
+            pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
         let attempt = job.attempt_id();
         *lock(&task.status) = JobStatus {
