@@ -125,8 +125,8 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
     }
 }
 
-/// Stops the jobs of a node that stops in order, and tells their actors. After a full shutdown, an
-/// attempt that was not released counts as lost.
+/// Stops the jobs of a node that stops in order, and tells their actors. A node that joins later
+/// would otherwise take their attempts for lost.
 pub(super) async fn release(shared: &Shared) {
     let release = |task: Arc<JobTask>| {
         let request = call::of_job(&JobRequest::Release(task.id));

@@ -154,6 +154,7 @@ impl Node {
             let me = Member {
                 hosts,
                 off_disk,
+                stopped_in_order: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
                 ..member(addr)
             };
             let config = &node.shared.config;

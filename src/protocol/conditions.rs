@@ -25,7 +25,7 @@ pub struct ClusterConditions {
     pub me: Option<NodeId>,
     /// The members of the view.
     pub members: Vec<NodeId>,
-    /// The latest members that this node has seen leave in order.
+    /// The latest members that have left in order, as this node has seen or their successors say.
     pub left: Vec<NodeId>,
     /// The epoch of the last cold start.
     pub restored_at: Epoch,
@@ -44,7 +44,12 @@ impl ClusterConditions {
             older.map(|it| it.id.name.clone()).collect()
         };
         let just_left = self.members.iter().filter(|it| left.contains(it));
-        let recently_left = just_left.chain(&self.left);
+        let predecessors = members.clone().filter_map(|it| {
+            let (name, incarnation) = (it.id.name.clone(), it.stopped_in_order?);
+            Some(NodeId { name, incarnation }).filter(|id| !self.left.contains(id))
+        });
+        let recently_left = just_left.cloned().chain(predecessors);
+        let recently_left = recently_left.chain(self.left.iter().cloned());
         Self {
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
@@ -56,7 +61,7 @@ impl ClusterConditions {
                 true => view.epoch,
                 false => self.died_at.min(view.epoch),
             },
-            left: recently_left.take(LEFT_MAX).cloned().collect(),
+            left: recently_left.take(LEFT_MAX).collect(),
             members: view.ids().cloned().collect(),
             lost_at: view.lost_at(),
             restored_at: view.restored().map(|it| it.epoch).unwrap_or_default(),

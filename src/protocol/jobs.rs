@@ -18,9 +18,9 @@
 //!   two attempts that ran share a number, and the actor accepts only the latest.
 //! - *The end counts once.* The last call and the removal of the job are one version.
 //! - *Poison jobs.* An attempt that has not ended was *lost* if its node is no longer a member, and
-//!   has not left in order. No node remembers a full shutdown, so a node that stops also *releases*
-//!   its attempts. After a loss, the job waits until all copies are in place, so that a second loss
-//!   costs no state. After two it fails.
+//!   has not left in order. Only the witnesses of a leave and the node's next process know of it,
+//!   so a node that stops also *releases* its attempts, if it still can. After a loss, the job
+//!   waits until all copies are in place, so that a second loss costs no state. After two it fails.
 //! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
 //!   call fails for good, or loses two nodes as well, the job is dropped and logged.
 //!

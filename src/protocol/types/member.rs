@@ -92,6 +92,9 @@ pub struct Member {
     /// Whether it supports [jobs](crate::protocol::jobs). Releases up to 0.2.14 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_jobs: bool,
+    /// The last incarnation of its previous process, if that has stopped in order.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub stopped_in_order: Option<u64>,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -113,6 +116,7 @@ impl Member {
             reports_load: false,
             knows_sends: false,
             knows_jobs: false,
+            stopped_in_order: None,
             later: UnknownFields::default(),
         }
     }

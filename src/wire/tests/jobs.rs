@@ -49,6 +49,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
 
     let member = Member {
         knows_jobs: true,
+        stopped_in_order: Some(6),
         ..Member::new(NodeId::new("a@h", 7), "10.0.0.1:4000")
     };
     check_codec("job_members", &[("a member with jobs", member)]);

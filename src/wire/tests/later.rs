@@ -64,6 +64,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     knows_jobs: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    stopped_in_order: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -82,6 +84,7 @@ fn zoned(name: &str) -> ZonedMember {
         reports_load: true,
         knows_sends: true,
         knows_jobs: true,
+        stopped_in_order: None,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }

@@ -95,6 +95,25 @@ async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res 
     Ok(())
 }
 
+/// The job's node stops last, so it has no keeper to record the release of its attempt.
+#[tokio::test]
+async fn nodes_that_stop_one_after_the_other_do_not_count_as_lost() -> Res {
+    let (cluster, outside) = cluster(|config| Node::builder(config).disk()).await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    for begun in 1..=2 {
+        outside.has(begun, 1).await;
+        cluster.ready().await?;
+        let last = runner(&cluster)?;
+        for node in [last + 1, last + 2, last] {
+            cluster.node(node % 3).leave().await?;
+        }
+        cluster.power_on().await?;
+    }
+    outside.is_open.store(true, SeqCst);
+    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
     let (worker, has_jobs): (Worker, _) = (Worker::default(), Arc::new(AtomicBool::new(true)));
