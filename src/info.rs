@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::log::{missing_links, one_line, unlinked};
 use crate::protocol::membership::Status;
-use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName};
+use crate::protocol::types::{ClusterId, Epoch, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::View;
 use crate::util::clock::{self, Utc};
 
@@ -55,7 +55,7 @@ impl ViewInfo {
         let name = |id: &NodeId| id.name.clone();
         let mut hosts = BTreeMap::<String, Vec<NodeName>>::new();
         for member in &view.members {
-            for server_type in member.hosts.names() {
+            for server_type in member.hosts.names().filter(|it| !PAGE_TYPES.contains(it)) {
                 let of_type = hosts.entry(server_type.to_owned()).or_default();
                 of_type.push(name(&member.id));
             }

@@ -118,6 +118,9 @@ pub use error::{
     AttachError, CallError, ConnectError, Crash, DiskError, Outcome, StartError, Stopped,
 };
 pub use gen_server::handle::Server;
+pub use gen_server::history::emit::History;
+pub use gen_server::history::event::{Event, EventPage, HistoryError};
+pub use gen_server::history::events::Events;
 pub use gen_server::job::{Job, JobContext, JobFailure, NamedJob};
 pub use gen_server::send::Sent;
 pub use gen_server::timer::Timer;
@@ -133,6 +136,7 @@ pub use node::names::Names;
 pub use node::rebalance::{RebalanceError, Rebalanced};
 pub use node::sends::WaitingSends;
 pub use node::slow_handlers::SlowHandler;
+pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;
 pub use protocol::membership::{Failure, Status};
 pub use protocol::shard::TIMERS_MAX;

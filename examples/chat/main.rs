@@ -1,5 +1,5 @@
-//! A chat of small services: HTTP, rooms, log, database, reporting, analytics. Each runs on a node
-//! of its own, or all on one, with the same code; they find each other through the cluster.
+//! A chat of small services: HTTP, rooms, log, reporting, analytics. Each runs on a node of its
+//! own, or all on one, with the same code; they find each other through the cluster.
 //!
 //! ```text
 //! cargo run --example chat -- --cluster 3    # all services on each node: http://127.0.0.1:21580
@@ -18,7 +18,7 @@ use clap::{Parser, ValueEnum};
 use statekeeper::app::{self, App, Options};
 
 use rooms::Room;
-use services::{Analytics, Database, Log, Reporting};
+use services::{Analytics, Log, Reporting};
 
 /// A chat.
 #[derive(Parser)]
@@ -31,7 +31,7 @@ struct Args {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "rooms,log,database,reporting,analytics"
+        default_value = "rooms,log,reporting,analytics"
     )]
     services: Vec<Service>,
 }
@@ -40,7 +40,6 @@ struct Args {
 enum Service {
     Rooms,
     Log,
-    Database,
     Reporting,
     Analytics,
 }
@@ -50,7 +49,6 @@ impl Service {
         match self {
             Self::Rooms => app.register(Room),
             Self::Log => app.register(Log),
-            Self::Database => app.register(Database),
             Self::Reporting => app.register(Reporting),
             Self::Analytics => app.register(Analytics),
         }

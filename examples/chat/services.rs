@@ -7,8 +7,6 @@ use std::time::UNIX_EPOCH;
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
 
-use super::rooms::{Line, keep};
-
 /// Prints what happens, on the node that it runs on.
 pub(crate) struct Log;
 
@@ -33,61 +31,11 @@ impl GenServer for Log {
     }
 }
 
-/// How many lines the database keeps per room.
-const LINES_MAX: usize = 10_000;
-
-/// Stores the last [`LINES_MAX`] lines of a room.
-pub(crate) struct Database;
-
-/// The calls of the database of a room.
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Stored {
-    Add(Line),
-    All(ReplyTo<VecDeque<Line>>),
-}
-
-impl From<Line> for Stored {
-    fn from(line: Line) -> Self {
-        Self::Add(line)
-    }
-}
-
-impl GenServer for Database {
-    const NAME: &'static str = "chat.database";
-    type State = VecDeque<Line>;
-    type Call = Stored;
-
-    async fn init(&self, _: &Context<Self>) -> Result<VecDeque<Line>, BoxError> {
-        Ok(VecDeque::new())
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Stored,
-        lines: &mut VecDeque<Line>,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Stored::Add(line) => {
-                keep(lines, line, LINES_MAX);
-                Ok(Answer::NONE)
-            }
-            Stored::All(to) => Ok(to.reply(lines)?.unchanged()),
-        }
-    }
-}
-
 /// The calls of a statistics service: record who posted a line, or return the statistics.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Talk<T> {
     Said(String),
     Show(ReplyTo<T>),
-}
-
-impl<T> From<String> for Talk<T> {
-    fn from(name: String) -> Self {
-        Self::Said(name)
-    }
 }
 
 /// Counts who talks when: for each name, the lines in each hour of the day (UTC).
@@ -174,4 +122,12 @@ impl GenServer for Reporting {
             Talk::Show(to) => Ok(to.reply(&reports.anomalies)?.unchanged()),
         }
     }
+}
+
+/// Appends an item, and drops the oldest if there are too many.
+fn keep<T>(all: &mut VecDeque<T>, last: T, most: usize) {
+    if all.len() == most {
+        all.pop_front();
+    }
+    all.push_back(last);
 }

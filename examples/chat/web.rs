@@ -1,20 +1,24 @@
 //! The rooms in a browser, over a WebSocket.
 
-use std::fmt::Write;
-
 use axum::Router;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, Query, State};
-use axum::response::{Html, IntoResponse, Response};
+use axum::http::StatusCode;
+use axum::response::{Html, Response};
 use axum::routing::get;
+use futures_util::StreamExt;
 use serde::Deserialize;
-use statekeeper::{BoxError, CallError, Node, Version};
+use serde_json::json;
+use statekeeper::{BoxError, HistoryError, Node, Position, Server};
 
-use super::rooms::{Call, Room};
-use super::services::{Analytics, Database, Reporting, Stored, Talk};
+use super::rooms::{Line, Room, Say};
+use super::services::{Analytics, Reporting, Talk};
 
 /// The prefix of a node name that ends with the node's HTTP port.
 pub(crate) const NAME: &str = "chat";
+
+/// How many lines a browser gets at first, and in each page of the history.
+const LINES: usize = 200;
 
 const HEAD: &str = include_str!("../head.html");
 const ROOM: &str = include_str!("room.html");
@@ -39,21 +43,15 @@ fn escaped(text: &str) -> String {
     text.replace('>', "&gt;").replace('"', "&quot;")
 }
 
-struct Problem(CallError);
+type Problem = (StatusCode, String);
 
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let status =
-            axum::http::StatusCode::from_u16(self.0.http_status()).expect("it is a status");
-        let retry = (status == 503).then_some([("retry-after", "1")]);
-        (status, retry, format!("{}\n", self.0)).into_response()
-    }
-}
-
-impl From<CallError> for Problem {
-    fn from(error: CallError) -> Self {
-        Self(error)
-    }
+fn problem(error: impl Into<HistoryError>) -> Problem {
+    let error = error.into();
+    let status = match &error {
+        HistoryError::Call(error) => StatusCode::from_u16(error.http_status()).ok(),
+        _ => None,
+    };
+    (status.unwrap_or(StatusCode::GONE), format!("{error}\n"))
 }
 
 #[derive(Deserialize)]
@@ -77,97 +75,95 @@ async fn room(State(node): State<Node>, Query(Named { name }): Query<Named>) -> 
 #[derive(Deserialize)]
 struct Said {
     id: u64,
-    name: String,
-    text: String,
+    line: Line,
 }
 
 #[derive(Deserialize)]
-struct Seen {
-    after: u64,
+struct At {
+    at: Option<Position>,
 }
 
 async fn talk(
     State(node): State<Node>,
     Path(room): Path<String>,
-    Query(Seen { after }): Query<Seen>,
+    Query(At { at }): Query<At>,
     socket: WebSocketUpgrade,
 ) -> Response {
-    socket.on_upgrade(async move |mut socket| {
-        // After an error the browser reconnects, perhaps to another node, and resends its
-        // unconfirmed lines.
-        let _ = converse(&node, &room, after, &mut socket).await;
-    })
+    // After an error the browser reconnects, perhaps to another node, and resends its unconfirmed
+    // lines.
+    socket.on_upgrade(async move |socket| _ = converse(node.server(&room), at, socket).await)
 }
 
-/// Forwards the browser's lines to the room, and the room's new lines to the browser.
+/// Forwards the browser's lines to the room, and the room's lines after `seen` to the browser.
 async fn converse(
-    node: &Node,
-    room: &str,
-    mut last: u64,
-    socket: &mut WebSocket,
+    room: Server<Room>,
+    seen: Option<Position>,
+    mut socket: WebSocket,
 ) -> Result<(), BoxError> {
-    let (room, mut seen) = (node.server::<Room>(room), Version::default());
+    let mut lines = room.events().stream(match seen {
+        Some(position) => position,
+        None => room.events().last(LINES).await?.start,
+    });
     loop {
-        tokio::select! {
+        let reply = tokio::select! {
             message = socket.recv() => {
-                let Some(message) = message else {
-                    return Ok(());
-                };
-                let Message::Text(text) = message? else {
+                let Message::Text(text) = message.ok_or("the browser has left")?? else {
                     continue;
                 };
-                let Said { id, name, text } = serde_json::from_str(&text)?;
-                // A refused line is confirmed too: the browser must not resend it.
-                let refused = room.call(|to| Call::Say { id, name, text, to }).await?.err();
-                socket.send(serde_json::json!({ "done": id, "refused": refused }).to_string().into()).await?;
+                // A line that is resent has the same id, and so is posted once.
+                let Said { id, line } = serde_json::from_str(&text)?;
+                let posted = room.clone().with_id(id).call(|to| Say(line, to)).await?;
+                json!({ "done": id, "refused": posted.err() })
             }
-            changed = room.changed(&mut seen) => {
-                changed?;
-                for line in room.call(|to| Call::After(last, to)).await? {
-                    last = line.number;
-                    socket.send(serde_json::to_string(&line)?.into()).await?;
-                }
-            }
-        }
+            event = lines.next() => match event.ok_or("the node is leaving")? {
+                Ok(event) => json!({ "at": event.position, "line": event.value }),
+                Err(HistoryError::Call(error)) => return Err(error.into()),
+                // The browser's lines no longer join the history.
+                Err(_) => json!({ "reset": true }),
+            },
+        };
+        socket.send(reply.to_string().into()).await?;
     }
 }
 
-/// The history of a room.
+/// A page of a room's history.
 async fn history(
     State(node): State<Node>,
     Path(room): Path<String>,
+    Query(At { at }): Query<At>,
 ) -> Result<Html<String>, Problem> {
-    let lines = node.server::<Database>(&room).call(Stored::All).await?;
-    let mut list = "<ol>".to_owned();
-    for line in lines {
-        let _ = write!(
-            list,
-            "<li><b>{}</b> <span>{}</span></li>",
-            escaped(&line.name),
-            escaped(&line.text)
-        );
+    let events = node.server::<Room>(&room).events();
+    let lines = match at {
+        Some(position) => events.until(position, LINES).await.map_err(problem)?,
+        None => events.last(LINES).await.map_err(problem)?,
+    };
+    let mut list = format!("<p><a href=?at={}>earlier lines</a><ul>", lines.start);
+    for Line { name, text } in lines.events.into_iter().map(|it| it.value) {
+        list += &item(&name, &text);
     }
-    Ok(Html(page(&(list + "</ol>"))))
+    Ok(Html(page(&(list + "</ul>"))))
+}
+
+fn item(name: &str, text: &str) -> String {
+    format!(
+        "<li><b>{}</b> <span>{}</span>",
+        escaped(name),
+        escaped(text)
+    )
 }
 
 /// The page that shows who talks when, and the anomalies.
 async fn reports(State(node): State<Node>) -> Result<Html<String>, Problem> {
+    let anomalies = node.server::<Reporting>("all").call(Talk::Show).await;
+    let names = node.server::<Analytics>("all").call(Talk::Show).await;
     let mut content = "<h2>Unusual</h2><ul>".to_owned();
-    for anomaly in node.server::<Reporting>("all").call(Talk::Show).await? {
-        let _ = write!(content, "<li>{}</li>", escaped(&anomaly));
+    for anomaly in anomalies.map_err(problem)? {
+        content += &format!("<li>{}", escaped(&anomaly));
     }
-    content.push_str("</ul><h2>Who talks when</h2><ul>");
-    for (name, hours) in node.server::<Analytics>("all").call(Talk::Show).await? {
-        let hours = hours
-            .iter()
-            .map(|(hour, lines)| format!("{hour}:00 {lines}"));
-        let hours: Vec<String> = hours.collect();
-        let _ = write!(
-            content,
-            "<li><b>{}</b> <span>{}</span></li>",
-            escaped(&name),
-            hours.join(", ")
-        );
+    content += "</ul><h2>Who talks when</h2><ul>";
+    for (name, hours) in names.map_err(problem)? {
+        let hours = Vec::from_iter(hours.iter().map(|(at, lines)| format!("{at}:00 {lines}")));
+        content += &item(&name, &hours.join(", "));
     }
     Ok(Html(page(&(content + "</ul>"))))
 }

@@ -10,8 +10,10 @@
 //! | `version.rs` | the version of a state |
 //! | `transport.rs` | the trait that carries calls, in a real node or in the simulator |
 //! | `handler.rs` | what a running handler needs to call other actors |
+//! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `meter.rs` | call counts and latency histograms |
 
+pub(crate) mod feeds;
 mod handler;
 mod id;
 pub(crate) mod meter;

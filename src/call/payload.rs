@@ -15,7 +15,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::engine::{COMMITTED_READ, Request};
+use crate::protocol::engine::{COMMITTED_READ, HISTORY_READ, Request, history_reply};
 use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::MailRequest;
 use crate::protocol::shard::requests;
@@ -106,6 +106,8 @@ pub(crate) enum Operation<'a> {
     Mail,
     /// A serialized request of a job: see [`job_request`].
     Job(&'a [u8]),
+    /// Answer this serialized query about the history.
+    History(&'a [u8]),
     /// Apply the serialized content of an import. Answers whether the actor existed.
     Import {
         /// Whether to overwrite an existing actor.
@@ -132,6 +134,7 @@ impl<'a> Operation<'a> {
             STATE => Self::State,
             requests::MAIL => Self::Mail,
             JOB => Self::Job(tail),
+            HISTORY_READ => Self::History(tail),
             IMPORT => {
                 let (replaces, content) = tail.split_first()?;
                 Self::Import {
@@ -150,6 +153,7 @@ pub(crate) enum ExistenceProbe {
     Delete,
     State,
     Timers,
+    History,
 }
 
 impl ExistenceProbe {
@@ -160,6 +164,7 @@ impl ExistenceProbe {
             [DELETE] => Some(Self::Delete),
             [STATE, ..] => Some(Self::State),
             [TIMERS] => Some(Self::Timers),
+            [HISTORY_READ, ..] => Some(Self::History),
             _ => None,
         }
     }
@@ -170,6 +175,7 @@ impl ExistenceProbe {
             Self::Delete => answered(&false),
             Self::State => answered(&None::<()>),
             Self::Timers => answered(&Vec::<()>::new()),
+            Self::History => return Ok(history_reply(&Default::default()).unwrap_or_default()),
         };
         outcome.map_err(CallError::Codec)
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
+use super::feeds::Feeds;
 use super::meter;
 use super::version::Version;
 use crate::error::CallError;
@@ -77,8 +78,13 @@ pub(crate) trait CallTransport: Send + Sync {
     /// Tells the courier that a local actor has new sends, or marks to check.
     fn wake_courier(&self, _actor: &Key, _has_marks: bool) {}
 
-    /// Runs the task of a job beside the handlers. An actor in isolation runs no jobs.
-    fn spawn_job(&self, _task: BoxFuture<'static, ()>) {}
+    /// Runs the task of a job or a feed beside the handlers. An actor in isolation has neither.
+    fn spawn(&self, _task: BoxFuture<'static, ()>) {}
+
+    /// The feeds that the readers of this node share.
+    fn feeds(&self) -> Arc<Feeds> {
+        Arc::default()
+    }
 
     /// The call metrics of that actor type. None if calls are not counted.
     fn meter(&self, _kind: ActorKind, _name: &'static str) -> Option<&meter::Meter> {

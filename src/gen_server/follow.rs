@@ -126,7 +126,7 @@ impl<G: GenServer> Server<G> {
 }
 
 /// Waits for a later version than `since`.
-async fn later(
+pub(super) async fn later(
     versions: &mut watch::Receiver<Version>,
     since: Version,
 ) -> Result<Version, CallError> {

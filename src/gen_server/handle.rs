@@ -33,14 +33,14 @@ use super::{Context, GenServer, ReplyTo};
 #[doc(alias = "actor", alias = "ActorRef", alias = "grain")]
 pub struct Server<G> {
     pub(super) transport: Arc<dyn CallTransport>,
-    name: SmolStr,
+    pub(super) name: SmolStr,
     /// The client's call id, if it gave one.
     once: Option<Arc<Tries>>,
     /// For how long a call is retried.
-    retries: Option<Duration>,
-    call_timeout: Option<Duration>,
+    pub(super) retries: Option<Duration>,
+    pub(super) call_timeout: Option<Duration>,
     /// Whether calls are durable: an answer waits for the disks.
-    is_durable: bool,
+    pub(super) is_durable: bool,
     /// The handler that created this handle.
     handler: Option<Arc<Handler>>,
     of: PhantomData<fn(G)>,

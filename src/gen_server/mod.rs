@@ -10,11 +10,13 @@
 //! | `reply.rs` | what a handler returns |
 //! | `send.rs` | how a handler makes reliable sends |
 //! | `job.rs`, `job_type.rs` | jobs, and the list of an actor type's job types |
+//! | `history/` | events: how a handler emits them, and how clients read them |
 //! | `timer.rs` | how a handler sets and cancels timers |
 
 mod filter;
 mod follow;
 pub(crate) mod handle;
+pub(crate) mod history;
 pub(crate) mod job;
 pub(crate) mod job_type;
 mod reply;
@@ -35,6 +37,7 @@ use smol_str::SmolStr;
 
 use crate::call::{CallChain, CallTransport, Handler, Version};
 use crate::error::CallError;
+use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::QueuedSend;
 use crate::protocol::shard::{Cast, TimerChange};
@@ -245,6 +248,10 @@ pub struct Context<G> {
     jobs: Mutex<Vec<JobChange>>,
     /// The jobs that the actor had before.
     job_names: Vec<SmolStr>,
+    /// What the handler has done to the history, and the size of its events.
+    emitted: Mutex<Option<Box<(HistoryEdit, usize)>>>,
+    /// The number of the actor's latest event before this handler.
+    last_event: u64,
     of: PhantomData<fn(G)>,
 }
 
@@ -268,6 +275,8 @@ impl<G: GenServer> Context<G> {
             sends: Mutex::default(),
             jobs: Mutex::default(),
             job_names: Vec::new(),
+            emitted: Mutex::default(),
+            last_event: 0,
             of: PhantomData,
         }
     }
@@ -298,8 +307,8 @@ impl<G: GenServer> Context<G> {
         clock::from_ms(self.time.now_ms)
     }
 
-    /// Deletes this actor with its state, its jobs and all backups, if the handler succeeds. The
-    /// next call begins with [`init`](GenServer::init).
+    /// Deletes this actor with its state, its jobs, its events and all backups, if the handler
+    /// succeeds. The next call begins with [`init`](GenServer::init).
     pub fn delete(&self) {
         self.deletes.store(true, Relaxed);
     }

@@ -26,6 +26,7 @@ pages! {
     other_servers,
     timers,
     jobs,
+    events,
     changes,
     places,
     placement,

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use futures_util::future::BoxFuture;
 use rmpv::Value;
 use statekeeper::untyped::{self, Privilege};
-use statekeeper::{CallError, CallId, GenServer, Names, Node, Server, Version, Whereis};
+use statekeeper::{CallError, CallId, Events, GenServer, Names, Node, Server, Version, Whereis};
 
 use super::json;
 use super::problem::Problem;
@@ -54,6 +54,8 @@ pub(super) trait Exposed: Send + Sync {
         at: Address<'a>,
         since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>>;
+    /// The events as they are stored, of any schema version.
+    fn events(&self, at: Address<'_>) -> Events<Value>;
     fn names(&self, node: &Node, prefix: &str) -> Names;
     /// The keys of the actors that are active on that node, sorted.
     fn local<'a>(&'a self, node: &'a Node) -> ApiFuture<'a, Vec<String>>;
@@ -175,6 +177,10 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         mut since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>> {
         Box::pin(async move { self.server(at).changed(&mut since).await.map(|()| since) })
+    }
+
+    fn events(&self, at: Address<'_>) -> Events<Value> {
+        self.server(at).events_as(u32::MAX)
     }
 
     fn names(&self, node: &Node, prefix: &str) -> Names {

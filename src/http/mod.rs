@@ -26,6 +26,7 @@
 // | `service.rs` | the `tower` service |
 // | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
 // | `servers.rs` | the routes for actors: read, call, cast, delete, list, follow |
+// | `events.rs` | the history of an actor: pages, and server-sent events |
 // | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
 // | `keep_alive.rs` | whether a connection stays open after a response |
 // | `exposed.rs`, `json.rs` | the exposed actor types, and their values as JSON |
@@ -41,6 +42,7 @@
 mod body;
 mod cluster;
 mod dashboard;
+mod events;
 mod exposed;
 mod guard;
 mod health;
@@ -70,6 +72,7 @@ use self::own_metrics::{OwnMetrics, Source};
 
 #[doc(hidden)]
 pub use cluster::Switches;
+pub use events::event_stream;
 #[doc(hidden)]
 pub use guard::Admitted;
 #[doc(hidden)]
@@ -115,7 +118,7 @@ impl Http {
         }
     }
 
-    /// Lets clients read, call, list and delete the actors of that type, whichever nodes host it.
+    /// Lets clients read, call, list and delete the actors of that type, and read their events.
     /// By default clients can make any of its calls, including those that you meant for timers and
     /// other actors. [`GenServer::PUBLIC_CALLS`] restricts that.
     #[must_use]

@@ -7,11 +7,11 @@ use axum::body::to_bytes;
 use axum::http::header::{
     ACCEPT, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE,
 };
-use axum::http::{HeaderValue, Method, Request, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use axum::response::{IntoResponse, Response, sse};
 use serde::Serialize;
 use statekeeper::untyped::{self, Unanswered};
-use statekeeper::{CallError, Outcome};
+use statekeeper::{CallError, Outcome, Position};
 
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
@@ -26,6 +26,8 @@ pub(super) struct Problem {
     code: &'static str,
     detail: String,
     outcome: Outcome,
+    /// The position after which a history has events again.
+    resume: Option<Position>,
 }
 
 impl Problem {
@@ -36,7 +38,14 @@ impl Problem {
             code,
             detail: detail.to_string().chars().take(DETAIL_MAX).collect(),
             outcome: Outcome::NotDone,
+            resume: None,
         }
+    }
+
+    /// Tells the reader of a history where to resume.
+    pub(super) fn resume_after(self, position: Position) -> Self {
+        let resume = Some(position);
+        Self { resume, ..self }
     }
 
     /// A request that the client must change.
@@ -97,9 +106,16 @@ struct Details<'a> {
     code: &'static str,
     detail: &'a str,
     outcome: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    resume: Option<Position>,
 }
 
 impl Problem {
+    /// The last event of a stream that this problem ends.
+    pub(super) fn to_event(&self) -> sse::Event {
+        sse::Event::default().event("problem").data(self.to_json())
+    }
+
     /// The details, as one line of JSON.
     fn to_json(&self) -> String {
         let details = Details {
@@ -108,6 +124,7 @@ impl Problem {
             code: self.code,
             detail: &self.detail,
             outcome: untyped::word(self.outcome),
+            resume: self.resume,
         };
         serde_json::to_string(&details).expect("JSON has texts and numbers")
     }
@@ -130,11 +147,12 @@ impl IntoResponse for Problem {
 
 /// Whether a request asks for server-sent events, as a browser's `EventSource` does.
 pub(super) fn wants_events<B>(request: &Request<B>) -> bool {
-    let accept = request
-        .headers()
-        .get(ACCEPT)
-        .and_then(|it| it.to_str().ok());
-    request.method() == Method::GET && accept.is_some_and(|it| it.starts_with(EVENT_STREAM))
+    request.method() == Method::GET && accepts_events(request.headers())
+}
+
+pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
+    let accept = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
+    accept.is_some_and(|it| it.starts_with(EVENT_STREAM))
 }
 
 /// Turns a temporary error into an event stream that ends at once. An `EventSource` reconnects

@@ -1,7 +1,6 @@
-//! The HTTP routes for actors: read, call, cast, delete, list, count, locate, and follow as
-//! server-sent events.
+//! The HTTP routes for actors: read, call, cast, delete, list, count, locate, follow as
+//! server-sent events, and read the history.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,12 +9,12 @@ use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{FromRequestParts, Path, Query, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
-use futures_util::{StreamExt, stream};
+use futures_util::stream;
 use rmpv::Value;
 use serde::Deserialize;
 use serde_json::json;
@@ -23,9 +22,9 @@ use statekeeper::{CallId, Node, NodeName, Version, untyped};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::body;
 use super::exposed::{Address, ExposedTypes};
 use super::problem::{Problem, answer};
+use super::{body, events};
 
 /// The size limit of an `Idempotency-Key`, in bytes.
 const ID_MAX: usize = 255;
@@ -43,8 +42,10 @@ const LISTS_MAX: usize = 4;
 const LIST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The limit on the keys in one request to `/places`.
 const PLACES_MAX: usize = 256;
-/// The limit on concurrent event streams.
+/// The limit on concurrent streams of changes. Each reads the state by itself.
 const STREAMS_MAX: usize = 512;
+/// The limit on concurrent streams of events.
+const EVENT_STREAMS_MAX: usize = 10_000;
 /// The minimum interval between two events of a stream. Changes within it are coalesced into one
 /// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
@@ -55,6 +56,7 @@ struct ServersApi {
     refuses_reused_keys: bool,
     lists: Semaphore,
     streams: Arc<Semaphore>,
+    event_streams: Arc<Semaphore>,
 }
 
 type ApiState = State<Arc<ServersApi>>;
@@ -130,6 +132,7 @@ pub(super) fn routes(node: &Node, types: ExposedTypes, refuses_reused_keys: bool
         refuses_reused_keys,
         lists: Semaphore::new(LISTS_MAX),
         streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+        event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
     };
     Router::new()
         .route("/servers/{server_type}", get(list))
@@ -139,6 +142,8 @@ pub(super) fn routes(node: &Node, types: ExposedTypes, refuses_reused_keys: bool
         )
         .route("/servers/{server_type}/{server_key}/cast", post(cast))
         .route("/servers/{server_type}/{server_key}/changes", get(changes))
+        .route("/servers/{server_type}/{server_key}/events", get(follow))
+        .route("/servers/{server_type}/{server_key}/history", get(history))
         .route("/counts/{server_type}", get(count))
         .route("/places/{server_type}", post(places))
         .with_state(Arc::new(servers))
@@ -300,10 +305,21 @@ async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem
         last_sent: None,
         _permit: permit,
     };
-    let events = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
-    let events = Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
-    // Otherwise nginx would buffer the events.
-    Ok(([("x-accel-buffering", "no")], events).into_response())
+    let frames = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
+    Ok(events::respond(frames))
+}
+
+async fn follow(State(s): ApiState, of: ServerPath, request: Parts) -> Result<Response, Problem> {
+    let permit = Arc::clone(&s.event_streams).try_acquire_owned();
+    let permit = permit.map_err(|_| Problem::busy("streams of events"))?;
+    let exposed = s.types.get(&of.server_type)?;
+    let events = exposed.events(s.at(&of.server_key, None));
+    events::follow(&s.node, events, &request, permit).await
+}
+
+async fn history(State(s): ApiState, of: ServerPath, uri: Uri) -> Result<Response, Problem> {
+    let exposed = s.types.get(&of.server_type)?;
+    events::page(exposed.events(s.at(&of.server_key, None)), &uri).await
 }
 
 /// One stream of changes, with backpressure: it reads only after the client has consumed the

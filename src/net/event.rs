@@ -53,4 +53,4 @@ pub(crate) enum NetEvent {
 }
 
 /// The callback for events. Async tasks call it, so it must not block.
-pub(crate) type Events = Arc<dyn Fn(NetEvent) + Send + Sync>;
+pub(crate) type EventSink = Arc<dyn Fn(NetEvent) + Send + Sync>;

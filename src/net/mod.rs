@@ -66,7 +66,7 @@ pub(crate) use self::connect::path_monitor::PathMonitor;
 pub(crate) use self::connect::remote_shell::IDLE_TIMEOUT;
 pub(crate) use self::connect::remote_shell::{AskError, QUESTION_MAX};
 pub use self::counters::Counters;
-pub(crate) use self::event::{Events, NetEvent};
+pub(crate) use self::event::{EventSink, NetEvent};
 pub(crate) use self::framing::frames::AckFlags;
 pub(crate) use self::link::answerer::Answerer;
 pub(crate) use self::partitions::Partitions;
@@ -102,7 +102,7 @@ impl Net {
         config: NetConfig,
         me: impl FnOnce(SocketAddr) -> Member,
         lanes: usize,
-        events: Events,
+        events: EventSink,
     ) -> Result<Self, StartError> {
         debug_assert!(lanes > 0 && lanes < framing::frames::LANES_MAX);
         let listener = connect::accept::bind(&config).await?;

@@ -15,6 +15,7 @@ use crate::config::{Config, OnPossibleLoss};
 use crate::door::{Answer, Question};
 use crate::error::StartError;
 use crate::gen_server::GenServer;
+use crate::gen_server::history::pages::Pages;
 use crate::log::warn;
 use crate::net::Partitions;
 use crate::protocol::defect::Planted;
@@ -330,6 +331,9 @@ impl NodeBuilder {
     }
 
     async fn run(self) -> Result<Node, StartError> {
+        let with_pages = self
+            .register_shared(Pages::<true>)
+            .register_shared(Pages::<false>);
         let Self {
             config,
             platform,
@@ -339,7 +343,7 @@ impl NodeBuilder {
             commands,
             planted,
             partitions,
-        } = self;
+        } = with_pages;
         config.check()?;
         platform.check(!config.connect.is_empty())?;
         if platform.give_up_after.is_some() && config.on_possible_loss == OnPossibleLoss::Refuse {

@@ -27,7 +27,7 @@ use crate::protocol::durability::StoreInfo;
 use crate::protocol::membership::{Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, set_table_secret,
+    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, is_page, set_table_secret,
 };
 use crate::protocol::view::View;
 use crate::runtime::client::{NodeTransport, WeakNodeTransport};
@@ -354,7 +354,9 @@ fn hosts_of(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Result<Hosts, St
 fn off_disk(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Vec<ActorKind> {
     let off = types.iter().filter(|(_, server)| !server.is_on_disk());
     let off: BTreeSet<ActorKind> = off.map(|(kind, _)| *kind).collect();
-    off.into_iter().collect()
+    // A change of this list rewrites each store. So it has the pages only if some actor needs them.
+    let is_needed = off.iter().any(|kind| !is_page(*kind));
+    off.into_iter().filter(|_| is_needed).collect()
 }
 
 /// Runs a startup step that may block: a claim may have to wait, and files may be slow.

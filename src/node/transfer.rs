@@ -7,11 +7,15 @@ use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::call;
+use crate::encoding;
 use crate::error::CallError;
-use crate::protocol::SHARDS;
+use crate::gen_server::history::pages::PageOwner;
+use crate::protocol::blob::Blob;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
+use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
-use crate::protocol::types::{ActorKind, Key, KeyRef, Millis, NodeName};
+use crate::protocol::types::{ActorKind, Key, KeyRef, Millis, NodeName, PAGE_TYPES, is_page};
+use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::handle::messages::ToShard;
 use crate::runtime::handle::shard_of;
@@ -39,24 +43,30 @@ impl Node {
                 allows_incomplete,
                 knows_sends,
                 knows_jobs,
+                knows_events,
             } => {
                 let page = match knows_sends {
                     true => self.export_paused(from).await,
                     false => self.export_page(from, None).await,
                 };
                 let page = page?;
-                if let TransferReply::Exported { servers, .. } = &page
-                    && servers
-                        .iter()
-                        .any(|it| !it.content.jobs.is_empty() && !knows_jobs)
-                {
-                    return Err("actors have jobs, which this shell cannot export; export with the shell of a later release".to_owned());
+                if let TransferReply::Exported { servers, .. } = &page {
+                    let unknown = servers.iter().find_map(|Saved { content, .. }| {
+                        let jobs = (!content.jobs.is_empty() && !knows_jobs).then_some("jobs");
+                        jobs.or((content.history.is_some() && !knows_events).then_some("events"))
+                    });
+                    if let Some(what) = unknown {
+                        return Err(format!(
+                            "actors have {what}, which this shell cannot export; export with the shell of a later release"
+                        ));
+                    }
                 }
                 checked(page, allows_incomplete)
             }
             TransferRequest::Import { servers, replaces }
             | TransferRequest::ImportWithSends { servers, replaces }
-            | TransferRequest::ImportWithJobs { servers, replaces } => {
+            | TransferRequest::ImportWithJobs { servers, replaces }
+            | TransferRequest::ImportWithEvents { servers, replaces } => {
                 check_batch(servers.len())?;
                 let imports = servers.iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
@@ -65,7 +75,7 @@ impl Node {
                 check_batch(servers.len())?;
                 let resumes = servers
                     .iter()
-                    .map(|(server, key)| self.ask_imported(server, key, call::resume_sends()));
+                    .map(|(server, key)| self.end_import(server, key));
                 Ok(TransferReply::Imported(join_all(resumes).await))
             }
         }
@@ -158,7 +168,9 @@ impl Node {
             .map(DiskWriter::types)
             .unwrap_or_default();
         let names = view.hosts.keys().map(String::as_str);
-        let names = names.chain(remembered.iter().map(|name| name.as_str()));
+        let names = names
+            .chain(PAGE_TYPES)
+            .chain(remembered.iter().map(|name| name.as_str()));
         let types = names.map(|name| (ActorKind::of(name), name)).collect();
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
         let mut servers = Vec::with_capacity(backups.len());
@@ -205,6 +217,11 @@ impl Node {
         for (what, is_used, older) in [
             ("sends", content.mail.is_some(), &conditions.without_sends),
             ("jobs", !content.jobs.is_empty(), &conditions.without_jobs),
+            (
+                "events",
+                content.history.is_some(),
+                &conditions.without_events,
+            ),
         ] {
             if is_used && !older.is_empty() {
                 let older = listed(older);
@@ -215,6 +232,44 @@ impl Node {
         }
         let request = call::import(replaces, &transfer::serialize(&saved.content));
         self.ask_imported(&saved.server, &saved.key, request).await
+    }
+
+    /// Resumes the sends and jobs of an actor. Deletes a page that its history does not have: the
+    /// import has left that actor alone.
+    async fn end_import(&self, server: &str, name: &str) -> Imported {
+        let key = Key::new(kind_of(server), name);
+        if is_page(key.kind()) && Key::check(name).is_ok() {
+            let deleted = match self.is_orphan(&key).await {
+                Ok(true) => self.ask::<bool>(key.borrowed(), call::delete()).await,
+                other => other,
+            };
+            if let Err(error) = deleted
+                && error.is_temporary()
+                && error != CallError::NotHosted
+            {
+                return Imported::Later(error.to_string());
+            }
+        }
+        self.ask_imported(server, name, call::resume_sends()).await
+    }
+
+    /// Whether this page exists, and the history of its actor does not have it.
+    async fn is_orphan(&self, page: &Key) -> Result<bool, CallError> {
+        let query = async |key: &Key, query| {
+            let slice: Blob = self.ask(key.borrowed(), Request::of_history(query)).await?;
+            codec::read::<HistorySlice>(&slice).map_err(|it| CallError::Codec(it.to_string()))
+        };
+        let state: Option<Blob> = self.ask(page.borrowed(), call::committed_state()).await?;
+        let owner = state.and_then(|it| encoding::read::<PageOwner>(&it).ok());
+        let Some(owner) = owner.filter(|it| Key::check(&it.key).is_ok()) else {
+            return Ok(false);
+        };
+        let last = query(page, HistoryQuery::After(u64::MAX)).await?.end;
+        let actor = Key::new(ActorKind::of(&owner.actor_type), owner.key);
+        let found = query(&actor, HistoryQuery::PageOf(last.number())).await?;
+        Ok(found
+            .archived
+            .is_none_or(|run| run.id.key(last.page) != *page))
     }
 
     /// Sends a request of an import to an actor. A reply of true counts as [`Imported::Existed`].

@@ -1,6 +1,7 @@
-//! The facts about the cluster that the rules for sends and jobs depend on, as one node sees them.
+//! The facts about the cluster that the rules for sends, jobs and events depend on, as one node
+//! sees them.
 
-use crate::protocol::types::{ActorKind, Epoch, Member, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::View;
 
 /// How many members that have left are remembered.
@@ -19,6 +20,8 @@ pub struct ClusterConditions {
     pub without_sends: Vec<NodeName>,
     /// The members whose releases have no jobs.
     pub without_jobs: Vec<NodeName>,
+    /// The members whose releases have no events.
+    pub without_events: Vec<NodeName>,
     /// The last epoch that this node saw begin without a member that had not left.
     pub died_at: Epoch,
     /// This node. None before its first view.
@@ -56,6 +59,7 @@ impl ClusterConditions {
             has_stores: view.has_stores(),
             without_sends: without(|it| it.knows_sends),
             without_jobs: without(|it| it.knows_jobs),
+            without_events: without(|it| it.hosts.has(ActorKind::of(PAGE_TYPES[1]))),
             me: Some(me.clone()),
             died_at: match self.members.iter().any(has_died) {
                 true => view.epoch,

@@ -127,6 +127,14 @@ defects! {
     JobLossUncounted,
     /// A job that has lost two nodes is dropped without a call to its actor.
     LostJobDropped,
+    /// An event that follows a rollback gets the position of the event that was taken back.
+    PositionReused,
+    /// A reader accepts events without checking that they follow its position.
+    PositionUnchecked,
+    /// A reader does not find the pages that wait in the outbox.
+    OutboxUnread,
+    /// The deletion of a page may overtake the send that stores it.
+    DeletionOvertakes,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// A repeating timer ends when its handler fails once.
@@ -356,7 +364,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 113);
+        assert_eq!(Defect::ALL.len(), 117);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

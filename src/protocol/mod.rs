@@ -255,6 +255,15 @@
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. Meanwhile the actor is not passivated.
 //!
+//! # Events
+//!
+//! - **History** (`history/mod.rs`). An event is stored with the change that emits it, under a
+//!   position that no other event ever has. A send archives each full page as a record of its own.
+//! - **Retention** (`history/stored.rs`). An actor drops its oldest events in whole segments, and
+//!   sends delete their pages.
+//! - **History reader** (`history/reader.rs`). A reader accepts only events that follow its own
+//!   position. Otherwise it is told that they were dropped, or that the history has diverged.
+//!
 //! # Durability
 //!
 //! A node may persist its records to a *store* on disk, behind its memory (write-behind).
@@ -318,6 +327,7 @@ pub mod defect;
 pub mod delta;
 pub mod durability;
 pub mod engine;
+pub mod history;
 pub mod jobs;
 pub mod lease;
 pub mod load;

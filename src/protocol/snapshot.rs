@@ -1,5 +1,5 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! mailbox, its jobs and its dedup window.
+//! mailbox, its jobs, its history and its dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,6 +7,8 @@ use smol_str::SmolStr;
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::codec::{self, UnknownFields, is_default};
 use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
+use super::defect::Planted;
+use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
 use super::sends::Mailbox;
 
@@ -32,6 +34,9 @@ pub struct Snapshot {
     /// The jobs. A node of release 0.2.14 preserves them, but does not run them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: JobTable,
+    /// The history. A node of release 0.2.15 preserves it, but does not read it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: Option<Box<StoredHistory>>,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -114,7 +119,7 @@ pub fn is_tombstone(snapshot: &[u8]) -> bool {
     is_stateless(snapshot) && !has_mail(snapshot)
 }
 
-/// Whether a serialized [`Snapshot`] has a state, but no timers, mailbox or jobs.
+/// Whether a serialized [`Snapshot`] has a state, but no timers, mailbox, jobs or history.
 #[inline]
 pub fn is_plain(snapshot: &[u8]) -> bool {
     let [1, remaining @ ..] = snapshot else {
@@ -144,18 +149,56 @@ pub fn needs_wake_ups(snapshot: &[u8]) -> bool {
 
 #[inline]
 fn peek_mail_and_jobs(snapshot: &[u8]) -> Option<(bool, u64)> {
+    let (mailbox, mut remaining) = split_at_jobs(snapshot)?;
+    let has_mail = mailbox.is_some_and(|it| !it.starts_with(&[0, 0]));
+    Some((has_mail, codec::take_varint(&mut remaining).unwrap_or(0)))
+}
+
+/// Answers a query about the history in a serialized [`Snapshot`], without copying the state. None
+/// if the history is corrupt.
+pub fn read_history(snapshot: &[u8], query: HistoryQuery) -> Option<HistorySlice> {
+    let find = || {
+        let (mailbox, mut remaining) = split_at_jobs(snapshot)?;
+        skip_list(&mut remaining)?;
+        Some((mailbox, take_option(&mut remaining)??))
+    };
+    let Some((mailbox, history)) = find() else {
+        return Some(HistorySlice::default());
+    };
+    let outbox = || {
+        let mailbox = mailbox.and_then(|it| codec::read::<Mailbox>(it).ok());
+        mailbox.unwrap_or_default().outbox
+    };
+    let history: StoredHistory = codec::read(history).ok()?;
+    Some(history.answer(query, outbox, Planted::NONE))
+}
+
+/// The serialized mailbox, and the fields after it. None if the snapshot ends before.
+#[inline]
+fn split_at_jobs(snapshot: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     // The index of the variant is also the number of its fields.
     let (fields, mut remaining) = snapshot.split_first()?;
     for _ in 0..*fields {
         codec::take_prefixed(&mut remaining)?;
     }
     dedup::skip(&mut remaining)?;
-    for _ in 0..codec::take_varint(&mut remaining)? {
-        codec::take_prefixed(&mut remaining)?;
+    skip_list(&mut remaining)?;
+    Some((take_option(&mut remaining)?, remaining))
+}
+
+/// Skips a list of structs.
+#[inline]
+fn skip_list(bytes: &mut &[u8]) -> Option<()> {
+    (0..codec::take_varint(bytes)?).try_for_each(|_| codec::take_prefixed(bytes).map(drop))
+}
+
+/// Takes an optional struct off the front of `bytes`.
+#[inline]
+fn take_option<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+    match bytes.split_off_first()? {
+        1 => codec::take_prefixed(bytes).map(Some),
+        _ => Some(None),
     }
-    let (is_some, mut remaining) = remaining.split_first()?;
-    let has_mail = *is_some == 1 && !codec::take_prefixed(&mut remaining)?.starts_with(&[0, 0]);
-    Some((has_mail, codec::take_varint(&mut remaining).unwrap_or(0)))
 }
 
 /// The state in a serialized [`Snapshot`].
@@ -227,6 +270,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::jobs`].
     #[serde(skip_serializing_if = "is_default")]
     pub jobs: &'a [StoredJob],
+    /// As in [`Snapshot::history`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub history: Option<&'a StoredHistory>,
     /// As in [`Snapshot::later`].
     pub later: &'a UnknownFields,
 }
@@ -263,6 +309,7 @@ mod tests {
                 &UnknownFields::default(),
             );
             SnapshotRef {
+                history: None,
                 content,
                 dedup,
                 named: &[],
@@ -296,6 +343,7 @@ mod tests {
             ),
         ] {
             let snapshot = SnapshotRef {
+                history: None,
                 content,
                 dedup: &dedup,
                 named: &[],
@@ -340,6 +388,7 @@ mod tests {
                 ),
             ] {
                 let snapshot = Snapshot {
+                    history: None,
                     content,
                     dedup: dedup.clone(),
                     named,

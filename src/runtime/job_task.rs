@@ -42,7 +42,7 @@ pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &Ru
             run: Arc::clone(run),
         };
         let task = Abortable::new(driver.drive(), registration);
-        this_node.transport.spawn_job(task.map(drop).boxed());
+        this_node.transport.spawn(task.map(drop).boxed());
     }
 }
 

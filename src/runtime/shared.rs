@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 use crate::call::CallTransport;
+use crate::call::feeds::Feeds;
 use crate::config::Config;
 use crate::guardian::Guardian;
 use crate::info::ViewInfo;
@@ -21,7 +22,7 @@ use crate::protocol::durability::{DiskStatus, ShutdownMode};
 use crate::protocol::engine::SCANS_MAX;
 use crate::protocol::membership::Msg;
 use crate::protocol::sends::pause::ExportPause;
-use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName, is_page};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
@@ -74,6 +75,7 @@ pub(crate) struct Shared {
     /// all states.
     pub(crate) listing: tokio::sync::Mutex<()>,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) feeds: Arc<Feeds>,
     /// The progress of the members' disks, and the epoch that it refers to.
     pub(crate) standings: watch::Sender<(Epoch, Vec<DiskStatus>)>,
     /// How the durability protocol wants this node to shut down.
@@ -144,6 +146,7 @@ impl Shared {
             listing: tokio::sync::Mutex::new(()),
             key_scans: tokio::sync::Semaphore::new(SCANS_MAX / 2),
             subscriptions: Subscriptions::default(),
+            feeds: Arc::default(),
             standings: watch::Sender::default(),
             ending: watch::Sender::default(),
             stats: NodeStats::default(),
@@ -217,7 +220,12 @@ impl Shared {
                 bytes: self.shards.iter().filter_map(of_shard).max().unwrap_or(0) as u64,
             }
         };
-        let mut states: Vec<LargestState> = self.types.iter().map(of_kind).collect();
+        let mut states: Vec<LargestState> = self
+            .types
+            .iter()
+            .filter(|it| !is_page(*it.0))
+            .map(of_kind)
+            .collect();
         states.sort_by(|a, b| a.server_type.cmp(&b.server_type));
         states
     }

@@ -66,6 +66,7 @@ use super::world::{
 pub struct Simulation {
     types: SimTypes,
     steps_max: u64,
+    planted: Planted,
 }
 
 impl Simulation {
@@ -74,6 +75,7 @@ impl Simulation {
         Self {
             types: SimTypes::default(),
             steps_max: STEPS_MAX,
+            planted: Planted::NONE,
         }
     }
 
@@ -99,6 +101,14 @@ impl Simulation {
         Self { steps_max, ..self }
     }
 
+    /// Injects a defect that breaks a protocol rule, for tests that must detect it.
+    #[cfg(debug_assertions)]
+    #[doc(hidden)]
+    pub fn plant(self, defect: crate::protocol::defect::Defect) -> Self {
+        let planted = defect.into();
+        Self { planted, ..self }
+    }
+
     /// Runs `test` once for each seed, each time in a new cluster. Everything runs on this thread,
     /// and needs no runtime.
     ///
@@ -119,7 +129,7 @@ impl Simulation {
         let is_single = seeds.end - seeds.start == 1;
         let mut has_ended = false;
         for seed in seeds {
-            let mut world = World::new(seed, self.types.clone(), false, Planted::NONE);
+            let mut world = World::new(seed, self.types.clone(), false, self.planted);
             let sim = Sim {
                 port: world.port(),
                 calls: world.calls(),

@@ -234,6 +234,7 @@ impl CallSpan {
                 _ => return None,
             },
             Operation::DeadlockProbe
+            | Operation::History(_)
             | Operation::Version
             | Operation::Timers
             | Operation::State

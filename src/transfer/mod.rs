@@ -10,9 +10,10 @@
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
-//! `saved.rs` has the exported form of an actor, `mail.rs` that of its sends, and `job.rs` that of
-//! its jobs. `stores.rs` has the offline export.
+//! `saved.rs` has the exported form of an actor, `mail.rs` that of its sends, `job.rs` that of its
+//! jobs, and `history.rs` that of its events. `stores.rs` has the offline export.
 
+mod history;
 mod job;
 mod mail;
 mod saved;
@@ -27,6 +28,8 @@ use serde::{Deserialize, Serialize};
 use crate::protocol::codec;
 use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 
+pub use crate::protocol::types::PAGE_TYPES;
+pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
 pub use mail::{SavedMail, SavedMark, SavedSend};
 pub use saved::{Saved, SavedContent, SavedTimer};
@@ -62,6 +65,9 @@ pub enum TransferRequest {
         /// Whether the shell understands jobs. Otherwise it gets an error if an actor has one.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_jobs: bool,
+        /// Whether the shell understands events. Otherwise it gets an error if an actor has any.
+        #[serde(default, skip_serializing_if = "codec::is_default")]
+        knows_events: bool,
     },
     /// Imports these actors.
     Import {
@@ -78,14 +84,21 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Resumes the sends and jobs that an import has left paused. The reply is
-    /// [`TransferReply::Imported`].
+    /// Resumes the sends and jobs that an import has left paused, and deletes the imported pages
+    /// that no history has. The reply is [`TransferReply::Imported`].
     Resume {
         /// The type and the key of at most [`SERVERS_MAX`] actors.
         servers: Vec<(String, String)>,
     },
     /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have jobs.
     ImportWithJobs {
+        /// At most [`SERVERS_MAX`].
+        servers: Vec<Saved>,
+        /// Whether they replace existing actors.
+        replaces: bool,
+    },
+    /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have events.
+    ImportWithEvents {
         /// At most [`SERVERS_MAX`].
         servers: Vec<Saved>,
         /// Whether they replace existing actors.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::history::SavedHistory;
 use super::job::SavedJob;
 use super::mail::SavedMail;
 use super::type_names::name_of;
@@ -11,6 +12,7 @@ use crate::call::Version;
 use crate::encoding;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec::is_default;
+use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::snapshot::{self, Snapshot};
 use crate::protocol::types::{ActorKind, Key};
 
@@ -23,11 +25,11 @@ pub struct Saved {
     pub key: String,
     /// The version that it had. An import ignores this.
     pub version: Version,
-    /// Its state, timers, sends and jobs.
+    /// Its state, timers, sends, jobs and events.
     pub content: SavedContent,
 }
 
-/// The state, timers, sends and jobs of an exported actor. Its dedup window is not exported.
+/// All that is exported of an actor. Its dedup window is not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SavedContent {
     /// The [`VERSION`](crate::GenServer::VERSION) of the release that wrote the state.
@@ -42,6 +44,9 @@ pub struct SavedContent {
     /// Its jobs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: Vec<SavedJob>,
+    /// None unless the actor has emitted events.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: Option<Box<SavedHistory>>,
 }
 
 /// A timer of a [`SavedContent`].
@@ -75,7 +80,7 @@ impl Saved {
         };
         let snapshot = Snapshot::decode(backup).map_err(unreadable)?;
         let uses_sends = snapshot.mailbox.is_some();
-        let content = SavedContent::of_snapshot(snapshot, types).map_err(unreadable)?;
+        let content = SavedContent::of_snapshot(key, snapshot, types).map_err(unreadable)?;
         let saved = Self {
             server,
             key: key.name().to_owned(),
@@ -87,12 +92,17 @@ impl Saved {
 }
 
 impl SavedContent {
-    fn of_snapshot(snapshot: Snapshot, types: &BTreeMap<ActorKind, &str>) -> Result<Self, String> {
+    fn of_snapshot(
+        key: &Key,
+        snapshot: Snapshot,
+        types: &BTreeMap<ActorKind, &str>,
+    ) -> Result<Self, String> {
         let Snapshot {
             content,
-            named,
+            mut named,
             mailbox,
             jobs,
+            history,
             ..
         } = snapshot;
         let mailbox = mailbox.filter(|it| it.is_pending());
@@ -115,6 +125,8 @@ impl SavedContent {
             every_ms: timer.every,
             call: timer.call,
         };
+        // An import sets this timer again.
+        named.retain(|it| it.name != EXPIRY_TIMER);
         let mut timers: Vec<SavedTimer> = named.into_iter().chain(unnamed).map(saved).collect();
         timers.sort_by_key(|timer| timer.due_ms);
         let (state_version, state) = encoding::split_state(&state)?;
@@ -124,6 +136,9 @@ impl SavedContent {
             timers,
             mail,
             jobs: jobs.0.into_iter().map(SavedJob::of).collect(),
+            history: history
+                .map(|it| SavedHistory::of(&it, key).map(Box::new))
+                .transpose()?,
         })
     }
 
@@ -135,6 +150,7 @@ impl SavedContent {
             .map(|it| it.name.len() + it.call.len() + 32);
         let of_mail = self.mail.as_ref().map_or(0, |it| it.approx_bytes());
         let of_jobs = self.jobs.iter().map(SavedJob::approx_bytes);
-        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_mail
+        let of_history = self.history.as_ref().map_or(0, |it| it.approx_bytes());
+        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_mail + of_history
     }
 }

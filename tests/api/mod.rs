@@ -5,6 +5,7 @@ mod between_actors;
 mod cluster;
 mod deadlocks;
 pub(crate) mod disks;
+mod events;
 mod hall;
 mod handlers;
 mod jobs;

@@ -196,6 +196,7 @@ async fn page(
         allows_incomplete: true,
         knows_sends,
         knows_jobs: false,
+        knows_events: false,
     });
     let line = format!("{} {request}", transfer::REQUEST_PREFIX);
     let answer = node

@@ -1,5 +1,6 @@
 //! The examples and recipes, while nodes are killed.
 
+mod answers;
 mod chat;
 mod manual;
 mod recipes;

@@ -125,7 +125,11 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
 /// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 55] = [
+const UNSEEN: [Defect; 59] = [
+    Defect::PositionReused,
+    Defect::PositionUnchecked,
+    Defect::OutboxUnread,
+    Defect::DeletionOvertakes,
     Defect::StaleAttemptAccepted,
     Defect::ReplacedJobAccepted,
     Defect::JobKeptAfterEnd,

@@ -8,6 +8,7 @@
 //! ```
 
 pub(crate) mod advice;
+pub(crate) mod browser;
 pub(crate) mod cluster;
 pub(crate) mod depth;
 pub(crate) mod erlang;

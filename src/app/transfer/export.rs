@@ -25,6 +25,7 @@ pub(crate) async fn write_all(
             allows_incomplete: true,
             knows_sends: true,
             knows_jobs: true,
+            knows_events: true,
         };
         let (servers, next) = match client.send(&request).await? {
             TransferReply::Exported {

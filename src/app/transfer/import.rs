@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use statekeeper::transfer::{
-    CONTENT_BYTES_MAX, Imported, SERVERS_MAX, Saved, TransferReply, TransferRequest,
+    CONTENT_BYTES_MAX, Imported, PAGE_TYPES, SERVERS_MAX, Saved, TransferReply, TransferRequest,
 };
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
@@ -41,7 +41,8 @@ pub(crate) struct ImportTally {
     refused: u64,
     /// The first lines that were refused, each with the reason.
     named: Vec<(Number, String)>,
-    /// The type and the key of each actor whose sends or jobs are still to be resumed.
+    /// The type and the key of each actor whose sends or jobs are still to be resumed, and of each
+    /// page that is still to be checked.
     paused: Vec<(String, String)>,
     /// Whether the input was a complete export.
     pub(crate) check: CompletenessCheck,
@@ -116,7 +117,9 @@ async fn import_all(
         for (number, server) in read {
             match server {
                 Ok(server) => {
-                    if server.content.mail.is_some() || !server.content.jobs.is_empty() {
+                    let content = &server.content;
+                    let is_page = PAGE_TYPES.contains(&&*server.server);
+                    if is_page || content.mail.is_some() || !content.jobs.is_empty() {
                         let actor = (server.server.clone(), server.key.clone());
                         tally.paused.push(actor);
                     }
@@ -148,7 +151,9 @@ async fn send_batch(
 ) -> Result<Option<String>, String> {
     let servers = open.iter().map(|(_, server)| server.clone()).collect();
     let mut contents = open.iter().map(|(_, it)| &it.content);
-    let request = if contents.clone().any(|it| !it.jobs.is_empty()) {
+    let request = if contents.clone().any(|it| it.history.is_some()) {
+        TransferRequest::ImportWithEvents { servers, replaces }
+    } else if contents.clone().any(|it| !it.jobs.is_empty()) {
         TransferRequest::ImportWithJobs { servers, replaces }
     } else if contents.any(|it| it.mail.is_some()) {
         TransferRequest::ImportWithSends { servers, replaces }

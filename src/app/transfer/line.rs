@@ -8,6 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedMail, SavedTimer};
 use statekeeper::{Version, untyped};
 
+use super::history::ExportEvents;
 use super::job::ExportJob;
 use super::mail::{ExportMark, ExportSend, ExportStream};
 use super::marks::Marks;
@@ -36,6 +37,8 @@ struct ExportLine<V> {
     timers: Vec<ExportTimer>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     jobs: Vec<ExportJob>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    history: Option<ExportEvents>,
     #[serde(default, skip_serializing_if = "is_zero")]
     stream: ExportStream,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -106,7 +109,9 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
     let mail = content.mail.map(|it| *it).unwrap_or_default();
     let sends = mail.sends.into_iter().map(ExportSend::of);
     let jobs = content.jobs.into_iter().map(ExportJob::of);
+    let history = content.history.map(|it| ExportEvents::of(*it));
     let line = ExportLine {
+        history: history.transpose().map_err(unreadable)?,
         jobs: jobs.collect::<Result<_, _>>().map_err(unreadable)?,
         timers: content
             .timers
@@ -158,6 +163,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         version,
         timers,
         jobs,
+        history,
         stream,
         last_send,
         sends,
@@ -167,15 +173,14 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         state,
     } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
     let has_mail = !sends.is_empty() || !received.is_empty();
+    let has_rest = !timers.is_empty() || !jobs.is_empty() || history.is_some();
     let state = match (state, deleted) {
         (Some(state), false) => json::packed(state)?,
         (None, false) => return Err("missing field `state`".to_owned()),
-        (None | Some(Value::Nil), true) if has_mail && timers.is_empty() && jobs.is_empty() => {
-            Vec::new()
-        }
+        (None | Some(Value::Nil), true) if has_mail && !has_rest => Vec::new(),
         (_, true) => {
             return Err(
-                "a deleted actor must have `sends` or `received`, and no state, timers or jobs"
+                "a deleted actor must have `sends` or `received`, and no state, timers, jobs or history"
                     .to_owned(),
             );
         }
@@ -214,6 +219,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
         state_version,
         state: state.into(),
         jobs: jobs.collect::<Result<_, _>>()?,
+        history: history.map(ExportEvents::into_saved).transpose()?,
         mail: has_mail.then(|| Box::new(mail)),
         timers: timers
             .into_iter()
@@ -248,7 +254,7 @@ fn remove_nulls(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(remove_nulls),
         Value::Map(fields) => fields.retain_mut(|(name, value)| {
-            matches!(name.as_str(), Some("state" | "call" | "input")) || {
+            matches!(name.as_str(), Some("state" | "call" | "input" | "event")) || {
                 remove_nulls(value);
                 !value.is_nil()
             }

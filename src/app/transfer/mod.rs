@@ -8,6 +8,7 @@
 //! | `stores.rs` | `--export-stores`, the offline export |
 //! | `line.rs` | the format: one actor as one line of JSON |
 //! | `job.rs` | the jobs in a line |
+//! | `history.rs` | the events in a line |
 //! | `mail.rs` | the sends and the marks of receivers in such a line |
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
 //! | `marks.rs` | the start and end marks that reveal an incomplete export |
@@ -16,6 +17,7 @@
 
 mod client;
 pub(crate) mod export;
+mod history;
 pub(crate) mod import;
 mod job;
 mod line;

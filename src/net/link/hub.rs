@@ -20,7 +20,7 @@ use crate::net::auth::handshake::NodeIdentity;
 use crate::net::auth::refusal::HandshakeRefusal;
 use crate::net::config::NetConfig;
 use crate::net::counters::{Tally, count};
-use crate::net::event::{Events, NetEvent};
+use crate::net::event::{EventSink, NetEvent};
 use crate::net::framing::coalesce::Lanes;
 use crate::net::framing::frames::AckFlags;
 use crate::net::framing::outgoing::EnqueueError;
@@ -49,7 +49,7 @@ pub(crate) struct Hub {
     /// Rate limits the log lines about floods of connections.
     pub(crate) flood_log: Throttle,
     /// The callback for events.
-    pub(crate) events: Events,
+    pub(crate) events: EventSink,
     /// The clock skews of the peers that have been logged.
     clocks: Clocks,
     /// The addresses at which peers were seen.
@@ -106,7 +106,7 @@ impl Hub {
         addr: SocketAddr,
         me: Member,
         lanes: usize,
-        events: Events,
+        events: EventSink,
     ) -> Self {
         let table = LinkTable {
             me: me.clone(),

@@ -13,12 +13,17 @@
 //!   delays a passivation like any other.
 //! - *An actor may answer it too*, in order. An idle actor does so for a local client, and releases
 //!   up to 0.2.14 always do: they ignore the second byte, and see a plain request for the state.
+//! - *A query about the history* is a committed read too, with another opcode.
 //!
 //! This file has the formats of the request and the reply. `owner.rs` holds the reply.
 
 use super::request::Request;
 use crate::protocol::blob::Blob;
-use crate::protocol::snapshot;
+use crate::protocol::history::{HistoryQuery, HistorySlice};
+use crate::protocol::{codec, snapshot};
+
+/// The opcode of a request about the history. A [`HistoryQuery`] follows.
+pub(crate) const HISTORY_READ: u8 = 17;
 
 /// The call of a committed read: the opcode of a request for the state, and one more byte.
 pub(crate) const COMMITTED_READ: [u8; 2] = [8, 1];
@@ -26,27 +31,51 @@ pub(crate) const COMMITTED_READ: [u8; 2] = [8, 1];
 /// The reply if there is no state, as an actor serializes it: an answer, and MessagePack's nil.
 const ABSENT: [u8; 2] = [0, 0xc0];
 
-/// The prefix of the reply with a state: an answer, and MessagePack's marker for bytes. Their
-/// length follows in four bytes.
+/// The prefix of the reply with a state or events: an answer, and MessagePack's marker for bytes.
+/// Their length follows in four bytes.
 const PRESENT: [u8; 2] = [0, 0xc6];
 
 impl Request {
     /// Whether the request is a committed read.
     #[inline]
     pub(crate) fn is_committed_read(&self) -> bool {
-        !self.once && *self.payload == COMMITTED_READ
+        !self.once
+            && (*self.payload == COMMITTED_READ || self.payload.first() == Some(&HISTORY_READ))
+    }
+
+    /// The request with a query about the history.
+    pub(crate) fn of_history(query: HistoryQuery) -> Self {
+        let mut payload = vec![HISTORY_READ];
+        codec::write(&query, &mut payload).expect("our own messages can be serialized");
+        Self {
+            payload: payload.into(),
+            ..Self::default()
+        }
     }
 }
 
-/// The reply to a committed read of this snapshot. None if the snapshot is corrupt, which the actor
-/// must report.
-pub(super) fn reply_of(data: &[u8]) -> Option<Blob> {
-    if snapshot::is_stateless(data) {
-        return Some(Blob::from(&ABSENT));
+/// The reply to a committed read of this snapshot. None if the snapshot is corrupt or the query is
+/// unknown, which the actor must report.
+pub(super) fn reply_of(request: &Request, data: &[u8]) -> Option<Blob> {
+    if let [HISTORY_READ, query @ ..] = &*request.payload {
+        return history_reply(&snapshot::read_history(data, codec::read(query).ok()?)?);
     }
-    let state = snapshot::state(data)?;
-    let len = u32::try_from(state.len()).ok()?.to_be_bytes();
-    Some([&PRESENT[..], &len, state].concat().into())
+    match snapshot::is_stateless(data) {
+        true => Some(Blob::from(&ABSENT)),
+        false => present(snapshot::state(data)?),
+    }
+}
+
+/// The reply with a slice of a history.
+pub(crate) fn history_reply(slice: &HistorySlice) -> Option<Blob> {
+    let mut bytes = Vec::new();
+    codec::write(slice, &mut bytes).ok()?;
+    present(&bytes)
+}
+
+fn present(bytes: &[u8]) -> Option<Blob> {
+    let len = u32::try_from(bytes.len()).ok()?.to_be_bytes();
+    Some([&PRESENT[..], &len, bytes].concat().into())
 }
 
 #[cfg(test)]
@@ -130,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_corrupt_snapshot_is_not_reported_as_absent() {
-        assert_eq!(reply_of(&[]), Some(Blob::from(&ABSENT)));
-        assert_eq!(reply_of(&[1, 9]), None);
+        assert_eq!(reply_of(&committed(), &[]), Some(Blob::from(&ABSENT)));
+        assert_eq!(reply_of(&committed(), &[1, 9]), None);
     }
 }

@@ -72,7 +72,7 @@ mod unrouted;
 mod validate;
 
 pub use backpressure::key_max;
-pub(crate) use committed_read::COMMITTED_READ;
+pub(crate) use committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub(super) use containers::bases::Bases;
 pub(super) use containers::index::Index;
 pub(crate) use containers::queue::Queue;

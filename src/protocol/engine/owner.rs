@@ -85,7 +85,7 @@ impl Owner<'_> {
         request: &Request,
         out: &mut dyn Effects,
     ) -> bool {
-        let Some(reply) = committed_read::reply_of(&self.own.data) else {
+        let Some(reply) = committed_read::reply_of(request, &self.own.data) else {
             return false;
         };
         // The actor may have an equal request already, so take the latest.

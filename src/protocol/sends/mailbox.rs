@@ -14,7 +14,8 @@
 //!   of the actor to itself.
 //! - *Poison messages.* A send may have crashed the sender's previous node, if the receiver ran
 //!   there too. The receiver then waits for all copies, and backs up that it will try the send. If
-//!   it finds that announcement after its own node has died, it refuses the send.
+//!   it finds that announcement after its own node has died, it refuses the send. A page of a
+//!   history runs no code of the application, so its sends are exempt.
 //!
 //! This file touches no other state.
 
@@ -30,7 +31,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::codec::UnknownFields;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::defect::{Defect, Planted};
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::types::{Epoch, Key, is_page};
 
 /// The most sends in an outbox.
 const OUTBOX_SENDS_MAX: usize = 10_000;
@@ -399,7 +400,7 @@ impl Mailbox {
                 made_ms: send.made_ms,
                 call: send.call.clone(),
                 has_or_else: send.or_else.is_some(),
-                is_on_probation: send.epoch < gen_,
+                is_on_probation: send.epoch < gen_ && !is_page(send.to.kind()),
                 forgotten: Vec::new(),
             });
         }

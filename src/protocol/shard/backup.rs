@@ -1,6 +1,6 @@
-//! The backup of a running actor: its serialized state, its timers, its mailbox, its jobs and its
-//! dedup window. The shard replicates it to the keepers, and after a crash nothing else is left of
-//! the actor.
+//! The backup of a running actor: its serialized state, its timers, its mailbox, its jobs, its
+//! history and its dedup window. The shard replicates it to the keepers, and after a crash nothing
+//! else is left of the actor.
 //!
 //! Rule: **Commit** (retries).
 //!
@@ -25,6 +25,7 @@ use super::super::codec::UnknownFields;
 use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
 use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
+use super::super::history::StoredHistory;
 use super::super::jobs::{JobChange, JobTable};
 use super::super::sends::{MailChange, Mailbox};
 use super::super::snapshot::{
@@ -64,6 +65,8 @@ struct RareFields {
     mailbox: Option<Box<Mailbox>>,
     /// Only an actor with a state has jobs.
     jobs: JobTable,
+    /// None if the actor has never emitted an event. Only an actor with a state has a history.
+    history: Option<Box<StoredHistory>>,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -81,6 +84,19 @@ pub struct BackupChange {
     pub mail: MailChange,
     /// The changes of the jobs, in order.
     pub jobs: Vec<JobChange>,
+    /// The change of the history.
+    pub history: Option<Box<HistoryChange>>,
+}
+
+/// The next history of an actor, and the sends to its pages. They follow the request's own sends.
+#[derive(Debug)]
+pub struct HistoryChange {
+    /// The next history.
+    pub next: StoredHistory,
+    /// The sends.
+    pub mail: MailChange,
+    /// By how many bytes the backup grows for new events.
+    pub growth: usize,
 }
 
 /// The change that a request made to the state.
@@ -91,7 +107,7 @@ pub enum StateChange {
     None,
     /// This is the new state.
     State(Blob),
-    /// The state is deleted, and its timers and jobs with it.
+    /// The state is deleted, and its timers, jobs and history with it.
     Deleted,
 }
 
@@ -143,6 +159,7 @@ impl Backup {
             named,
             mailbox,
             jobs,
+            history,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -157,6 +174,7 @@ impl Backup {
             mailbox,
             are_tasks_outdated: !jobs.0.is_empty(),
             jobs,
+            history,
             later,
         };
         Ok(Self {
@@ -244,6 +262,12 @@ impl Backup {
     pub fn jobs(&self) -> &JobTable {
         static NONE: JobTable = JobTable(Vec::new());
         self.rare.as_ref().map_or(&NONE, |it| &it.jobs)
+    }
+
+    /// The history. None if the actor has never emitted an event.
+    #[inline]
+    pub fn history(&self) -> Option<&StoredHistory> {
+        self.rare.as_ref()?.history.as_deref()
     }
 
     /// The jobs, if the node's tasks for them may be outdated. The caller updates those.
@@ -336,7 +360,7 @@ impl Backup {
         self.write_with(request, reply, change, now_ms)
     }
 
-    /// Like [`write`](Self::write), with changes of the mailbox and the jobs in the same version.
+    /// Like [`write`](Self::write), with the other changes of the same version.
     ///
     /// # Errors
     /// As for [`write`](Self::write).
@@ -437,6 +461,7 @@ impl Backup {
             timers,
             mail,
             jobs,
+            history,
         }: BackupChange,
         end: bool,
         now_ms: impl Fn() -> u64,
@@ -451,7 +476,8 @@ impl Backup {
         }
         let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
         let jobs = jobs.filter(|it| it != self.jobs());
-        let is_changed = schedule.is_some() || !mail.is_none() || jobs.is_some();
+        let is_changed =
+            schedule.is_some() || !mail.is_none() || jobs.is_some() || history.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
         let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
@@ -470,7 +496,11 @@ impl Backup {
         let of_dedup = self.dedup.weight_with(of_reply);
         let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
         let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight() + self.later().len();
-        let len = of_state + of_timers + of_mail + of_dedup + of_rest;
+        let of_history = match &history {
+            Some(change) => change.next.weight() + change.mail.growth(),
+            None => self.history().map_or(0, StoredHistory::weight),
+        };
+        let len = of_state + of_timers + of_mail + of_dedup + of_rest + of_history;
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
@@ -495,9 +525,12 @@ impl Backup {
                 (rare.jobs, rare.are_tasks_outdated) = (jobs, true);
             }
         }
-        if !mail.is_none() {
-            let rare = self.rare.get_or_insert_default();
-            rare.mailbox.get_or_insert_default().apply(mail);
+        self.change_mailbox(mail);
+        if let Some(change) = history {
+            let HistoryChange { next, mail, .. } = *change;
+            let is_kept = state.is_some() && next.end.number() > 0;
+            self.rare.get_or_insert_default().history = is_kept.then(|| Box::new(next));
+            self.change_mailbox(mail);
         }
         self.state = state;
         self.has_unversioned_requests = !makes_version;
@@ -508,6 +541,14 @@ impl Backup {
         let data = self.encode(&self.dedup)?;
         self.share(&data);
         Ok(Some(data))
+    }
+
+    #[inline]
+    fn change_mailbox(&mut self, change: MailChange) {
+        if !change.is_none() {
+            let rare = self.rare.get_or_insert_default();
+            rare.mailbox.get_or_insert_default().apply(change);
+        }
     }
 
     fn later(&self) -> &UnknownFields {
@@ -529,6 +570,7 @@ impl Backup {
             named: &named,
             mailbox: self.mailbox(),
             jobs: &self.jobs().0,
+            history: self.history(),
             later: self.later(),
         }
         .encode()
@@ -660,7 +702,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0\0\0more fields"[..]].concat();
+        let added = [&data, &b"\0\0\0\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");

@@ -71,7 +71,9 @@ use fire_timers::TimerDispatcher;
 use out::Out;
 use watchers::Watchers;
 
-pub use backup::{Backup, BackupChange, FailureKind, FinalSnapshot, Retry, StateChange};
+pub use backup::{
+    Backup, BackupChange, FailureKind, FinalSnapshot, HistoryChange, Retry, StateChange,
+};
 pub use effect::{Cast, Deadline, Effect};
 pub use exchange::{FrameLinks, OpenLinks};
 pub use frame::{

@@ -3,6 +3,7 @@
 mod key;
 mod member;
 mod node;
+mod page_types;
 mod request_id;
 mod time;
 
@@ -10,5 +11,6 @@ pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub(crate) use key::{FixedTables, Unhashed, set_table_secret, spread};
 pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss};
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
+pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;
 pub use time::{Epoch, Mark, Millis};

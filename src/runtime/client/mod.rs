@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 
+use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
 use crate::call::{self, CallTransport, ExistenceProbe, StartedCall, Version};
 use crate::encoding;
@@ -175,6 +176,19 @@ impl CallTransport for NodeTransport {
         self.shared.stats.meters.get()?.of(kind, name)
     }
 
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        // Spawn on the node's runtime, because the client's runtime may shut down sooner.
+        drop(self.shared.shards[0].runtime.spawn(task));
+    }
+
+    fn conditions(&self) -> Arc<ClusterConditions> {
+        self.shared.conditions()
+    }
+
+    fn feeds(&self) -> Arc<Feeds> {
+        Arc::clone(&self.shared.feeds)
+    }
+
     fn is_leaving(&self) -> bool {
         self.shared.leaving.load(Ordering::Acquire)
     }
@@ -202,8 +216,7 @@ impl CallTransport for NodeTransport {
         let key = key.to_key();
         let begin = |subscription| {
             let task = follow(Arc::downgrade(&self.shared), key.clone(), subscription);
-            // Spawn on the node's runtime, because the client's runtime may shut down sooner.
-            drop(self.shared.shards[0].runtime.spawn(task));
+            self.spawn(Box::pin(task));
         };
         Ok(self.shared.subscriptions.follow(&key, begin))
     }
@@ -308,10 +321,14 @@ impl CallTransport for WeakNodeTransport {
         node.map_or_else(Arc::default, |node| node.conditions())
     }
 
-    fn spawn_job(&self, task: BoxFuture<'static, ()>) {
-        if let Some(node) = self.0.upgrade() {
-            drop(node.shards[0].runtime.spawn(task));
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        if let Ok(transport) = self.upgrade() {
+            transport.spawn(task);
         }
+    }
+
+    fn feeds(&self) -> Arc<Feeds> {
+        self.upgrade().map(|it| it.feeds()).unwrap_or_default()
     }
 
     fn wake_courier(&self, actor: &Key, has_marks: bool) {

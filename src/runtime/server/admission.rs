@@ -6,6 +6,7 @@ use crate::protocol::dedup::is_long;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
 use crate::protocol::memory::NoRoom;
 use crate::protocol::shard::{Backup, FailureKind, StateChange};
+use crate::protocol::types::is_page;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
@@ -32,13 +33,19 @@ impl WriteAdmission<'_> {
             None => (&StateChange::None, &[][..], &[][..]),
         };
         let (memory, request) = (&self.this_node.memory, self.request);
-        if matches!(change, StateChange::Deleted)
-            && !done.is_some_and(|it| it.change.mail.has_sends())
-        {
+        // The deletion of a page has sends, but frees far more than they take.
+        let is_free = match change {
+            StateChange::State(_) => false,
+            _ if is_page(self.instance.key.kind()) => true,
+            StateChange::Deleted => !done.is_some_and(|it| it.change.mail.has_sends()),
+            StateChange::None => false,
+        };
+        if is_free {
             return Ok(());
         }
         let of_rest = done.map_or(0, |done| {
-            done.change.mail.growth() + backup.jobs().growth(&done.change.jobs)
+            let of_history = done.change.history.as_ref().map_or(0, |it| it.growth);
+            of_history + done.change.mail.growth() + backup.jobs().growth(&done.change.jobs)
         });
         let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_rest > 0;
         let makes_version = is_write || request.once || backup.is_timer_firing();

@@ -31,6 +31,13 @@ impl Done {
         self
     }
 
+    /// Whether the request has made sends, also to the pages of the history.
+    #[inline]
+    pub(super) fn has_sends(&self) -> bool {
+        let history = self.change.history.as_ref();
+        self.change.mail.has_sends() || history.is_some_and(|it| it.mail.has_sends())
+    }
+
     /// Whether the request is a read, and so can safely run again. A refused request is not: a late
     /// duplicate could succeed.
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
@@ -38,6 +45,7 @@ impl Done {
             && self.change.timers.is_empty()
             && self.change.mail.is_none()
             && self.change.jobs.is_empty()
+            && self.change.history.is_none()
             && self.casts.is_empty()
             && !backup.is_timer_firing()
             && !call::is_refusal(&self.reply)

@@ -1,6 +1,6 @@
-//! Applies the state, the timers, the sends and the jobs of an import to an actor. No handler runs,
-//! but only what the actor type can deserialize is accepted, if necessary after an exact
-//! conversion.
+//! Applies the state, the timers, the sends, the jobs and the history of an import to an actor. No
+//! handler runs, but apart from events only what the actor type can deserialize is accepted, if
+//! necessary after an exact conversion.
 
 use serde::de::DeserializeOwned;
 
@@ -9,6 +9,7 @@ use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::{JobChange, JobTable};
 use crate::protocol::sends::{MailChange, Mailbox};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
@@ -16,26 +17,40 @@ use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
 use crate::transfer::{SavedContent, SavedJob, SavedMail, SavedTimer};
 
+use super::super::handle::ThisNode;
+use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::Live;
 use super::done::Done;
 use super::job_list::type_of;
 
 impl<S: Send + 'static> Live<S> {
-    /// Applies the content of an import in this epoch, and answers whether the actor existed.
+    /// Applies the content of an import, and answers whether the actor existed.
     pub(super) fn import<G: GenServer>(
         &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
         replaces: bool,
         content: &[u8],
-        epoch: Epoch,
     ) -> Result<Done, CallFailure> {
-        let content = codec::read(content).map_err(|_| call::of_another_release())?;
+        let mut content: SavedContent =
+            codec::read(content).map_err(|_| call::of_another_release())?;
         let exists = exists(&self.backup, &content);
         let reply = call::answered(&exists).map_err(CallFailure::Codec)?;
         if exists && !replaces {
             return Ok(Done::plain(reply, StateChange::None));
         }
-        let done = changes::<G>(&self.backup, content, epoch)?;
+        let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
+        let history = content
+            .history
+            .take()
+            .map(|it| it.into_stored(&instance.key));
+        let history = history.transpose().map_err(CallFailure::Codec)?;
+        let mut done = changes::<G>(&self.backup, content, epoch)?;
+        if history.is_some() || self.backup.history().is_some() {
+            let edit = HistoryEdit::Replace(history.unwrap_or_default());
+            self.editor(instance, this_node)
+                .edit::<G>(&mut done, edit)?;
+        }
         // The next call reloads the state from the backup.
         discard(self.state.take());
         Ok(Done { reply, ..done })

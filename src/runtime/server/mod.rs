@@ -18,10 +18,12 @@
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
 //! | `job_list.rs` | checks a handler's jobs, and tells the node about them |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
+//! | `history.rs` | prepares the changes of the history, and answers its readers |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
 mod done;
+mod history;
 pub(crate) mod hosted;
 mod hosting;
 mod import;
@@ -50,6 +52,7 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
+use crate::protocol::history::{EXPIRY_TIMER, HistoryEdit};
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, MailChange};
 use crate::protocol::shard::{
@@ -61,6 +64,7 @@ use crate::util::clock;
 
 use self::admission::WriteAdmission;
 use self::done::Done;
+use self::history::HistoryEditor;
 use self::hosting::DecodedState;
 pub(crate) use self::hosting::Hosting;
 use super::handle::ThisNode;
@@ -237,16 +241,17 @@ impl<G: GenServer> ActiveServer<G> {
                 return Box::pin(live.job(&self.hosting, (instance, this_node), request, asked))
                     .await;
             }
-            Some(Operation::Delete) => live.delete(),
+            Some(Operation::History(query)) => history::answer(&live.backup, query),
+            Some(Operation::Delete) => live.delete::<G>(instance, this_node),
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let conditions = this_node.transport.conditions();
-                live.import::<G>(replaces, content, conditions.epoch_of(instance.gen_))
+                live.import::<G>((instance, this_node), replaces, content)
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance.gen_),
             Some(Operation::Timer) => match live.backup.due_timer(request) {
+                Some(timer) if timer.name == EXPIRY_TIMER => live.expire::<G>(instance, this_node),
                 Some(timer) => {
                     instance.record_call(None);
                     let call = HandlerInput {
@@ -411,7 +416,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&self.backup));
         let is_handled = done.is_ok();
         let written = done.and_then(|done| {
-            let (sends, changes) = (done.change.mail.has_sends(), done.change);
+            let (sends, changes) = (done.has_sends(), done.change);
             let data = self
                 .backup
                 .write_with(request, &done.reply, changes, now_ms);
@@ -499,6 +504,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if !backup.jobs().0.is_empty() {
             cx.set_jobs(&backup.jobs().after(&jobs));
         }
+        if let Some(history) = backup.history() {
+            cx.set_last_event(history.end.number());
+        }
         let DecodedState { value, written } = match (&mut *state, backup.state()) {
             (Some(state), _) => state,
             (None, None) => {
@@ -547,6 +555,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
             timers,
             mail,
             jobs,
+            history: None,
+        };
+        let editor = HistoryEditor {
+            backup,
+            instance,
+            this_node,
         };
         let mut done = Done {
             reply,
@@ -559,7 +573,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             if backup.state().is_some() {
                 done.change.state = StateChange::Deleted;
             }
-            return Ok(done);
+            return editor.delete_with_actor::<G>(&mut done).map(|()| done);
+        }
+        if let Some(edit) = cx.take_history_edit() {
+            editor.edit::<G>(&mut done, edit)?;
         }
         let is_read = is_unchanged && backup.state().is_some();
         if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
@@ -597,7 +614,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
 
     /// Answers with the timers.
     fn timers(&self) -> Result<Done, CallFailure> {
-        let timers: Vec<_> = self.backup.timers().iter().map(ListedTimer::of).collect();
+        let own = self
+            .backup
+            .timers()
+            .iter()
+            .filter(|it| it.name != EXPIRY_TIMER);
+        let timers: Vec<_> = own.map(ListedTimer::of).collect();
         let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, StateChange::None))
     }
@@ -619,7 +641,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
-    fn delete(&mut self) -> Result<Done, CallFailure> {
+    fn delete<G: GenServer>(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+    ) -> Result<Done, CallFailure> {
         discard(self.state.take());
         let existed = self.backup.state().is_some();
         let change = match existed {
@@ -627,7 +653,33 @@ impl<S: Serialize + Send + 'static> Live<S> {
             false => StateChange::None,
         };
         let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, change))
+        let mut done = Done::plain(reply, change);
+        self.editor(instance, this_node)
+            .delete_with_actor::<G>(&mut done)?;
+        Ok(done)
+    }
+
+    /// Drops the events that are too old. No handler runs.
+    fn expire<G: GenServer>(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+    ) -> Result<Done, CallFailure> {
+        self.backup.end_timer();
+        let mut done = Done::plain(Answer::NONE.outcome, StateChange::None);
+        self.editor(instance, this_node)
+            .edit::<G>(&mut done, HistoryEdit::Expire)?;
+        Ok(done)
+    }
+}
+
+impl<S> Live<S> {
+    fn editor<'a>(&'a self, instance: &'a Instance, this_node: &'a ThisNode) -> HistoryEditor<'a> {
+        HistoryEditor {
+            backup: &self.backup,
+            instance,
+            this_node,
+        }
     }
 }
 

@@ -31,7 +31,7 @@ pub(super) fn of_handler(
 ) -> Result<MailChange, CallFailure> {
     let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
     let conditions = transport.conditions();
-    let (epoch, mut stream) = (conditions.epoch_of(instance.gen_), mailbox.stream);
+    let epoch = conditions.epoch_of(instance.gen_);
     if !sends.is_empty() {
         let refusal = if !conditions.without_sends.is_empty() {
             let why = "a member's release has no sends; upgrade all nodes";
@@ -52,24 +52,48 @@ pub(super) fn of_handler(
             }
             return Err(CallFailure::Transient(failure));
         }
-        let now_ms = transport.now_ms();
-        for send in &mut sends {
-            (send.number, send.epoch) = (number_at(now_ms), epoch);
-            // Otherwise time would stand still along a chain of sends.
-            if delivery.is_some() {
-                send.made_ms = now_ms;
-            }
-        }
-        if stream == 0 {
-            stream = u64::from(transport.random() as u32) + 1;
-        }
     }
+    // Otherwise time would stand still along a chain of sends.
+    let stream = stamp(
+        &mut sends,
+        delivery.is_some(),
+        (instance, this_node),
+        mailbox,
+    );
     let arrival = delivery.map(|it| Committed::of(it, MarkOutcome::Accepted, epoch));
     Ok(MailChange::Commit(Box::new(Committed {
         sends,
         stream,
         ..arrival.unwrap_or_default()
     })))
+}
+
+/// Gives new sends their number and epoch, and with `sets_time` the current time. Returns the id of
+/// their stream.
+pub(super) fn stamp(
+    sends: &mut [QueuedSend],
+    sets_time: bool,
+    (instance, this_node): (&Instance, &ThisNode),
+    mailbox: &Mailbox,
+) -> u64 {
+    if sends.is_empty() {
+        return mailbox.stream;
+    }
+    let transport = &this_node.transport;
+    let (now_ms, epoch) = (
+        transport.now_ms(),
+        transport.conditions().epoch_of(instance.gen_),
+    );
+    for send in sends {
+        (send.number, send.epoch) = (number_at(now_ms), epoch);
+        if sets_time {
+            send.made_ms = now_ms;
+        }
+    }
+    match mailbox.stream {
+        0 => u64::from(transport.random() as u32) + 1,
+        stream => stream,
+    }
 }
 
 /// Fails a handler for good if waiting would never make room for its sends.

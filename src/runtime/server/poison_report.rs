@@ -36,6 +36,7 @@ fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
             | Operation::State
             | Operation::Import { .. }
             | Operation::DeadlockProbe
+            | Operation::History(_)
             | Operation::Version,
         )
         | None => "this request".to_owned(),

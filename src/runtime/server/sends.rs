@@ -14,7 +14,7 @@ use crate::protocol::sends::{
     ReceiptOutcome, Screening, Settlement,
 };
 use crate::protocol::shard::{BackupChange, Cast, StateChange, requests};
-use crate::protocol::types::Epoch;
+use crate::protocol::types::{Epoch, is_page};
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
@@ -96,7 +96,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return None;
         };
         let (screening, epoch) = self.screen(instance, this_node, &delivery);
-        if matches!(screening, Screening::Reply(_)) {
+        // The send to a page may be the only copy of its events, so it is tried again.
+        if matches!(screening, Screening::Reply(_)) || is_page(instance.key.kind()) {
             return None;
         }
         // The handler may have changed the state. The next call reloads it from the backup.

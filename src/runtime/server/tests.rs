@@ -148,6 +148,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
         let dedup = &DedupWindow::default();
         let backup = SnapshotRef {
+            history: None,
             content,
             dedup,
             named: &[],
@@ -200,6 +201,7 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
         ..StoredTimer::new(due, 0, call.clone())
     });
     let backup = SnapshotRef {
+        history: None,
         content: SnapshotContent::State(Raw(&state)),
         dedup: &DedupWindow::default(),
         named: &timers.each_ref(),

@@ -1,7 +1,7 @@
 //! The active actors of a shard: starts and stops them, applies the restart policy, counts their
 //! memory, and finds candidates for passivation.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,7 +14,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::balance::Affinity;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, Epoch, Key};
+use crate::protocol::types::{ActorKind, Epoch, Key, is_page};
 use crate::supervisor::{Exit, FailedStarts, RestartDecision};
 use crate::util::sync::lock;
 
@@ -32,6 +32,10 @@ const FAILED_STARTS_MAX: usize = 4_096;
 /// From this size on, a deserialized state is worth dropping after each call while memory is short.
 const DROP_STATE_FROM_BYTES: usize = 64 * 1024;
 
+/// How many ticks after its activation the page of a history is offered for passivation. By then
+/// the send that has stored it is forgotten.
+const PAGE_TICKS: u32 = 50;
+
 /// The active actors of one shard.
 pub(super) struct Servers {
     shared: Arc<Shared>,
@@ -41,6 +45,8 @@ pub(super) struct Servers {
     /// The actors that have a ractor actor, by its id.
     actors: HashMap<ActorId, Arc<Instance>>,
     idle: IdleWheel,
+    /// The pages that were activated lately, each with its tick.
+    pages: VecDeque<(Key, u32)>,
     failed_starts: HashMap<Key, FailedStarts>,
     /// Actors whose queues a task must run.
     runnable: Vec<Arc<dyn Resident>>,
@@ -71,6 +77,7 @@ impl Servers {
             shard,
             supervisor,
             actors: HashMap::new(),
+            pages: VecDeque::new(),
             failed_starts: HashMap::new(),
             runnable: Vec::new(),
             are_retired: false,
@@ -93,6 +100,9 @@ impl Servers {
             self.stop(before.instance());
         }
         self.idle.started(&key);
+        if is_page(key.kind()) {
+            self.pages.push_back((key.clone(), self.ticks));
+        }
         let hosted = self.shared.types.get(&key.kind());
         let hosted = hosted.expect("a shard owns only what its node hosts");
         self.bytes += hosted.active_bytes() + data.len();
@@ -297,6 +307,14 @@ impl Servers {
         let early = self.oldest(too_many);
         let due = due.into_iter().filter_map(|key| self.candidate(key, false));
         due.chain(early).collect()
+    }
+
+    /// Takes the next page that has been active for long enough. Few pages are read twice, and an
+    /// active one needs twice the memory.
+    pub(super) fn next_idle_page(&mut self) -> Option<Key> {
+        let (_, started) = self.pages.front()?;
+        let is_due = self.ticks.wrapping_sub(*started) >= PAGE_TICKS;
+        is_due.then(|| self.pages.pop_front())?.map(|it| it.0)
     }
 
     fn candidate(&mut self, key: Key, early: bool) -> Option<PassivationCandidate> {

@@ -41,9 +41,11 @@ use futures_util::future::LocalBoxFuture;
 use tokio::sync::oneshot;
 
 use crate::call::CallTransport;
+use crate::gen_server::history::pages::Pages;
 use crate::protocol::defect::Planted;
 use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::FixedTables;
+use crate::runtime::server::Hosting;
 use crate::util::panics::caught;
 
 use super::sleep::ClockGuard;
@@ -98,10 +100,12 @@ impl World {
     /// `is_single_server`: an actor cannot call others, and its timers do not fire.
     pub(super) fn new(
         seed: u64,
-        types: SimTypes,
+        mut types: SimTypes,
         is_single_server: bool,
         planted: Planted,
     ) -> Self {
+        types.add(|| Arc::new(Hosting::new(Pages::<true>)));
+        types.add(|| Arc::new(Hosting::new(Pages::<false>)));
         let port = WorldPort::new(seed);
         Self {
             _tables: FixedTables::begin(),
@@ -240,7 +244,7 @@ impl World {
         }
     }
 
-    /// Polls the tasks of jobs until they wait.
+    /// Polls the tasks of jobs and feeds until they wait.
     fn poll_jobs(&mut self) {
         for _ in 0..ROUNDS_MAX {
             if !self.driver.servers.job_tasks.has_woken() {
@@ -273,7 +277,7 @@ impl World {
                 WorldCommand::WakeCourier(place, has_marks) => {
                     driver.wake_courier(place, has_marks)
                 }
-                WorldCommand::SpawnJob(task) => _ = driver.servers.job_tasks.spawn(task),
+                WorldCommand::Spawn(task) => _ = driver.servers.job_tasks.spawn(task),
                 WorldCommand::Follow(key, follower) => {
                     driver.followers.add(key.clone(), follower);
                     driver.ask_version(key);

@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::call::feeds::Feeds;
 use crate::call::{self, CallTransport, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
@@ -56,8 +57,8 @@ pub(crate) enum WorldCommand {
     },
     /// An actor wakes the courier of its node, perhaps for its marks.
     WakeCourier(ServerOnNode, bool),
-    /// The task of a job begins.
-    SpawnJob(BoxFuture<'static, ()>),
+    /// The task of a job or a feed begins.
+    Spawn(BoxFuture<'static, ()>),
     Follow(Key, watch::Sender<Version>),
     SleepUntil(u64, oneshot::Sender<()>),
     /// Stop injecting faults, and reply when the cluster is quiescent.
@@ -157,6 +158,7 @@ pub(super) struct SimCalls {
     waits: Arc<()>,
     /// The channels through which a handler waits for changes.
     followers: Arc<Mutex<Vec<watch::Sender<Version>>>>,
+    feeds: Arc<Feeds>,
 }
 
 impl SimCalls {
@@ -167,6 +169,7 @@ impl SimCalls {
             open_calls: Arc::default(),
             waits: Arc::default(),
             followers: Arc::default(),
+            feeds: Arc::default(),
         }
     }
 
@@ -272,8 +275,12 @@ impl CallTransport for SimCalls {
         Arc::new(conditions)
     }
 
-    fn spawn_job(&self, task: BoxFuture<'static, ()>) {
-        self.port.command(WorldCommand::SpawnJob(task));
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.port.command(WorldCommand::Spawn(task));
+    }
+
+    fn feeds(&self) -> Arc<Feeds> {
+        Arc::clone(&self.feeds)
     }
 
     fn wake_courier(&self, _: &Key, has_marks: bool) {

@@ -333,6 +333,7 @@ fn asked(request: &Request) -> Option<String> {
         Operation::Timer
         | Operation::Mail
         | Operation::Job(_)
+        | Operation::History(_)
         | Operation::DeadlockProbe
         | Operation::Version
         | Operation::Import { .. } => None,

@@ -141,6 +141,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 allows_incomplete: false,
                 knows_sends: false,
                 knows_jobs: false,
+                knows_events: false,
             },
         ),
         (
@@ -150,6 +151,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
                 allows_incomplete: true,
                 knows_sends: false,
                 knows_jobs: false,
+                knows_events: false,
             },
         ),
         (
@@ -238,6 +240,7 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         allows_incomplete: true,
         knows_sends: true,
         knows_jobs: false,
+        knows_events: false,
     };
     let import = TransferRequest::ImportWithSends {
         servers: vec![saved],

@@ -69,6 +69,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         allows_incomplete: true,
         knows_sends: true,
         knows_jobs: true,
+        knows_events: false,
     };
     let import = TransferRequest::ImportWithJobs {
         servers: vec![saved],

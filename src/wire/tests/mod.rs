@@ -7,6 +7,7 @@
 //! | `later.rs` | compatibility with what a later release may add |
 
 mod calls;
+mod history;
 mod jobs;
 mod later;
 mod load;

@@ -8,7 +8,7 @@ use super::{Facts, assert_same, names, parse, plain, read, rows_under, source};
 const PAGE: &str = "docs/error_codes.md";
 
 /// The names of `StatusCode` that the HTTP API uses for its own errors.
-const STATUSES: [(&str, &str); 12] = [
+const STATUSES: [(&str, &str); 13] = [
     ("BAD_REQUEST", "400"),
     ("UNAUTHORIZED", "401"),
     ("FORBIDDEN", "403"),
@@ -16,6 +16,7 @@ const STATUSES: [(&str, &str); 12] = [
     ("METHOD_NOT_ALLOWED", "405"),
     ("REQUEST_TIMEOUT", "408"),
     ("CONFLICT", "409"),
+    ("GONE", "410"),
     ("PAYLOAD_TOO_LARGE", "413"),
     ("UNSUPPORTED_MEDIA_TYPE", "415"),
     ("UNPROCESSABLE_ENTITY", "422"),

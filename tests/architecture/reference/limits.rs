@@ -10,6 +10,7 @@ const LIMITS: &str = "
 | row | file | expression |
 | --- | --- | --- |
 | Key length | protocol/types/key.rs | KEY_BYTES_MAX |
+| Size of a serialized [event] | protocol/history/stored.rs | EVENT_BYTES_MAX |
 | Size of a serialized state | protocol/blob.rs | VALUE_BYTES_MAX |
 | State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
 | Nesting of arrays | encoding.rs | DEPTH_MAX |
@@ -30,6 +31,10 @@ const LIMITS: &str = "
 | Waiting jobs | runtime/handle/jobs.rs | WAITING_MAX |
 | Backoff between | protocol/jobs.rs | BACKOFF_MS_MAX |
 | Tries of a job | runtime/job_task.rs | END_TRIES_MAX |
+| Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
+| Pages that wait | protocol/sends/mailbox.rs | OUTBOX_BYTES_MAX |
+| Size of a page that | protocol/blob.rs | VALUE_BYTES_MAX |
+| Buffer of a node | call/feeds.rs | BYTES_MAX |
 | Age of an id | protocol/dedup/old_ids.rs | REMEMBERED_MS |
 | Ids of one actor | protocol/dedup/old_ids.rs | REMEMBERED_IDS |
 | Stored replies | protocol/dedup/mod.rs | DEDUP_WINDOW_LEN |
@@ -59,7 +64,9 @@ const LIMITS: &str = "
 | Requests a second | http/mod.rs | RATE_MAX |
 | Concurrent requests | http/guard.rs | REQUESTS_MAX |
 | Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
-| Concurrent event streams | http/servers.rs | STREAMS_MAX |
+| Concurrent streams of changes | http/servers.rs | STREAMS_MAX |
+| Concurrent streams of events | http/servers.rs | EVENT_STREAMS_MAX |
+| Events in a page | http/events.rs | EVENTS_MAX |
 | Concurrent lists | http/servers.rs | LISTS_MAX |
 | Keys in a page | http/servers.rs | PAGE_MAX |
 | Keys in a request | http/servers.rs | PLACES_MAX |

@@ -88,7 +88,12 @@ fn is(value: &Value, schema: &Value) -> bool {
             .as_array()
             .is_none_or(|items| items.iter().all(|it| is(it, &schema["items"])))
         && fields.is_none_or(|(fields, described)| {
-            fields.keys().eq(described.keys())
+            let mut required = list("required")
+                .into_iter()
+                .flatten()
+                .flat_map(Value::as_str);
+            required.all(|name| fields.contains_key(name))
+                && fields.keys().all(|name| described.contains_key(name))
                 && fields.iter().all(|(name, it)| is(it, &described[name]))
         })
 }

@@ -5,6 +5,7 @@ mod bounded;
 mod clients;
 mod connections;
 mod described;
+mod events;
 mod exposure;
 mod guard;
 mod sends;

@@ -4,6 +4,7 @@
 mod data;
 mod drain;
 mod durability;
+mod history;
 mod ids;
 mod jobs;
 mod lease;

@@ -30,6 +30,11 @@ impl Driver {
         for (key, gen_) in take(&mut self.stateless) {
             self.try_passivate(&key, gen_);
         }
+        while let Some(key) = self.servers.next_idle_page() {
+            if let Some(gen_) = self.shard.engine().owns(&key) {
+                self.try_passivate(&key, gen_);
+            }
+        }
         // A leaving node does not rebalance.
         if self.shard.engine().is_quiescing() {
             return;

@@ -182,6 +182,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let (due, after, call, dedup) = (5, 5, Blob::from(call), &DedupWindow::default());
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&[7]));
         SnapshotRef {
+            history: None,
             content,
             dedup,
             named: &[],

@@ -1,0 +1,78 @@
+//! The field `history` of an export line. As with `line.rs`, every later release must read what
+//! this one writes.
+
+use rmpv::Value;
+use serde::{Deserialize, Serialize};
+use statekeeper::transfer::{SavedEvent, SavedHistory, SavedSegment};
+use statekeeper::{Position, Retention};
+
+use crate::http::json;
+
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with after, retention and events"
+)]
+pub(super) struct ExportEvents {
+    after: Position,
+    retention: Retention,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    segments: Vec<SavedSegment>,
+    #[serde(default)]
+    events: Vec<ExportEvent>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with id, time_ms and event"
+)]
+struct ExportEvent {
+    id: Position,
+    time_ms: u64,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    version: u32,
+    event: Value,
+}
+
+impl ExportEvents {
+    pub(super) fn of(history: SavedHistory) -> Result<Self, String> {
+        let event = |it: SavedEvent| {
+            Ok(ExportEvent {
+                id: it.position,
+                time_ms: it.time_ms,
+                version: it.version,
+                event: json::of_packed(&it.value)?,
+            })
+        };
+        let events = history.events.into_iter().map(event);
+        Ok(Self {
+            after: history.floor,
+            retention: history.retention,
+            segments: history.segments,
+            events: events.collect::<Result<_, String>>()?,
+        })
+    }
+
+    pub(super) fn into_saved(self) -> Result<Box<SavedHistory>, String> {
+        let event = |it: ExportEvent| {
+            Ok(SavedEvent {
+                position: it.id,
+                time_ms: it.time_ms,
+                version: it.version,
+                value: json::packed(it.event)?.into(),
+            })
+        };
+        let events = self.events.into_iter().map(event);
+        Ok(Box::new(SavedHistory {
+            floor: self.after,
+            retention: self.retention,
+            segments: self.segments,
+            events: events.collect::<Result<_, String>>()?,
+        }))
+    }
+}
+
+fn is_zero(version: &u32) -> bool {
+    *version == 0
+}

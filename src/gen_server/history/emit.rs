@@ -1,0 +1,125 @@
+//! What an actor type with a history declares, and how its handlers emit events.
+
+use std::sync::PoisonError;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::history::{EVENT_BYTES_MAX, HistoryEdit, NewEvent, Retention};
+use crate::util::sync::lock;
+
+use super::super::{Context, GenServer};
+
+/// The most bytes of the events that one call emits, and what each counts beside its data. Their
+/// pages must fit into an empty outbox.
+const CALL_BYTES_MAX: usize = 1024 * 1024;
+const OVERHEAD_BYTES: usize = 16;
+
+/// An actor type whose actors each have a history: a numbered log of events, which anybody can read
+/// and follow. See [events](crate::guide::events).
+///
+/// ```
+/// # use serde::{Deserialize, Serialize};
+/// use statekeeper::{Answer, BoxError, Context, GenServer, History, Retention};
+///
+/// struct Room;
+///
+/// impl History for Room {
+///     type Event = String;
+///     const RETENTION: Retention = Retention::UNLIMITED.count(100_000);
+/// }
+///
+/// impl GenServer for Room {
+///     const NAME: &'static str = "room";
+///     type State = ();
+///     type Call = String;
+///
+///     async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+///         Ok(())
+///     }
+///
+///     async fn handle_call(&self, cx: &Context<Self>, line: String, _: &mut ())
+///     -> Result<Answer, BoxError> {
+///         cx.emit(&line)?;
+///         Ok(Answer::NONE)
+///     }
+/// }
+/// ```
+#[doc(alias = "event log", alias = "journal", alias = "pub/sub")]
+pub trait History: GenServer {
+    /// The type of the events. It is serialized like a [state](GenServer::State), and follows the
+    /// same rules for [upgrades](crate::guide::upgrades). Stored events are never rewritten, so the
+    /// type must be able to read all that are still kept.
+    type Event: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The schema version of the events. A reader fails at an event with a later version than its
+    /// own, and does not misread it.
+    const EVENT_VERSION: u32 = 0;
+
+    /// Which events each actor keeps. An actor adopts a change of this with its next event.
+    const RETENTION: Retention = Retention::DEFAULT;
+}
+
+impl<G: History> Context<G> {
+    /// Appends an event to this actor's history, and returns its [number](crate::Position::number).
+    /// The event is stored with this handler's change, and no reader sees it before that is
+    /// replicated. If the handler fails, refuses or deletes the actor, there is no event.
+    ///
+    /// Events do not count towards the size limit of the state. If they cannot be archived as fast
+    /// as they come, the caller gets [`CallError::Overloaded`], and nothing has changed.
+    ///
+    /// # Errors
+    /// The event cannot be serialized, does not survive a round trip, or has more than
+    /// [`EVENT_BYTES_MAX`](crate::EVENT_BYTES_MAX). Or this call's events have more than 1 MiB.
+    #[doc(alias = "publish", alias = "append")]
+    pub fn emit(&self, event: &G::Event) -> Result<u64, CallError> {
+        let unfit = |reason| CallError::Codec(format!("an event of '{}': {reason}", self.key()));
+        let data = encoding::write_state(G::EVENT_VERSION, event).map_err(unfit)?;
+        let len = data.len();
+        if len > EVENT_BYTES_MAX {
+            return Err(unfit(format!(
+                "it has {len} bytes, and the limit is {EVENT_BYTES_MAX}; split it"
+            )));
+        }
+        // An event that cannot be read would stop every reader, and is never rewritten.
+        match cfg!(debug_assertions) {
+            true => encoding::check_state(G::EVENT_VERSION, event, &data, drop),
+            false => encoding::read_state::<G::Event>(G::EVENT_VERSION, &data).map(drop),
+        }
+        .map_err(unfit)?;
+        let nonce = self.transport().random() as u64;
+        let mut emitted = lock(&self.emitted);
+        let (edit, bytes) = &mut **emitted
+            .get_or_insert_with(|| Box::new((HistoryEdit::Append(Vec::new(), G::RETENTION), 0)));
+        let HistoryEdit::Append(events, _) = edit else {
+            unreachable!("only a page replaces its history, and it emits nothing");
+        };
+        if *bytes + len + OVERHEAD_BYTES > CALL_BYTES_MAX {
+            return Err(unfit(format!(
+                "one call may emit {CALL_BYTES_MAX} bytes; emit the rest in a later call"
+            )));
+        }
+        *bytes += len + OVERHEAD_BYTES;
+        events.push(NewEvent { nonce, data });
+        Ok(self.last_event + events.len() as u64)
+    }
+}
+
+impl<G> Context<G> {
+    /// Tells the handler the number of its actor's latest event.
+    pub(crate) fn set_last_event(&mut self, number: u64) {
+        self.last_event = number;
+    }
+
+    /// Takes what the handler has done to the history.
+    #[inline]
+    pub(crate) fn take_history_edit(&mut self) -> Option<HistoryEdit> {
+        let emitted = self
+            .emitted
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner);
+        emitted.take().map(|it| it.0)
+    }
+}

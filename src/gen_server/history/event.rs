@@ -1,0 +1,86 @@
+//! What the readers of a history get: events, pages of them, and errors.
+
+use std::time::SystemTime;
+
+use serde::de::DeserializeOwned;
+
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::history::{HistoryGap, Position, StoredEvent};
+use crate::util::clock;
+
+/// An event of an actor's [history](crate::History).
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Event<E> {
+    /// Its position, which has its number. Resume after it to get the next event.
+    pub position: Position,
+    /// When it was emitted, by the clock of its actor's node.
+    pub time: SystemTime,
+    /// What the handler has emitted.
+    pub value: E,
+}
+
+/// Consecutive events of a history.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct EventPage<E> {
+    /// The events, oldest first.
+    pub events: Vec<Event<E>>,
+    /// The position before the first of them. A stream from there begins with these events.
+    pub start: Position,
+    /// The position of the last of them, or `start` if there are none. Continue from there.
+    pub end: Position,
+}
+
+/// Why a history cannot be read from a position. Nothing has changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum HistoryError {
+    /// The next events are no longer stored: retention has dropped them, or they were lost with
+    /// their nodes.
+    #[error("the events up to number {} are no longer stored; resume after {resume}", resume.number())]
+    Dropped {
+        /// The position after which events are stored again.
+        resume: Position,
+    },
+    /// The position is not in the actor's history. A power loss, an accepted loss, a deletion or an
+    /// import has taken that event back, and perhaps earlier ones. Or it is another actor's.
+    #[error(
+        "the position is not in the actor's history: that event was taken back, or the actor was deleted; discard the events that were read, and read again"
+    )]
+    Diverged,
+    /// The event at this position cannot be deserialized.
+    #[error("the event {position} cannot be read: {reason}; or resume after it")]
+    Unreadable {
+        /// Resume after this to skip the event.
+        position: Position,
+        /// The text is for people.
+        reason: String,
+    },
+    /// The actor or a page did not answer.
+    #[error(transparent)]
+    Call(#[from] CallError),
+}
+
+impl From<HistoryGap> for HistoryError {
+    fn from(gap: HistoryGap) -> Self {
+        match gap {
+            HistoryGap::Dropped(resume) => Self::Dropped { resume },
+            HistoryGap::Diverged => Self::Diverged,
+        }
+    }
+}
+
+impl<E: DeserializeOwned> Event<E> {
+    /// Deserializes an event, unless its schema version is later than `version`.
+    pub(super) fn decode(stored: &StoredEvent, version: u32) -> Result<Self, HistoryError> {
+        let position = stored.position;
+        let value = encoding::read_state(version, &stored.data);
+        Ok(Self {
+            position,
+            time: clock::from_ms(stored.time_ms),
+            value: value.map_err(|reason| HistoryError::Unreadable { position, reason })?,
+        })
+    }
+}

@@ -1,0 +1,238 @@
+//! The handle through which clients read a history.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use serde::de::DeserializeOwned;
+
+use crate::protocol::blob::VALUE_BYTES_MAX;
+use crate::protocol::defect::Planted;
+use crate::protocol::history::{
+    HistoryPage, HistoryQuery, HistoryReader, Position, ReadProgress, StoredEvent,
+};
+use crate::protocol::types::{ActorKind, Key};
+
+use super::super::GenServer;
+use super::super::handle::Server;
+use super::emit::History;
+use super::event::{Event, EventPage, HistoryError};
+use super::source::HistorySource;
+use super::stream;
+
+/// A handle to the [history](History) of one actor: see [`Server::events`].
+///
+/// ```no_run
+/// use futures_util::TryStreamExt;
+/// # use statekeeper::{History, HistoryError, Node};
+///
+/// # async fn run<Room: History<Event = String>>(node: Node) -> Result<(), HistoryError> {
+/// let lines = node.server::<Room>("kitchen").events();
+/// let mut stream = lines.stream(lines.last(50).await?.start);
+/// while let Some(line) = stream.try_next().await? {
+///     println!("{}: {}", line.position.number(), line.value);
+/// }
+/// # Ok(())
+/// # }
+/// ```
+///
+/// A page has at most `limit` events, and ends early at about 4 MiB. A read sees the events of
+/// every call that was answered before it began, and does not wait for a running handler. An actor
+/// that does not exist has no events, and is not created.
+pub struct Events<E> {
+    source: HistorySource,
+    version: u32,
+    of: PhantomData<fn() -> E>,
+}
+
+impl<G: History> Server<G> {
+    /// A handle to the actor's history. It has the [retries](Self::retry_for) and the
+    /// [timeout](Self::timeout) of this handle, for each record that it reads. Through a
+    /// [durable](Self::sure) handle it returns only events that survive a power loss.
+    pub fn events(&self) -> Events<G::Event> {
+        self.events_as(G::EVENT_VERSION)
+    }
+}
+
+impl<G: GenServer> Server<G> {
+    /// The history as events of any type, up to this schema version.
+    #[doc(hidden)]
+    pub fn events_as<E>(&self, version: u32) -> Events<E> {
+        let source = HistorySource {
+            transport: Arc::clone(&self.transport),
+            actor: Key::new(ActorKind::of(G::NAME), self.name.clone()),
+            is_durable: self.is_durable && G::ON_DISK,
+            timeout: self.call_timeout,
+            retries: self.retries.unwrap_or_default(),
+        };
+        Events {
+            source,
+            version,
+            of: PhantomData,
+        }
+    }
+}
+
+impl<E: DeserializeOwned + Send + 'static> Events<E> {
+    /// The events after this position. The page is empty if there is no later event yet.
+    ///
+    /// # Errors
+    /// See [`HistoryError`]. A page ends before a gap or an unreadable event, so the next read
+    /// reports that.
+    pub async fn after(
+        &self,
+        position: Position,
+        limit: usize,
+    ) -> Result<EventPage<E>, HistoryError> {
+        let mut reader = HistoryReader::new(position, Planted::NONE);
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        loop {
+            match reader.advance(self.source.ask(reader.query()).await?) {
+                Ok(ReadProgress::Events(pages)) => {
+                    bytes += pages.iter().map(HistoryPage::bytes).sum::<usize>();
+                    events.extend(pages.iter().flat_map(HistoryPage::events));
+                    if events.len() >= limit || bytes >= VALUE_BYTES_MAX {
+                        break;
+                    }
+                }
+                Ok(ReadProgress::Continues) => {}
+                Err(gap) if events.is_empty() => return Err(gap.into()),
+                Ok(ReadProgress::AtEnd) | Err(_) => break,
+            }
+        }
+        events.truncate(limit);
+        // The readable events come first, so that a resumption after the error skips only one.
+        let is_readable = |it: &StoredEvent| Event::<E>::decode(it, self.version).is_ok();
+        self.page(position, &events).or_else(|error| {
+            match events.iter().take_while(|it| is_readable(it)).count() {
+                0 => Err(error),
+                count => self.page(position, &events[..count]),
+            }
+        })
+    }
+
+    /// The latest events.
+    ///
+    /// # Errors
+    /// See [`HistoryError`].
+    #[doc(alias = "tail")]
+    pub async fn last(&self, limit: usize) -> Result<EventPage<E>, HistoryError> {
+        let mut tries = 0;
+        loop {
+            let recent = self.source.ask((None, HistoryQuery::Recent)).await?;
+            let start = recent.pages.first().map_or(recent.end, |it| it.before);
+            let events = recent.pages.iter().flat_map(HistoryPage::events).collect();
+            match self.extend_back(start, events, limit).await {
+                // The history was replaced during the read.
+                Err(HistoryError::Diverged) if tries == 0 => tries += 1,
+                page => return page,
+            }
+        }
+    }
+
+    /// The latest events up to and including this position. Pass the [`start`](EventPage::start) of
+    /// a page to get the page before it. That is empty if no earlier event is stored; unless its
+    /// `start` is [`Position::START`], earlier events were dropped.
+    ///
+    /// # Errors
+    /// See [`HistoryError`].
+    #[doc(alias = "before")]
+    pub async fn until(
+        &self,
+        position: Position,
+        limit: usize,
+    ) -> Result<EventPage<E>, HistoryError> {
+        self.extend_back(position, Vec::new(), limit).await
+    }
+
+    /// All events after this position, and then each new one: each once and in order, whichever
+    /// nodes are lost meanwhile. The stream retries after each temporary error. It ends when this
+    /// node begins to leave, so a web server with open streams can shut down in time.
+    ///
+    /// The streams of one node share the fetching of new events. A stream that is not polled holds
+    /// up nothing, and later catches up from the history.
+    ///
+    /// # Errors
+    /// An error is the last item. See [`HistoryError`] for where to resume.
+    #[doc(alias = "subscribe", alias = "follow")]
+    pub fn stream(&self, position: Position) -> BoxStream<'static, Result<Event<E>, HistoryError>> {
+        let source = HistorySource {
+            retries: Duration::MAX,
+            timeout: None,
+            ..self.source.clone()
+        };
+        stream::of(source, position, self.version)
+    }
+
+    /// Puts earlier events before `events`, which follow `start`.
+    async fn extend_back(
+        &self,
+        mut start: Position,
+        mut events: Vec<StoredEvent>,
+        limit: usize,
+    ) -> Result<EventPage<E>, HistoryError> {
+        let mut bytes = 0;
+        events.reverse();
+        while events.len() < limit && bytes < VALUE_BYTES_MAX && start != Position::START {
+            let Some(page) = self.page_of(start).await? else {
+                break;
+            };
+            let mut earlier = Vec::from_iter(page.events());
+            earlier.retain(|it| it.position.number() <= start.number());
+            if earlier.last().is_none_or(|it| it.position != start) {
+                return Err(HistoryError::Diverged);
+            }
+            events.extend(earlier.into_iter().rev());
+            (start, bytes) = (page.before, bytes + page.bytes());
+        }
+        let start = events.get(limit).map_or(start, |it| it.position);
+        events.truncate(limit);
+        events.reverse();
+        self.page(start, &events)
+    }
+
+    /// The stored page that should have this position. None if it was dropped.
+    async fn page_of(&self, position: Position) -> Result<Option<HistoryPage>, HistoryError> {
+        let query = HistoryQuery::PageOf(position.number());
+        let mut slice = self.source.ask((None, query)).await?;
+        let index = position.page;
+        match slice.archived.filter(|_| slice.pages.is_empty()) {
+            _ if position.number() > slice.end.number() => return Err(HistoryError::Diverged),
+            Some(run) if (run.first_page..=run.last.page).contains(&index) => {
+                let query = (Some(run.id.key(index)), HistoryQuery::Recent);
+                slice = self.source.ask(query).await?;
+            }
+            Some(_) => return Err(HistoryError::Diverged),
+            None => {}
+        }
+        Ok(slice.pages.pop())
+    }
+
+    fn page(&self, start: Position, stored: &[StoredEvent]) -> Result<EventPage<E>, HistoryError> {
+        let events = stored.iter().map(|it| Event::decode(it, self.version));
+        Ok(EventPage {
+            events: events.collect::<Result<_, _>>()?,
+            start,
+            end: stored.last().map_or(start, |it| it.position),
+        })
+    }
+}
+
+impl<E> Clone for Events<E> {
+    fn clone(&self) -> Self {
+        Self {
+            source: self.source.clone(),
+            ..*self
+        }
+    }
+}
+
+impl<E> fmt::Debug for Events<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Events")
+            .field(&self.source.actor.name())
+            .finish()
+    }
+}

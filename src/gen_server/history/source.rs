@@ -1,0 +1,90 @@
+//! Sends the queries of a history's readers to its actor and its pages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::call::{self, CallTransport};
+use crate::encoding;
+use crate::error::CallError;
+use crate::protocol::blob::Blob;
+use crate::protocol::codec;
+use crate::protocol::engine::Request;
+use crate::protocol::history::{HistoryQuery, HistorySlice};
+use crate::protocol::types::Key;
+use crate::util::clock;
+
+use super::super::retry;
+
+/// How often a query is repeated after it was taken for a poison message. It runs no code of the
+/// application, so it was only under way while two nodes were lost.
+const CRASH_RETRIES_MAX: u32 = 3;
+
+/// The history of one actor, with the options of a reader.
+#[derive(Clone)]
+pub(super) struct HistorySource {
+    pub(super) transport: Arc<dyn CallTransport>,
+    pub(super) actor: Key,
+    /// Whether the reader sees only durable events.
+    pub(super) is_durable: bool,
+    /// The timeout of one try.
+    pub(super) timeout: Option<Duration>,
+    /// For how long a query is retried after a temporary error.
+    pub(super) retries: Duration,
+}
+
+impl HistorySource {
+    /// Sends a query to this page, or else to the actor.
+    pub(super) async fn ask(
+        &self,
+        (page, query): (Option<Key>, HistoryQuery),
+    ) -> Result<HistorySlice, CallError> {
+        let (transport, mut pauses, mut crashes) = (&self.transport, 0_u32, 0);
+        Key::check(self.actor.name()).map_err(CallError::Key)?;
+        let deadline_ms = transport
+            .now_ms()
+            .saturating_add(clock::ms_of(self.retries));
+        loop {
+            match self.try_once(page.as_ref(), query).await {
+                Err(error) if error.is_temporary() && transport.now_ms() < deadline_ms => {
+                    if transport.is_leaving() {
+                        return Err(CallError::Leaving);
+                    }
+                }
+                Err(CallError::Crashed(_)) if crashes < CRASH_RETRIES_MAX => crashes += 1,
+                result => return result,
+            }
+            transport
+                .sleep(retry::backoff(pauses, transport.random()))
+                .await;
+            pauses = pauses.saturating_add(1);
+        }
+    }
+
+    async fn try_once(
+        &self,
+        page: Option<&Key>,
+        query: HistoryQuery,
+    ) -> Result<HistorySlice, CallError> {
+        let (transport, key) = (&self.transport, page.unwrap_or(&self.actor));
+        // A page is durable before it is archived.
+        let waits_for_disks = self.is_durable && page.is_none();
+        let since = waits_for_disks
+            .then(|| transport.begin_durable())
+            .transpose()?;
+        let asked = transport.ask(key.borrowed(), Request::of_history(query), self.timeout)?;
+        let outcome = asked.outcome().await?;
+        if let Some(since) = since {
+            transport.on_disk(since, self.timeout).await?;
+        }
+        let outcome = call::read_outcome(&outcome).map_err(|error| {
+            // An owner of a release without events fails the query.
+            let older = transport.conditions().without_events.clone();
+            match error {
+                CallError::Codec(_) if !older.is_empty() => CallError::Suspended(older),
+                error => error,
+            }
+        });
+        let slice: Blob = encoding::read(outcome?).map_err(CallError::Codec)?;
+        codec::read(&slice).map_err(|_| CallError::Codec("another release answered".to_owned()))
+    }
+}

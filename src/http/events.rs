@@ -1,0 +1,240 @@
+//! The history of an actor over HTTP: a page as JSON, and the live stream as server-sent events.
+
+use std::convert::Infallible;
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::extract::Query;
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::sse::{self, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt};
+use rmpv::Value;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use statekeeper::{CallError, Event, Events, HistoryError, Node, Position};
+
+use super::json;
+use super::problem::{self, Problem, answer};
+use super::service::Body;
+
+/// The default and the maximum number of events in a page.
+const EVENTS: usize = 100;
+const EVENTS_MAX: usize = 1_000;
+
+/// After how long a browser reconnects.
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+
+/// Unknown parameters are refused, because a misspelt `after` would select other events.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct PageQuery {
+    after: Option<Position>,
+    until: Option<Position>,
+    limit: Option<usize>,
+    #[serde(rename = "key")]
+    _key: String,
+    #[serde(rename = "token")]
+    _token: String,
+}
+
+/// An application's route may have further parameters.
+#[derive(Deserialize)]
+struct StreamQuery {
+    after: Option<Position>,
+    last: Option<usize>,
+}
+
+#[derive(Serialize)]
+struct JsonEvent {
+    id: Position,
+    number: u64,
+    time_ms: u64,
+    event: Value,
+}
+
+#[derive(Serialize)]
+struct JsonPage {
+    events: Vec<JsonEvent>,
+    start: Position,
+    end: Position,
+}
+
+/// Answers a request to one of your own routes with an actor's events, as server-sent events. The
+/// stream is [that of the HTTP API](statekeeper::guide::events#over-http): a browser's
+/// `EventSource` resumes it on any node.
+///
+/// The route decides who may read which actor. The stream ends when `node` stops serving.
+///
+/// ```
+/// use axum::extract::{Path, State};
+/// use axum::http::request::Parts;
+/// use axum::response::IntoResponse;
+/// # use statekeeper::{History, Node};
+///
+/// async fn lines<Room: History>(
+///     State(node): State<Node>,
+///     Path(room): Path<String>,
+///     request: Parts,
+/// ) -> impl IntoResponse {
+///     let events = node.server::<Room>(&room).events();
+///     statekeeper::http::event_stream(&node, events, &request).await
+/// }
+/// ```
+#[doc(alias = "SSE", alias = "EventSource")]
+pub async fn event_stream<E>(
+    node: &Node,
+    events: Events<E>,
+    request: &Parts,
+) -> axum::http::Response<Body>
+where
+    E: Serialize + DeserializeOwned + Send + 'static,
+{
+    let mut response = follow(node, events, request, ()).await.into_response();
+    if problem::accepts_events(&request.headers) {
+        response = problem::for_event_source(response).await;
+    }
+    response.map(Body::new)
+}
+
+/// Responds with a page.
+pub(super) async fn page(events: Events<Value>, uri: &Uri) -> Result<Response, Problem> {
+    let Query::<PageQuery>(wanted) = Query::try_from_uri(uri).map_err(Problem::bad)?;
+    let limit = checked("limit", wanted.limit.unwrap_or(EVENTS))?;
+    let page = match (wanted.after, wanted.until) {
+        (Some(_), Some(_)) => return Err(Problem::bad("give 'after' or 'until', not both")),
+        (Some(position), None) => events.after(position, limit).await?,
+        (None, Some(position)) => events.until(position, limit).await?,
+        (None, None) => events.last(limit).await?,
+    };
+    let events = page.events.iter().map(JsonEvent::of);
+    Ok(answer(&JsonPage {
+        events: events.collect::<Result<_, _>>()?,
+        start: page.start,
+        end: page.end,
+    }))
+}
+
+/// Responds with a stream, which holds `permit` until it ends.
+pub(super) async fn follow<E>(
+    node: &Node,
+    events: Events<E>,
+    request: &Parts,
+    permit: impl Send + 'static,
+) -> Result<Response, Problem>
+where
+    E: Serialize + DeserializeOwned + Send + 'static,
+{
+    let Query(StreamQuery { after, last }) =
+        Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
+    let last = last.map(|it| checked("last", it)).transpose()?;
+    let resumed = request.headers.get("last-event-id");
+    let resumed = resumed.filter(|it| !it.is_empty()).map(|it| {
+        let parsed = it.to_str().unwrap_or_default().parse::<Position>();
+        parsed.map_err(|why| Problem::bad(format_args!("Last-Event-ID: {why}")))
+    });
+    // Always read once, so that a bad key or a node that does not serve gets an error status.
+    let known = resumed.transpose()?.or(after);
+    let first = beginning(&events, last.filter(|_| known.is_none())).await?;
+    let start = known.unwrap_or(first);
+    let relay = EventRelay {
+        live: events.stream(start),
+        events,
+        last,
+    };
+    // A client that reconnects before its first event must resume here too.
+    let opening = with_id(start).retry(RECONNECT_DELAY);
+    let frames = stream::unfold((relay, permit), async |(mut relay, permit)| {
+        Some((relay.next().await?, (relay, permit)))
+    });
+    let node = node.clone();
+    let has_stopped = async move { node.wait_for(|view| !view.status.answers()).await };
+    let frames = stream::iter([opening]).chain(frames.take_until(has_stopped));
+    Ok(respond(frames))
+}
+
+/// The response with these server-sent events.
+pub(super) fn respond(frames: impl Stream<Item = sse::Event> + Send + 'static) -> Response {
+    let frames = Sse::new(frames.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new());
+    // Otherwise nginx would buffer the events.
+    ([("x-accel-buffering", "no")], frames).into_response()
+}
+
+/// Turns a live stream into server-sent events, and resumes it after each gap.
+struct EventRelay<E> {
+    events: Events<E>,
+    live: BoxStream<'static, Result<Event<E>, HistoryError>>,
+    /// How many past events the client wants, if not all.
+    last: Option<usize>,
+}
+
+impl<E: Serialize + DeserializeOwned + Send + 'static> EventRelay<E> {
+    async fn next(&mut self) -> Option<sse::Event> {
+        let next = self.live.next().await?.and_then(|it| JsonEvent::of(&it));
+        let (name, resume) = match next {
+            Ok(event) => return with_data(with_id(event.id), &event),
+            Err(HistoryError::Dropped { resume }) => ("dropped", resume),
+            Err(HistoryError::Diverged) => {
+                ("reset", beginning(&self.events, self.last).await.ok()?)
+            }
+            Err(error) => {
+                self.live = stream::empty().boxed();
+                return Some(Problem::from(error).to_event());
+            }
+        };
+        self.live = self.events.stream(resume);
+        with_data(with_id(resume).event(name), &resume)
+    }
+}
+
+/// Where a client without a position begins.
+async fn beginning<E>(events: &Events<E>, last: Option<usize>) -> Result<Position, HistoryError>
+where
+    E: DeserializeOwned + Send + 'static,
+{
+    let page = events.last(last.unwrap_or(0)).await?;
+    Ok(last.map_or(Position::START, |_| page.start))
+}
+
+fn with_id(position: Position) -> sse::Event {
+    sse::Event::default().id(position.to_string())
+}
+
+fn with_data(frame: sse::Event, data: &impl Serialize) -> Option<sse::Event> {
+    Some(frame.data(serde_json::to_string(data).ok()?))
+}
+
+fn checked(name: &str, count: usize) -> Result<usize, Problem> {
+    match count <= EVENTS_MAX {
+        true => Ok(count),
+        false => Err(Problem::bad(format_args!(
+            "'{name}' must be 0 to {EVENTS_MAX}"
+        ))),
+    }
+}
+
+impl JsonEvent {
+    fn of<E: Serialize>(event: &Event<E>) -> Result<Self, HistoryError> {
+        let since_1970 = event.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Ok(Self {
+            id: event.position,
+            number: event.position.number(),
+            time_ms: since_1970.as_millis() as u64,
+            event: json::of_value(&event.value).map_err(CallError::Codec)?,
+        })
+    }
+}
+
+impl From<HistoryError> for Problem {
+    fn from(error: HistoryError) -> Self {
+        match error {
+            HistoryError::Call(error) => error.into(),
+            HistoryError::Dropped { resume } => {
+                Self::new(StatusCode::GONE, "dropped", error).resume_after(resume)
+            }
+            HistoryError::Diverged => Self::new(StatusCode::GONE, "diverged", error),
+            _ => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "unreadable", error),
+        }
+    }
+}
