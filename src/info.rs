@@ -185,15 +185,12 @@ impl fmt::Display for ViewInfo {
         }
         let is_over = |nodes: &[NodeName]| !nodes.iter().any(|it| missing.contains(it));
         for (epoch, nodes) in self.possible_loss.iter().filter(|(_, it)| is_over(it)) {
-            let (epoch, nodes) = (epoch.0, list(nodes));
+            let (epoch, nodes) = (epoch.0, vanished(nodes, ","));
             let result = match self.status {
                 Status::Joining => STILL_AWAITED,
                 _ => "what only they held is lost; 'accept_loss' ends this notice",
             };
-            write!(
-                f,
-                "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes} vanished at once; {result}"
-            )?;
+            write!(f, "\nPOSSIBLE LOSS: since epoch {epoch}: {nodes}; {result}")?;
         }
         Ok(())
     }
@@ -257,6 +254,15 @@ fn word(status: Status) -> &'static str {
         Status::Refusing => "refusing, 'accept_loss' goes on",
         Status::Suspended => "suspended",
         Status::Leaving => "leaving",
+    }
+}
+
+/// Says who vanished in a possible loss. Nodes with empty stores do not know that.
+pub(crate) fn vanished(nodes: &[NodeName], separator: &str) -> String {
+    let names = Vec::from_iter(nodes.iter().map(NodeName::as_str));
+    match nodes {
+        [] => "unknown nodes vanished at once".to_owned(),
+        _ => format!("{} vanished at once", names.join(separator)),
     }
 }
 

@@ -17,7 +17,7 @@ use crate::error::{CallError, waits_for};
 use crate::info::{self, ViewInfo};
 use crate::log::{info, warn};
 use crate::protocol::membership::Status;
-use crate::protocol::types::{Millis, NodeName};
+use crate::protocol::types::Millis;
 use crate::runtime::disk_writer::DiskTrouble;
 use crate::runtime::shared::Shared;
 use crate::util::clock;
@@ -159,7 +159,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
 
 fn possible_loss(view: &ViewInfo) -> Option<String> {
     let vanished = view.possible_loss.iter().flat_map(|(_, nodes)| nodes);
-    let vanished = Vec::from_iter(vanished.map(NodeName::as_str)).join(", ");
+    let vanished = info::vanished(&Vec::from_iter(vanished.cloned()), ", ");
     let missing = view.missing_nodes();
     match view.status {
         _ if !missing.is_empty() => Some(info::outage(&missing)),
@@ -167,9 +167,9 @@ fn possible_loss(view: &ViewInfo) -> Option<String> {
             "this node answers nobody, since something may be lost; start the lost nodes if they have disks, or type 'accept_loss'".to_owned(),
         ),
         _ if view.possible_loss.is_empty() => None,
-        Status::Joining => Some(format!("{vanished} vanished at once; {}", info::STILL_AWAITED)),
+        Status::Joining => Some(format!("{vanished}; {}", info::STILL_AWAITED)),
         _ => Some(format!(
-            "{vanished} vanished at once, and what only they held is lost; 'accept_loss' ends this alarm"
+            "{vanished}, and what only they held is lost; 'accept_loss' ends this alarm"
         )),
     }
 }

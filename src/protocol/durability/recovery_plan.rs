@@ -234,11 +234,12 @@ impl<'a> RecoveryPlan<'a> {
         self.last_incarnations(|it| missing.contains(&it) || self.has_refused(it))
     }
 
-    /// Whether some actor may have had all its copies on the lacking members.
+    /// Whether some actor may have had all its copies on the lacking members, or on members that no
+    /// store here knows.
     pub fn is_lossy(&self) -> bool {
         let lacking = self.lacking();
         if self.missing().is_empty() {
-            return !lacking.is_empty() && !self.has_copies_without(&lacking);
+            return self.is_empty() || !lacking.is_empty() && !self.has_copies_without(&lacking);
         }
         // Half of the members may have continued in a view that no store here has recorded. One
         // member of two cannot serve unless a third node has joined.

@@ -27,6 +27,10 @@
 //! the latest view are present, the same timeout applies to the other known nodes. A store that is
 //! needed never times out, unless an operator has set a limit.
 //!
+//! A waiting view may lose every member whose store has been in the cluster. The others then do not
+//! know whom to wait for. They refuse until such a store returns, an operator accepts the loss, or
+//! the operator's limit expires.
+//!
 //! A node that presents the store of a former member replaces that member, whatever its name is
 //! now.
 //!
@@ -229,10 +233,13 @@ impl ColdStart {
             plan.is_lossy() && (plan.has_survivor() || self.awaited_in(&plan).is_empty())
         };
         let facts = stores.facts;
+        let is_strict = facts.config.on_possible_loss() == OnPossibleLoss::Refuse;
         facts.view.waits()
-            && facts.config.on_possible_loss() == OnPossibleLoss::Refuse
             && !self.is_accepted
-            && stores.plan().is_some_and(refuses)
+            && match stores.plan() {
+                Some(plan) => is_strict && refuses(plan),
+                None => stores.reading().next().is_none(),
+            }
     }
 
     /// The restored view, once the installed view awaits no further store.
@@ -244,8 +251,8 @@ impl ColdStart {
             return None;
         }
         let plan = stores.plan_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
-        let is_lossy = plan.is_lossy();
-        let refuses = is_lossy && view.cluster_config.on_possible_loss == OnPossibleLoss::Refuse;
+        let is_strict = view.cluster_config.on_possible_loss == OnPossibleLoss::Refuse;
+        let refuses = plan.is_empty() || is_strict && plan.is_lossy();
         let waits = !self.awaited_in(&plan).is_empty() && !planted.has(Defect::FirstStoresRestore);
         let is_outdated = stores.plan_for(view.cluster).latest() > plan.latest();
         if (waits || refuses || is_outdated) && !self.is_accepted {
@@ -268,8 +275,17 @@ impl ColdStart {
         are_all_there: bool,
         unmet: Vec<NodeId>,
     ) -> Vec<NodeId> {
+        let has_waited = |since: &mut Option<Millis>, waits: bool, limit: Option<Millis>| {
+            let now = stores.facts.now;
+            *since = since.or(Some(now)).filter(|_| waits);
+            since
+                .zip(limit)
+                .is_some_and(|(since, limit)| now - since >= limit)
+        };
         let Some(plan) = stores.are_needed().then(|| stores.plan()).flatten() else {
-            (self.enough_since, self.needed_since) = (None, None);
+            let (waits, limit) = (stores.facts.view.waits(), self.limits.give_up_after);
+            self.is_accepted |= has_waited(&mut self.needed_since, waits, limit);
+            self.enough_since = None;
             return Vec::new();
         };
         let awaited = self.awaited_in(&plan);
@@ -285,13 +301,6 @@ impl ColdStart {
             .into_iter()
             .map(|(incarnation, _)| incarnation)
             .collect();
-        let has_waited = |since: &mut Option<Millis>, waits: bool, limit: Option<Millis>| {
-            let now = stores.facts.now;
-            *since = since.or(Some(now)).filter(|_| waits);
-            since
-                .zip(limit)
-                .is_some_and(|(since, limit)| now - since >= limit)
-        };
         let is_any_missing = !incarnations.is_empty() || !unmet.is_empty();
         let is_late = has_waited(
             &mut self.needed_since,

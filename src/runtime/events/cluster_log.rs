@@ -80,7 +80,8 @@ fn losses(before: &ClusterState, now: &ClusterState) -> Vec<LogLine> {
                 "the disks of {list} are given up; the actors that only they had begin anew"
             ),
             (false, false) if is_new => format!(
-                "{list} vanished at once, and with them each actor that had its owner and all its backups there"
+                "{}, and with them each actor that had its owner and all its backups there",
+                info::vanished(nodes, ", ")
             ),
             (false, false) | (true, true) => continue,
         };
@@ -286,5 +287,9 @@ mod tests {
         let loss = "! possible loss: c, d vanished at once";
         check(&before, &now, &[], &["! c was lost", "! d was lost", loss]);
         check(&now, &now, &[], &[]);
+        let mut later = seen("a1 b1", Status::Serving);
+        later.info.possible_loss = vec![(Epoch(3), Vec::new())];
+        let loss = "! possible loss: unknown nodes vanished at once";
+        check(&now, &later, &[], &[loss]);
     }
 }

@@ -2,14 +2,15 @@
 
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::durability::{Manifest, RecoveryPlan, StoreInfo, StoreSummary};
-use statekeeper::protocol::membership::OnPossibleLoss;
+use statekeeper::protocol::membership::{OnPossibleLoss, Status};
 use statekeeper::protocol::outage::{Absent, Outage};
-use statekeeper::protocol::types::{ClusterId, Epoch, Member, NodeId, StoreId};
+use statekeeper::protocol::types::{ClusterId, Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper::protocol::view::View;
 
 use super::KEYS;
 use crate::sim::cluster::Cluster;
 use crate::sim::disk_clients::Run;
+use crate::sim::disks::Disk;
 use crate::sim::network::{Conditions, Place};
 
 /// Both nodes are paused in the middle of a checkpoint, for longer than a disk may take. They must
@@ -61,6 +62,55 @@ fn a_leaver_that_is_evicted_before_it_has_handed_over_is_missed() -> Result<(), 
     let leaver = NodeId::new("n4@h", 1);
     assert!(outages.iter().any(|it| it.misses(&leaver)), "{view:?}");
     Ok(())
+}
+
+/// After a power loss, only one store has data. Its node brings the others into a waiting view, and
+/// dies. They must not serve empty actors.
+#[test]
+fn empty_stores_wait_for_the_last_one_with_data() -> Result<(), String> {
+    let mut run = four_empty_stores(None)?;
+    run.idle(60_000, |_| false)?;
+    assert!(all_are(&run.cluster, 4, Status::Refusing));
+    run.cluster.boot(0);
+    assert!(run.idle(20_000, |it| all_are(it, 5, Status::Joining))?);
+    // From now on, the simulated operator gives up the lost stores.
+    run.cluster.is_harmed = true;
+    run.heal()
+}
+
+#[test]
+fn empty_stores_report_a_loss_when_the_operators_limit_expires() -> Result<(), String> {
+    let mut run = four_empty_stores(Some(Millis(30_000)))?;
+    assert!(run.idle(60_000, |it| all_are(it, 4, Status::Serving))?);
+    let mut processes = run.cluster.processes.values();
+    assert!(processes.all(|it| it.members.possible_loss().len() == 1));
+    Ok(())
+}
+
+/// Four nodes with empty stores, in a waiting view that has lost the only node with data.
+fn four_empty_stores(give_up_after: Option<Millis>) -> Result<Run, String> {
+    let mut run = five_nodes()?;
+    let cluster = &mut run.cluster;
+    for number in Vec::from_iter(cluster.processes.keys().copied()) {
+        cluster.kill(number, true);
+    }
+    let empty = (1..5).map(|place| (place, Disk::new(StoreId(place as u64))));
+    cluster.disks.extend(empty);
+    cluster.plan.give_up_after = give_up_after;
+    (0..5).for_each(|place| _ = cluster.boot(place));
+    // The nodes have the limit now. The simulated operator must not act on it too.
+    cluster.plan.give_up_after = None;
+    assert!(run.idle(20_000, |it| all_are(it, 5, Status::Joining))?);
+    let last = run.cluster.at(0).map_or(0, |it| it.number);
+    run.cluster.kill(last, false);
+    assert!(run.idle(10_000, |it| all_are(it, 4, Status::Refusing))?);
+    Ok(run)
+}
+
+/// Whether all processes have that status, in a view of that size.
+fn all_are(cluster: &Cluster, members: usize, status: Status) -> bool {
+    let mut all = cluster.processes.values().map(|it| &it.members);
+    all.all(|it| it.view().members.len() == members && it.status(Millis(0)) == status)
 }
 
 /// The member was admitted, and died before it learned of that. So it still has the outdated store
