@@ -111,11 +111,14 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
 async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
     let cluster = cluster::<ALL>(3, |it| it.memory_max(64 << 20)).await?;
     let (node, mut last) = (cluster.node(0), 0);
+    let has_refused = |node| cluster.node(node).vitals().writes_refused > 0;
     until("the memory is full", async || {
         let room = node.server::<Room>("kitchen");
         loop {
             match room.call(|to| Call::Say(1, 200_000, to)).await {
                 Ok(number) => last = number,
+                // If the node of the next page is full first, the pages pile up in the outbox.
+                Err(CallError::Overloaded) => return (0..3).any(has_refused),
                 Err(error) => return error == CallError::Full,
             }
         }
