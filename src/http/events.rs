@@ -15,9 +15,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use statekeeper::{CallError, Event, Events, HistoryError, Node, Position};
 
+use super::boxed::Body;
 use super::json;
 use super::problem::{self, Problem, answer};
-use super::service::Body;
 
 /// The default and the maximum number of events in a page.
 const EVENTS: usize = 100;

@@ -7,17 +7,16 @@
 //! let such a page read it.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{
     AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -120,17 +119,17 @@ impl Guard {
     }
 }
 
-/// The middleware: passes a request on if it is admitted.
-pub(super) async fn check(
-    State(guard): State<Arc<Guard>>,
+/// Passes a request on to `next` if it is admitted.
+pub(super) async fn check<F: Future<Output = Response>>(
+    guard: &Guard,
     request: Request,
-    next: Next,
+    next: impl FnOnce(Request) -> F,
 ) -> Response {
     let (head, body) = request.into_parts();
     let authorized = guard.authorize(&head).await;
     let mark = authorized.is_ok().then_some(Admitted);
     let mut response = match authorized.and_then(|()| guard.permit(&head)) {
-        Ok(_permit) => next.run(Request::from_parts(head, body)).await,
+        Ok(_permit) => next(Request::from_parts(head, body)).await,
         Err(problem) => problem.into_response(),
     };
     if let Some(mark) = mark {

@@ -22,6 +22,9 @@ const RESPOND_MAX: Duration = Duration::from_secs(5);
 /// the shards busy.
 const CACHE_TTL: Duration = Duration::from_millis(500);
 
+/// The paths of the liveness probe and the readiness probe.
+pub(super) const PATHS: [&str; 2] = ["/healthz", "/readyz"];
+
 struct HealthProbes {
     node: Node,
     /// When the node's internal tasks last responded.
@@ -34,8 +37,8 @@ pub(super) fn routes(node: &Node) -> Router {
         responded: Mutex::default(),
     };
     Router::new()
-        .route("/healthz", get(alive))
-        .route("/readyz", get(ready))
+        .route(PATHS[0], get(alive))
+        .route(PATHS[1], get(ready))
         .method_not_allowed_fallback(problem::no_method)
         .with_state(Arc::new(health))
 }

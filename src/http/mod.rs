@@ -23,7 +23,7 @@
 
 // | file | job |
 // | --- | --- |
-// | `service.rs` | the `tower` service |
+// | `service.rs`, `boxed.rs` | the `tower` service, and its body type |
 // | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
 // | `servers.rs` | the routes for actors: read, call, cast, delete, list, follow |
 // | `events.rs` | the history of an actor: pages, and server-sent events |
@@ -40,6 +40,7 @@
 // and `http`, whose impls break type inference.
 
 mod body;
+mod boxed;
 mod cluster;
 mod dashboard;
 mod events;
@@ -63,13 +64,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
 use statekeeper::{BoxError, GenServer, Node};
 
 use self::exposed::{ExposedTypes, Exposure};
 use self::guard::Guard;
 use self::own_metrics::{OwnMetrics, Source};
+use self::servers::ServersApi;
+use self::service::Routes;
 
+pub use boxed::Body;
 #[doc(hidden)]
 pub use cluster::Switches;
 pub use events::event_stream;
@@ -79,7 +82,7 @@ pub use guard::Admitted;
 pub use problem::starting;
 #[doc(hidden)]
 pub use service::Counted;
-pub use service::{Body, Service};
+pub use service::Service;
 pub use token::{Token, TokenError};
 
 /// The default rate limit, in requests per second. [`Http::rate_max`] overrides it.
@@ -236,19 +239,21 @@ impl Http {
             self.rate_max,
         );
         let types = self.types.names();
+        let servers = ServersApi::new(&self.node, self.types, self.refuses_reused_keys);
         let guarded = Router::new()
             .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
-            .merge(servers::routes(
-                &self.node,
-                self.types,
-                self.refuses_reused_keys,
-            ))
+            .merge(servers::routes(Arc::clone(&servers)))
             .fallback(problem::no_route)
-            .method_not_allowed_fallback(problem::no_method)
-            .layer(from_fn_with_state(Arc::new(guard), guard::check));
-        Service::of(health::routes(&self.node).merge(guarded), self.node)
+            .method_not_allowed_fallback(problem::no_method);
+        Service::of(Routes {
+            health: health::routes(&self.node),
+            node: self.node,
+            guard,
+            guarded,
+            servers,
+        })
     }
 }
 

@@ -197,5 +197,10 @@ pub(super) async fn no_method(method: Method) -> Problem {
 /// A successful response in JSON. It ends with a line break, for use in a terminal.
 pub(super) fn answer(value: &impl Serialize) -> Response {
     let text = serde_json::to_string(value).expect("our answers have only what JSON has");
-    ([(CONTENT_TYPE, "application/json")], text + "\n").into_response()
+    let mut response = Response::new((text + "\n").into());
+    // The guard and the server add theirs.
+    let headers = response.headers_mut();
+    headers.reserve(6);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }

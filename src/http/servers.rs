@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{FromRequestParts, Path, Query, State};
+use axum::extract::{FromRequestParts, Path, Query, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::sse::Event;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -50,7 +50,7 @@ const EVENT_STREAMS_MAX: usize = 10_000;
 /// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
-struct ServersApi {
+pub(super) struct ServersApi {
     node: Node,
     types: ExposedTypes,
     refuses_reused_keys: bool,
@@ -125,15 +125,9 @@ struct CountQuery {
     _token: String,
 }
 
-pub(super) fn routes(node: &Node, types: ExposedTypes, refuses_reused_keys: bool) -> Router {
-    let servers = ServersApi {
-        node: node.clone(),
-        types,
-        refuses_reused_keys,
-        lists: Semaphore::new(LISTS_MAX),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-        event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
-    };
+/// Most calls and reads take the [fast path](ServersApi::respond_if_plain), and skip these routes.
+/// So a check for all requests belongs in the guard, not in a layer here.
+pub(super) fn routes(servers: Arc<ServersApi>) -> Router {
     Router::new()
         .route("/servers/{server_type}", get(list))
         .route(
@@ -146,10 +140,63 @@ pub(super) fn routes(node: &Node, types: ExposedTypes, refuses_reused_keys: bool
         .route("/servers/{server_type}/{server_key}/history", get(history))
         .route("/counts/{server_type}", get(count))
         .route("/places/{server_type}", post(places))
-        .with_state(Arc::new(servers))
+        .with_state(servers)
 }
 
 impl ServersApi {
+    pub(super) fn new(node: &Node, types: ExposedTypes, refuses_reused_keys: bool) -> Arc<Self> {
+        Arc::new(Self {
+            node: node.clone(),
+            types,
+            refuses_reused_keys,
+            lists: Semaphore::new(LISTS_MAX),
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
+        })
+    }
+
+    /// The fast path: answers a call or a read whose URI needs no decoding, and returns any other
+    /// request. Most requests are of this kind, and the router would take longer than their actor.
+    pub(super) async fn respond_if_plain(&self, request: Request) -> Result<Response, Request> {
+        let (head, body) = request.into_parts();
+        let response = match (&head.method, plain_target(&head.uri)) {
+            (&Method::POST, Some(of)) => self.call(of, &head.headers, body).await,
+            (&Method::GET, Some(of)) => self.read(of, false).await,
+            _ => return Err(Request::from_parts(head, body)),
+        };
+        Ok(response.into_response())
+    }
+
+    async fn read(
+        &self,
+        (kind, key): (&str, &str),
+        is_committed: bool,
+    ) -> Result<Response, Problem> {
+        let exposed = self.types.get(kind)?;
+        let state = exposed.state(self.at(key, None), is_committed).await?;
+        Ok(answer(&state.ok_or_else(|| no_server(kind, key))?))
+    }
+
+    async fn call(
+        &self,
+        (kind, key): (&str, &str),
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<Response, Problem> {
+        let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
+        let call = body::read(headers, body).await?;
+        let (reply, is_reused) = exposed.call(self.at(key, id), call).await;
+        let mut response = match reply {
+            _ if is_reused && self.refuses_reused_keys => key_reused().into_response(),
+            reply => reply.map(|reply| answer(&reply)).into_response(),
+        };
+        if is_reused {
+            let headers = response.headers_mut();
+            headers.insert(REUSED, HeaderValue::from_static("true"));
+        }
+        Ok(response)
+    }
+
     fn at<'a>(&'a self, key: &'a str, id: Option<CallId>) -> Address<'a> {
         let node = &self.node;
         Address { node, key, id }
@@ -171,10 +218,9 @@ async fn read(
     of: ServerPath,
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
-    let exposed = s.types.get(&of.server_type)?;
+    s.types.get(&of.server_type)?;
     let Query(ReadQuery { committed }) = query.map_err(Problem::bad)?;
-    let state = exposed.state(s.at(&of.server_key, None), committed).await?;
-    Ok(answer(&state.ok_or_else(|| no_server(&of))?))
+    s.read((&of.server_type, &of.server_key), committed).await
 }
 
 async fn call(
@@ -183,18 +229,8 @@ async fn call(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
-    let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
-    let call = body::read(&headers, body).await?;
-    let (reply, is_reused) = exposed.call(s.at(&of.server_key, id), call).await;
-    let mut response = match reply {
-        _ if is_reused && s.refuses_reused_keys => key_reused().into_response(),
-        reply => reply.map(|reply| answer(&reply)).into_response(),
-    };
-    if is_reused {
-        let headers = response.headers_mut();
-        headers.insert(REUSED, HeaderValue::from_static("true"));
-    }
-    Ok(response)
+    s.call((&of.server_type, &of.server_key), &headers, body)
+        .await
 }
 
 async fn cast(
@@ -219,7 +255,7 @@ async fn delete(
     let exposed = s.types.get(&of.server_type)?;
     match exposed.delete(s.at(&of.server_key, id)).await? {
         true => Ok(StatusCode::NO_CONTENT),
-        false => Err(no_server(&of)),
+        false => Err(no_server(&of.server_type, &of.server_key)),
     }
 }
 
@@ -369,6 +405,13 @@ impl Follower {
     }
 }
 
+/// The type and the key in `/servers/TYPE/KEY`, if the URI has no query and no escapes.
+fn plain_target(uri: &Uri) -> Option<(&str, &str)> {
+    let (kind, key) = uri.path().strip_prefix("/servers/")?.split_once('/')?;
+    let is_plain = |it: &str| !it.is_empty() && !it.bytes().any(|byte| b"/%".contains(&byte));
+    (is_plain(kind) && is_plain(key) && uri.query().is_none()).then_some((kind, key))
+}
+
 fn parameters<T>(path: Result<Path<T>, PathRejection>) -> Result<T, Problem> {
     Ok(path.map_err(|_| not_utf8())?.0)
 }
@@ -383,8 +426,8 @@ fn key_reused() -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
 
-fn no_server(of: &ServerPath) -> Problem {
-    let detail = format!("there is no {} '{}' yet", of.server_type, of.server_key);
+fn no_server(kind: &str, key: &str) -> Problem {
+    let detail = format!("there is no {kind} '{key}' yet");
     Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
 }
 

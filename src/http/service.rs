@@ -2,45 +2,68 @@
 //! `tower`, so a new release of axum breaks no application.
 
 use std::convert::Infallible;
-use std::pin::Pin;
+use std::fmt;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::Router;
 use axum::http::{Request, Response};
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, TryFutureExt};
-use http_body::{Frame, SizeHint};
+use futures_util::future::BoxFuture;
 use statekeeper::{BoxError, Node};
 
-use super::{keep_alive, problem};
+use super::boxed::{Body, boxed};
+use super::guard::{self, Guard};
+use super::servers::ServersApi;
+use super::{health, keep_alive, problem};
 
 /// The HTTP API as a `tower` service. Clones share its limits. Connection limits are up to the web
 /// server that mounts it.
-#[derive(Clone, Debug)]
-pub struct Service(Router, Node);
+#[derive(Clone)]
+pub struct Service(Arc<Routes>);
+
+/// All that answers the requests of one node.
+pub(super) struct Routes {
+    pub(super) node: Node,
+    /// The routes that need no token.
+    pub(super) health: Router,
+    pub(super) guard: Guard,
+    /// All other routes.
+    pub(super) guarded: Router,
+    pub(super) servers: Arc<ServersApi>,
+}
+
+impl Routes {
+    async fn respond(&self, request: Request<axum::body::Body>) -> Response<axum::body::Body> {
+        if health::PATHS.contains(&request.uri().path()) {
+            return route(&self.health, request).await;
+        }
+        let admitted = async |request| match self.servers.respond_if_plain(request).await {
+            Ok(response) => response,
+            Err(request) => route(&self.guarded, request).await,
+        };
+        guard::check(&self.guard, request, admitted).await
+    }
+}
+
+async fn route(router: &Router, request: Request<axum::body::Body>) -> Response<axum::body::Body> {
+    let Ok(response) = Box::pin(tower_service::Service::call(&mut router.clone(), request)).await;
+    response
+}
 
 /// An extension on each response that the node's metrics include already.
 #[derive(Clone, Copy, Debug)]
 pub struct Counted;
 
-/// The body of a response of the [`Service`], or of a request to the bounded HTTP server.
-#[derive(Debug)]
-pub struct Body(axum::body::Body);
-
-impl Body {
-    /// Boxes any body.
-    #[doc(hidden)]
-    pub fn new<B>(body: B) -> Self
-    where
-        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
-    {
-        Self(axum::body::Body::new(body))
+impl Service {
+    pub(super) fn of(routes: Routes) -> Self {
+        Self(Arc::new(routes))
     }
 }
 
-impl Service {
-    pub(super) fn of(routes: Router, node: Node) -> Self {
-        Self(routes, node)
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Service").field(self.0.node.name()).finish()
     }
 }
 
@@ -57,13 +80,11 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let (Self(mut routes, node), request) = (self.clone(), request.map(axum::body::Body::new));
+        let (routes, request) = (Arc::clone(&self.0), request.map(boxed));
         Box::pin(async move {
-            let wants_events = problem::wants_events(&request);
-            let route = move |request: Request<axum::body::Body>| {
-                routes.call(request).unwrap_or_else(|never| match never {})
-            };
-            let mut response = keep_alive::respond(Some(&node), request, route).await;
+            let (node, wants_events) = (&routes.node, problem::wants_events(&request));
+            let route = |request| routes.respond(request);
+            let mut response = keep_alive::respond(Some(node), request, route).await;
             node.http_stats().count_response(response.status().as_u16());
             response.extensions_mut().insert(Counted);
             if wants_events {
@@ -71,25 +92,5 @@ where
             }
             Ok(response.map(Body))
         })
-    }
-}
-
-impl http_body::Body for Body {
-    type Data = Bytes;
-    type Error = BoxError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        Pin::new(&mut self.0).poll_frame(cx).map_err(Into::into)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
     }
 }
