@@ -171,7 +171,16 @@ fn show_next<'a>(bytes: &'a [u8], depth: usize, text: &mut String) -> Option<&'a
 
 /// Serializes a state of an actor type that has this [`VERSION`](crate::GenServer::VERSION).
 pub(crate) fn write_state<T: Serialize>(version: u32, state: &T) -> Result<Blob, String> {
-    collect(|to| {
+    rewrite_state(version, state, None)
+}
+
+/// Like [`write_state`]. It is faster if the state has about the size that it had `before`.
+pub(crate) fn rewrite_state<T: Serialize>(
+    version: u32,
+    state: &T,
+    before: Option<&Blob>,
+) -> Result<Blob, String> {
+    blob::collect_about(before.map_or(0, |it| it.len()), VALUE_BYTES_MAX, |to| {
         begin_state(version, to);
         append(state, to)
     })
@@ -306,6 +315,7 @@ fn after_value(mut tail: &[u8]) -> Option<&[u8]> {
 
 /// What follows the marker of a MessagePack value: the number of its own bytes, and then the number
 /// of nested values.
+#[inline]
 fn extent(marker: u8, after: &[u8]) -> Option<(u64, u64)> {
     let number = |bytes: usize| {
         let bytes = after.get(..bytes)?.iter();

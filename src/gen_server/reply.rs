@@ -39,9 +39,10 @@ impl<T: Serialize, E: Serialize> ReplyTo<Result<T, E>> {
     /// are as before, no cast is sent, and an actor that did not exist is not created. Only its
     /// calls to other actors are not undone.
     ///
-    /// The handler must return the result. The next call reloads the state from the backup, as
-    /// after an error. In contrast, `reply(&Err(error))` keeps the changes: a count of wrong
-    /// passwords, for example. See [errors](crate::guide::errors).
+    /// The handler must return the result. If the serialized state has changed, the next call
+    /// reloads it from the backup. In contrast, `reply(&Err(error))` keeps the changes: a count of
+    /// wrong passwords, for example. A change of nothing but a `#[serde(skip)]` field is not rolled
+    /// back. See [errors](crate::guide::errors).
     ///
     /// # Errors
     /// The answer cannot be serialized, or is too large.

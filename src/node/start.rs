@@ -38,7 +38,7 @@ use crate::runtime::membership::address_book::AddressBook;
 use crate::runtime::membership::solo::{self, SoloActor};
 use crate::runtime::server::hosted::ServerType;
 use crate::runtime::shard::net_events::NetEventRouter;
-use crate::runtime::shard::runner::{Runner, ShardActor};
+use crate::runtime::shard::runner::{self, Runner, ShardActor};
 use crate::runtime::shard::ticker;
 use crate::runtime::shared::{CONTROL_LANE, Shared};
 use crate::storage::Store;
@@ -122,6 +122,8 @@ impl Node {
             reports_load: true,
             knows_sends: true,
             knows_jobs: true,
+            knows_delegation: true,
+            joins_in_groups: true,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -164,7 +166,7 @@ impl Node {
                     .with_begin(platform.begin_with)
                     .with_memory(&memory);
             if let Some(opened) = opened {
-                machine = machine.with_store(node.start_writer(opened)?);
+                machine = machine.with_store(node.start_writer(opened, &runners)?);
             }
             if let Some(timeout) = platform.store_timeout {
                 machine = machine.with_store_timeout(Millis(crate::util::clock::ms_of(timeout)));
@@ -238,7 +240,9 @@ impl Node {
             addr,
             registry: None,
         };
-        let store_info = opened.map(|opened| node.start_writer(opened)).transpose()?;
+        let store_info = opened
+            .map(|opened| node.start_writer(opened, &runners))
+            .transpose()?;
         node.start_shards(&view, runners).await?;
         let shared = Arc::clone(&node.shared);
         let Some(store_info) = store_info else {
@@ -263,14 +267,14 @@ impl Node {
     fn start_writer(
         &self,
         (store, store_info): (Store, StoreInfo),
+        runners: &[Arc<Runner>],
     ) -> Result<StoreInfo, StartError> {
         let shared = &self.shared;
-        let (shards, members) = (shared.shards.clone(), Arc::clone(&shared.members));
         let writer = DiskWriter::start(
             shared.name.clone(),
             (store, store_info.manifest().clone()),
-            shards,
-            members,
+            (shared.shards.clone(), runner::for_writer(runners)),
+            Arc::clone(&shared.members),
         );
         let no_thread = |error| StartError::Other(format!("no thread for the disk: {error}"));
         shared.set_writer(writer.map_err(no_thread)?);

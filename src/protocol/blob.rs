@@ -79,6 +79,26 @@ pub(crate) fn collect_within(
     written
 }
 
+/// Like [`collect_within`], for about `expected` bytes. Long ones are written in place, which saves
+/// a copy.
+pub(crate) fn collect_about(
+    expected: usize,
+    bytes_max: usize,
+    write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
+) -> Result<Blob, String> {
+    if expected < BUFFER_MAX / 4 {
+        return collect_within(bytes_max, write);
+    }
+    let spare = expected / 64;
+    let mut bytes = Vec::with_capacity(expected + spare);
+    write(&mut bytes)?;
+    check_length(bytes.len(), bytes_max)?;
+    Ok(match bytes.capacity() - bytes.len() <= 2 * spare {
+        true => bytes.into(),
+        false => bytes[..].into(),
+    })
+}
+
 /// Checks a length against its limit.
 pub(crate) fn check_length(len: usize, bytes_max: usize) -> Result<(), String> {
     if len > bytes_max {
@@ -209,6 +229,22 @@ mod tests {
     #[test]
     fn what_is_short_takes_no_more_room_than_what_is_shared() {
         assert_eq!(size_of::<Blob>(), size_of::<Bytes>());
+    }
+
+    #[test]
+    fn a_wrong_estimate_changes_neither_the_bytes_nor_the_limit() {
+        for len in [5, 99_000, 100_000, 300_000] {
+            let bytes = vec![7; len];
+            let write = |to: &mut Vec<u8>| {
+                to.extend(&bytes);
+                Ok(())
+            };
+            assert_eq!(
+                collect_about(100_000, len, write).as_deref(),
+                Ok(&bytes[..])
+            );
+            assert!(collect_about(100_000, len - 1, write).is_err());
+        }
     }
 
     #[test]

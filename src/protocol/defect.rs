@@ -60,6 +60,8 @@ defects! {
     CarryWithoutComplete,
     /// The owner replies before its keepers have acknowledged.
     ReplyBeforeAck,
+    /// A keeper passes a reply on, even if it lacks the version.
+    DelegatedUnkept,
     /// An actor answers a read directly, even if the state that it read is not backed up.
     ReadAhead,
     /// The owner answers a committed read without waiting for the keepers and the lease.
@@ -215,6 +217,8 @@ defects! {
     LeftInOtherView,
     /// A newcomer is admitted although a member cannot reach it.
     UnmetAdmitted,
+    /// A cluster that may have actors admits several newcomers in one view.
+    GroupJoinsLater,
     /// The last node with the data leaves although other nodes are expected back.
     LastLeavesAtOnce,
     /// The last members leave at the same moment, each relying on the others as its keepers.
@@ -364,7 +368,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 117);
+        assert_eq!(Defect::ALL.len(), 119);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -50,6 +50,9 @@
 //!   only once the shard has recorded it. The actor answers a read by itself if all keepers have
 //!   the version that it read, and the node has a lease in their view. A sole active member answers
 //!   no client, unless it is configured to have no backups.
+//! - **Delegated reply** (`engine/delegation.rs`). With one keeper, an owner with a lease sends the
+//!   reply to a forwarded write after the copy. The keeper passes it on to the caller if it has
+//!   that version.
 //! - **Committed read** (`engine/committed_read.rs`). The owner answers a request for the committed
 //!   state from its snapshot, without the actor. The reply waits for the keepers and the lease.
 //! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state. States are ordered first by
@@ -157,7 +160,7 @@
 //!   after a timeout those of former members. A forgotten node returns like a newcomer, which dials
 //!   the others itself.
 //! - **Hello** (`membership/hello.rs`). Nodes without a common view exchange *hellos*. A node
-//!   resends its whole hello whenever it changes.
+//!   resends its whole hello when it changes, and at intervals.
 //! - **Bootstrap** (`membership/bootstrap.rs`). A leader asks all nodes that it knows twice. First
 //!   each reports that it is in no cluster; then each follows the leader, still in the same
 //!   incarnation. The first view after a loss has a later epoch than any that the dead members can
@@ -168,7 +171,7 @@
 //!   backoff that doubles with each consecutive eviction: a broken link must not keep changing the
 //!   view.
 //! - **Admission** (`membership/admission.rs`). A newcomer is admitted when all live members can
-//!   reach it.
+//!   reach it. A view admits one newcomer. Only a new cluster, which has no actors, admits a group.
 //! - **Membership record** (`membership/record.rs`). A node persists whom it follows and which view
 //!   it is in before it announces either. It waits for no stopped node on its own machine, and asks
 //!   all running ones that were in its cluster.

@@ -280,9 +280,12 @@ pub struct SnapshotRef<'a> {
 impl SnapshotRef<'_> {
     /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
     pub(crate) fn encode(&self) -> Result<Blob, String> {
-        blob::collect_within(BACKUP_BYTES_MAX, |to| {
-            codec::write(self, to).map_err(|error| format!("it cannot be written: {error}"))
-        })
+        let of_state = self.content.state().map_or(0, |state| state.0.len());
+        blob::collect_about(
+            of_state + self.dedup.weight_with(0),
+            BACKUP_BYTES_MAX,
+            |to| codec::write(self, to).map_err(|error| format!("it cannot be written: {error}")),
+        )
     }
 }
 

@@ -1,4 +1,6 @@
-//! States and replies of the maximum size, through any node.
+//! Large states: those of the maximum size through any node, and what a refusal costs.
+
+use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Timings;
@@ -94,5 +96,55 @@ async fn a_state_and_an_answer_of_the_greatest_length_pass_through_any_node() ->
     for name in &names[at_depth(2, 0, 0)..] {
         use_it(cluster.node(0).server(name), name).await;
     }
+    Ok(())
+}
+
+struct Shelves;
+
+#[derive(Serialize, Deserialize)]
+enum ShelfCall {
+    /// Removes this entry if it exists, and then refuses.
+    Refuse(u32, ReplyTo<Result<(), ()>>),
+    Keys(ReplyTo<Vec<u32>>),
+}
+
+impl GenServer for Shelves {
+    const NAME: &'static str = "shelves";
+    type State = HashMap<u32, u32>;
+    type Call = ShelfCall;
+
+    async fn init(&self, _: &Context<Self>) -> Result<Self::State, BoxError> {
+        Ok((0..10_000).map(|key| (key, key)).collect())
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        call: ShelfCall,
+        map: &mut Self::State,
+    ) -> Result<Answer, BoxError> {
+        match call {
+            ShelfCall::Refuse(key, to) => {
+                map.remove(&key);
+                to.refuse(())
+            }
+            ShelfCall::Keys(to) => to.reply(&Vec::from_iter(map.keys().copied())),
+        }
+    }
+}
+
+/// A map that is deserialized again has another order, which would make the next patch useless.
+#[tokio::test]
+async fn a_refusal_reloads_only_a_state_that_it_has_changed() -> Result<(), BoxError> {
+    let cluster = Cluster::start(2, |config| Node::builder(config).register(Shelves)).await?;
+    let shelf = cluster.node(0).server::<Shelves>("one");
+    let before = shelf.call(ShelfCall::Keys).await?;
+    assert_eq!(
+        shelf.call(|to| ShelfCall::Refuse(10_000, to)).await?,
+        Err(())
+    );
+    assert!(shelf.call(ShelfCall::Keys).await? == before);
+    assert_eq!(shelf.call(|to| ShelfCall::Refuse(7, to)).await?, Err(()));
+    assert_eq!(shelf.call(ShelfCall::Keys).await?.len(), before.len());
     Ok(())
 }

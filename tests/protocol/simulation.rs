@@ -21,8 +21,9 @@ use statekeeper::protocol::defect::Planted;
 
 /// Coverage: what must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers,
 /// watchers, hints and exports would hold vacuously otherwise.
-const CASES: [&str; 11] = [
+const CASES: [&str; 12] = [
     "exports",
+    "delegated replies",
     "casts of handlers",
     "handlers held back",
     "handlers that waited in vain",
@@ -125,7 +126,9 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
 /// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 59] = [
+const UNSEEN: [Defect; 61] = [
+    Defect::GroupJoinsLater,
+    Defect::DelegatedUnkept,
     Defect::PositionReused,
     Defect::PositionUnchecked,
     Defect::OutboxUnread,

@@ -47,6 +47,15 @@ impl KillOnDrop {
         self.0.kill()?;
         self.0.wait().map(drop)
     }
+
+    /// The CPU time that the process has used, in microseconds.
+    pub(crate) fn cpu_us(&self) -> Res<u64> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.id()))?;
+        let after = stat.rsplit(") ").next().ok_or("an odd stat")?;
+        let fields: Vec<&str> = after.split(' ').collect();
+        let (user, system): (u64, u64) = (fields[11].parse()?, fields[12].parse()?);
+        Ok((user + system) * TICK_US)
+    }
 }
 
 impl Drop for KillOnDrop {
@@ -136,11 +145,7 @@ impl Process {
 
     /// The CPU time that the process has used, in microseconds.
     pub(crate) fn cpu_us(&self) -> Res<u64> {
-        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.0.id()))?;
-        let after = stat.rsplit(") ").next().ok_or("an odd stat")?;
-        let fields: Vec<&str> = after.split(' ').collect();
-        let (user, system): (u64, u64) = (fields[11].parse()?, fields[12].parse()?);
-        Ok((user + system) * TICK_US)
+        self.child.cpu_us()
     }
 }
 

@@ -31,7 +31,9 @@ pub enum Input {
 /// The result of a successful checkpoint.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CheckpointResult {
-    /// The manifest that is durable now: see [`Checkpoint::written`].
+    /// The manifest that is durable now: see [`Checkpoint::written`]. After a checkpoint without
+    /// records, the disk may have the other members' counters of up to a second ago. They only
+    /// reveal old copies of stores, and gossip delays them too.
     pub manifest: Manifest,
     /// Whether the checkpoint contained records.
     pub has_records: bool,

@@ -234,6 +234,18 @@ impl Manifest {
         self.entries.retain(|entry| entry.until >= self.base);
     }
 
+    /// Whether the manifests are equal, apart from the [counters](MemberEntry::changes) of members.
+    /// A counter that leaves 0 is a difference, since it proves that the member has had data.
+    pub fn equals_but_counters(&self, other: &Self) -> bool {
+        let mut with_theirs = self.clone();
+        for (entry, theirs) in with_theirs.entries.iter_mut().zip(&other.entries) {
+            if entry.changes.min(theirs.changes) > 0 {
+                entry.changes = theirs.changes;
+            }
+        }
+        with_theirs == *other
+    }
+
     /// Records the progress of a member's disk. A newcomer learns the GC epoch in this way.
     pub fn hear(&mut self, from: &NodeId, progress: &DiskProgress) {
         if progress.manifest_epoch == self.epoch {

@@ -384,3 +384,23 @@ fn emptied_stores_are_missed_also_in_a_cluster_that_had_written_no_record() {
     let (awaited, is_lossy, _) = plan(&[emptied(0), emptied(1), three.store(2)]);
     assert_eq!((awaited.len(), is_lossy), (2, true));
 }
+
+#[test]
+fn only_the_counters_of_members_may_wait_for_a_later_manifest() {
+    let mut before = Manifest::default();
+    before.enter(&View::alone(
+        ClusterId(7),
+        Member::new(NodeId::new("a@h", 1), "h:1"),
+    ));
+    before.entries[0].changes = 1;
+    let may_wait = |change: fn(&mut Manifest)| {
+        let mut after = before.clone();
+        change(&mut after);
+        after.equals_but_counters(&before)
+    };
+    assert!(may_wait(|it| it.entries[0].changes += 1));
+    assert!(!may_wait(|it| it.entries[0].changes = 0));
+    assert!(!may_wait(|it| it.entries[0].was_given_up = true));
+    assert!(!may_wait(|it| it.changes += 1));
+    assert!(!may_wait(|it| it.entries.clear()));
+}

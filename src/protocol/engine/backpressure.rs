@@ -50,6 +50,11 @@ impl RequestIntake<'_> {
         request: Request,
         out: &mut dyn Effects,
     ) -> Option<PendingRequest> {
+        if request.again
+            && let Some(mut own) = self.slots.owned(key)
+        {
+            own.revoke_delegations();
+        }
         if self.pending_requests.is_known(&origin) {
             return None;
         }

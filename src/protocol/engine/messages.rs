@@ -194,6 +194,17 @@ pub enum Msg {
         /// The target of the move.
         to: NodeId,
     },
+    /// From the owner to its only keeper, after the copy: a reply to pass on.
+    Delegate(DelegatedReply),
+    /// From a keeper: the owner's reply to a forwarded request.
+    KeeperReply {
+        /// The receiver's token for the request.
+        token: u64,
+        /// The owner's position among the active members.
+        owner: u32,
+        /// The reply.
+        reply: Blob,
+    },
 }
 
 /// Deserializes an answer. One that only later releases know becomes `Unknown`: the request may
@@ -217,6 +228,23 @@ pub struct Patch {
     pub delta: Delta,
     /// The hash of the whole new state.
     pub hash: u64,
+}
+
+/// A reply that a keeper passes on to the caller: see `delegation.rs`.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct DelegatedReply {
+    /// The caller's token for the request.
+    pub token: u64,
+    /// The caller's position among the active members.
+    pub caller: u32,
+    /// The key.
+    pub key: Key,
+    /// The owner's generation.
+    pub gen_: Epoch,
+    /// The version that the keeper must have.
+    pub ver: u64,
+    /// The reply.
+    pub reply: Blob,
 }
 
 /// What a member has of a key.
@@ -257,9 +285,11 @@ impl Msg {
             | Self::Reserve { key, .. }
             | Self::Changed { key }
             | Self::Patch(Patch { key, .. })
+            | Self::Delegate(DelegatedReply { key, .. })
             | Self::Erase { key, .. } => Some(key),
             Self::Done { .. }
             | Self::Reply { .. }
+            | Self::KeeperReply { .. }
             | Self::Located { .. }
             | Self::ListKeys { .. }
             | Self::Keys { .. }
@@ -341,6 +371,7 @@ impl Msg {
             | Self::OwnerIs { .. }
             | Self::Grant { .. }
             | Self::Reply { .. }
+            | Self::KeeperReply { .. }
             | Self::Located { .. }
             | Self::Report { .. }
             | Self::Full { .. }
@@ -357,6 +388,7 @@ impl Msg {
             | Self::Locate { .. }
             | Self::ListKeys { .. }
             | Self::Patch(_)
+            | Self::Delegate(_)
             | Self::Reserve { .. }
             | Self::RecoverKey { .. } => false,
         }
@@ -386,7 +418,9 @@ impl Msg {
             Self::Reply {
                 answer: CallAnswer::Reply(bytes),
                 ..
-            } => bytes.len(),
+            }
+            | Self::Delegate(DelegatedReply { reply: bytes, .. })
+            | Self::KeeperReply { reply: bytes, .. } => bytes.len(),
             Self::Reply { .. }
             | Self::Claim { .. }
             | Self::OwnerIs { .. }

@@ -27,7 +27,7 @@
 //! | dispatch of inputs, and the order of the rules | `machine/` |
 //! | the path of a request | `backpressure.rs`, `routing.rs`, `forwards.rs`, `poison.rs`, `timers.rs` |
 //! | the home of a key | `directory.rs`, `key_recovery.rs`, `locate.rs`, `key_scan.rs` |
-//! | the owner and its keepers | `owner.rs`, `committed_read.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
+//! | the owner and its keepers | `owner.rs`, `delegation.rs`, `committed_read.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
 //! | the slots, and their missing copies | `slots/` |
 //! | queues and their limits | `pending.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
 //! | the inputs from the driver | `input.rs` |
@@ -39,6 +39,7 @@ mod barrier;
 mod committed_read;
 mod containers;
 mod context;
+mod delegation;
 mod directory;
 mod effect;
 mod forwards;
@@ -80,7 +81,7 @@ pub use effect::{BarrierProgress, Effect, Effects};
 pub use input::{Input, Ran};
 pub(crate) use key_scan::SCANS_MAX;
 pub use machine::Engine;
-pub use messages::{Copied, Msg, Patch, Record, Report};
+pub use messages::{Copied, DelegatedReply, Msg, Patch, Record, Report};
 pub use pending::Origin;
 pub use proof::Proof;
 pub use request::{CallAnswer, Located, REQUEST_BYTES, Request};

@@ -13,6 +13,7 @@
 
 use super::committed_read;
 use super::context::StepContext;
+use super::delegation;
 use super::effect::{Effect, Effects};
 use super::input::Ran;
 use super::pending::{HeldReply, Origin, PendingRequest, PendingRequests};
@@ -147,9 +148,12 @@ impl Owner<'_> {
         let may_be_write =
             || changed || request.once || request.again && self.may_remember(request);
         let is_read = is_first_read || !may_be_write();
-        let handled = self
+        let mut handled = self
             .pending_requests
             .hold_reply(pending, self.own.ver, is_read, reply);
+        if changed && leased && self.pending_requests.has_room(0) {
+            delegation::send(self.cx, (self.own.key(), &self.own), &mut handled, out);
+        }
         self.own.waiting_mut().push_back(handled);
         if changed {
             self.own.replicate(self.cx.tick, out);
@@ -237,6 +241,7 @@ impl Owner<'_> {
             // room.
             self.own.leave_to_repair();
         } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
+            self.own.revoke_delegations();
             self.own.replicate(self.cx.tick, out);
         } else {
             self.own.list_as_lagging(self.cx.tick);

@@ -19,7 +19,7 @@ use crate::protocol::delta::Delta;
 use crate::protocol::types::{Key, NodeId};
 
 /// The threshold for delta replication: a state of this size or more is large.
-pub(super) const LARGE_BYTES: usize = 16 * 1024;
+pub(super) const LARGE_BYTES: usize = 4 * 1024;
 
 /// Makes the patches of large states.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

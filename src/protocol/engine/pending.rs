@@ -122,6 +122,8 @@ pub(super) struct HeldReply {
     ver: u64,
     /// Whether the request changed nothing, and is not a retry of one that may have been a write.
     is_read: bool,
+    /// Whether the keeper passes the reply on, so that this node need not send it.
+    is_delegated: bool,
     pending: PendingRequest,
     reply: Blob,
 }
@@ -134,6 +136,10 @@ impl HeldReply {
 
     pub(super) fn is_read(&self) -> bool {
         self.is_read
+    }
+
+    pub(super) fn set_delegated(&mut self, is_delegated: bool) {
+        self.is_delegated = is_delegated;
     }
 
     /// Clears the field that only the rules for full members read, for the model checker.
@@ -264,17 +270,20 @@ impl PendingRequests {
         HeldReply {
             ver,
             is_read,
+            is_delegated: false,
             pending,
             reply,
         }
     }
 
-    /// Ends a request by sending its held reply.
+    /// Ends a request by sending its held reply, unless the keeper has done that.
     pub(super) fn send_reply(&mut self, handled: HeldReply, out: &mut dyn Effects) {
         self.bytes -= handled.reply.len();
         self.release(&handled.pending);
-        let answer = CallAnswer::Reply(handled.reply);
-        handled.pending.origin.answer(answer, out);
+        if !handled.is_delegated {
+            let answer = CallAnswer::Reply(handled.reply);
+            handled.pending.origin.answer(answer, out);
+        }
     }
 
     /// Drops a reply. Its request still waits for an answer.

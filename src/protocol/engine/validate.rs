@@ -102,6 +102,8 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         Msg::Forward { key, request, .. } if request.id.is_none() => Err(format!(
             "got a request for {key:?} without an id; expected an id in every forwarded request"
         )),
+        Msg::Delegate(delegated) => is_position(layout, "a Delegate", delegated.caller),
+        Msg::KeeperReply { owner, .. } => is_position(layout, "a KeeperReply", *owner),
         Msg::NotKnown(unknown) => Err(format!(
             "got the answer that message type {} is not known; expected that a member knows all messages of this release",
             unknown.kind
@@ -117,6 +119,14 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Keys { .. }
         | Msg::Patch(_) => Ok(()),
     }
+}
+
+/// Checks that an active member has that position.
+fn is_position(layout: &Layout, what: &str, position: u32) -> Result<(), String> {
+    let member = layout.placement().active().nth(position as usize);
+    member.map(drop).ok_or_else(|| {
+        format!("got {what} for position {position}; expected the position of an active member")
+    })
 }
 
 /// Checks that a state can have this generation and version.

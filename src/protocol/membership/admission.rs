@@ -8,6 +8,11 @@
 //! gossips the candidate to the members that the candidate has not met, and they dial it:
 //! connections may work in that direction only.
 //!
+//! A cluster admits one node per view, since the rules for losses and disks assume that all other
+//! members have their copies. A new cluster has no actors yet: its only member has never served. So
+//! its first view change admits a whole group. Otherwise n nodes would need n view changes, each
+//! with messages between all members.
+//!
 //! Rule: **Admission** (bootstrap).
 //!
 //! [`Admission`] owns the queue. It reads the facts, the failure detector and the contacts.
@@ -20,7 +25,7 @@ use super::failure_detector::FailureDetector;
 use super::interface::{Effect, send};
 use super::messages::{JoinRefusal, Msg, Role};
 use super::validate::{LINKS_MAX, VIEW_MAX};
-use crate::protocol::defect::Defect;
+use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
 
@@ -123,6 +128,36 @@ impl Admission {
         next.map(|c| &c.member)
     }
 
+    /// The candidates that a new cluster admits together with `first`. All of them are linked to
+    /// each other, and `has_no_records` holds for each.
+    pub(super) fn group_beside(
+        &self,
+        facts: &Facts,
+        health: &FailureDetector,
+        first: &Member,
+        has_no_records: impl Fn(&Member) -> bool,
+    ) -> Vec<&Member> {
+        let (view, planted) = (&facts.view, facts.planted);
+        let has_never_served =
+            view.epoch == Epoch(1) && view.cluster_config.backups > 0 && !view.waits();
+        let may_join = |c: &&JoinCandidate| {
+            c.member.joins_in_groups && has_no_records(&c.member) && c.is_admissible(facts, health)
+        };
+        let candidates = || self.queue.iter().filter(may_join);
+        let first = (has_never_served || planted.has(Defect::GroupJoinsLater))
+            .then(|| candidates().find(|c| c.member.id == first.id));
+        let Some(first) = first.flatten() else {
+            return Vec::new();
+        };
+        let mut group = vec![first];
+        for next in candidates() {
+            if group.iter().all(|c| c.fits_beside(next, planted)) && group.len() + 1 < VIEW_MAX {
+                group.push(next);
+            }
+        }
+        group[1..].iter().map(|c| &c.member).collect()
+    }
+
     /// Whether there is a candidate that all members can reach, and whose name is free.
     pub(super) fn has_admissible(&self, facts: &Facts, health: &FailureDetector) -> bool {
         self.queue.iter().any(|c| c.is_admissible(facts, health))
@@ -175,6 +210,15 @@ impl JoinCandidate {
         let reached = self.unmet(facts, health).next().is_none();
         free && facts.links.contains(&joiner.id)
             && (reached || facts.planted.has(Defect::UnmetAdmitted))
+    }
+
+    /// Whether two candidates are different nodes with different stores, and linked to each other.
+    fn fits_beside(&self, other: &Self, planted: Planted) -> bool {
+        let (ours, theirs) = (&self.member, &other.member);
+        let are_linked = self.met.contains(&theirs.id) || other.met.contains(&ours.id);
+        ours.id != theirs.id
+            && (ours.store.is_none() || ours.store != theirs.store)
+            && (are_linked || planted.has(Defect::UnmetAdmitted))
     }
 
     /// The members that this node hears, and that are not linked to the candidate.
@@ -234,6 +278,76 @@ mod tests {
         assert_eq!(net.sims[0].node.view().members.len(), 3);
         net.sync = true;
         net.until(3_000, "four", |net| net.serving(&[0, 1, 2, 3]));
+    }
+
+    /// Nodes that may join in groups, and have one list.
+    fn listed_for_groups(nodes: usize, planted: Planted) -> Net {
+        let mut net = Net::new(0);
+        for place in 0..nodes {
+            let mut sim = Net::boot(Member {
+                joins_in_groups: true,
+                ..member(place, 1)
+            });
+            sim.list(nodes);
+            sim.node.plant(planted);
+            net.sims.push(sim);
+        }
+        net
+    }
+
+    #[test]
+    fn a_new_cluster_admits_all_its_nodes_in_one_view() {
+        let (mut net, all) = (listed_for_groups(12, Planted::NONE), Vec::from_iter(0..12));
+        net.until(4_000, "one cluster", |net| net.serving(&all));
+        assert_eq!(net.sims[0].node.view().epoch, Epoch(2));
+    }
+
+    #[test]
+    fn a_large_cluster_forms_and_evicts_both_a_dead_member_and_one_end_of_a_broken_link() {
+        let (mut net, all) = (listed_for_groups(20, Planted::NONE), Vec::from_iter(0..20));
+        net.until(4_000, "one cluster", |net| net.serving(&all));
+        net.power_off(19);
+        net.isolate(&[17], &[18]);
+        net.until(8_000, "18 members", |net| net.serving(&all[..18]));
+    }
+
+    #[test]
+    fn a_group_has_no_two_nodes_without_a_link() {
+        breaks(Defect::UnmetAdmitted, |planted| {
+            let mut net = listed_for_groups(4, planted);
+            net.isolate(&[2], &[3]);
+            net.until(4_000, "a cluster", |net| net.seen_by(0).len() > 1);
+            net.seen_by(0).len() == 3
+        });
+    }
+
+    #[test]
+    fn a_cluster_that_has_served_admits_no_group() {
+        breaks(Defect::GroupJoinsLater, |planted| {
+            let mut net = listed_for_groups(2, planted);
+            net.until(4_000, "two", |net| net.serving(&[0, 1]));
+            let mut node = net.sims[0].node.clone();
+            node.facts_mut().synced = false;
+            let joiners = [2, 3].map(|place| Member {
+                joins_in_groups: true,
+                ..member(place, 1)
+            });
+            let met = [1, 2, 3].map(|place| member(place, 1).id);
+            for member in joiners.clone() {
+                let (from, met) = (member.id.clone(), met.clone());
+                step(&mut node, Input::LinkUp(member.clone()));
+                let msg = Msg::Join {
+                    member,
+                    met: met.into(),
+                };
+                step(&mut node, Input::Message { from, msg });
+            }
+            let facts = node.facts_mut().clone();
+            let health = super::FailureDetector::new(&facts);
+            node.admission()
+                .group_beside(&facts, &health, &joiners[0], |_| true)
+                .is_empty()
+        });
     }
 
     #[test]

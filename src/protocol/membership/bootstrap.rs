@@ -185,8 +185,8 @@ impl Bootstrap<'_> {
         }
         let leads = self.is_led_by_me();
         let there = |name: &NodeName| {
-            let mut hellos = self.hellos.iter();
-            hellos.any(|(id, hello)| id.name == *name && (!leads || self.can_follow(hello)))
+            let mut hellos = self.hellos.of_name(name);
+            hellos.any(|(_, hello)| !leads || self.can_follow(hello))
         };
         let missing: Vec<NodeName> = self.to_ask().filter(|name| !there(name)).cloned().collect();
         if !missing.is_empty() {

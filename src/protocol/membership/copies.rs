@@ -51,7 +51,8 @@ impl CopyTracker {
 
     /// Records that this node has joined the other members of `view`. Nodes join one at a time,
     /// when all copies are in place. So the others have their copies, unless the view lists
-    /// vanished members whose copies are not repaired yet.
+    /// vanished members whose copies are not repaired yet. A group joins only while there are no
+    /// actors.
     pub(super) fn join(&mut self, view: &View, me: &NodeId) {
         let others = view.members.iter().filter(|m| m.id != *me);
         self.history = None;

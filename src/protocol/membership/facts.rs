@@ -21,6 +21,9 @@ pub(super) const TIMEOUT_HEARTBEATS: u64 = 25;
 /// last newcomer takes as many copies as it can.
 const DEGRADED_HEARTBEATS: u64 = 15;
 
+/// See [`Facts::has_large_view`].
+const SMALL_VIEW_MAX: usize = 16;
+
 /// The shared state of one incarnation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Facts {
@@ -101,6 +104,12 @@ impl Facts {
     pub(super) fn needs_room(&self) -> bool {
         let has_lasted = self.now - self.installed >= self.heartbeats(DEGRADED_HEARTBEATS);
         self.is_degraded && !self.synced && has_lasted && self.view.shares_load()
+    }
+
+    /// Whether the view is so large that work for each heartbeat would overload the members: its
+    /// cost grows with the cube of their number.
+    pub(super) fn has_large_view(&self) -> bool {
+        self.view.members.len() > SMALL_VIEW_MAX
     }
 
     /// The timings in force.

@@ -6,7 +6,7 @@
 //! [`FailureDetector`] owns the liveness state of every other member. It reads the facts,
 //! reconnects to members, and closes silent links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::facts::Facts;
@@ -28,8 +28,8 @@ struct PeerHealth {
     heard: Millis,
     /// Whether its address refuses connections.
     refused: bool,
-    /// The members that it does not hear, as of its last ping.
-    unheard: Vec<NodeId>,
+    /// The members that it does not hear, as of its last ping, by their positions in the view.
+    unheard: Vec<usize>,
     /// The epoch that admitted it. As a tie-breaker, the newer end of a broken link is evicted.
     admitted: Epoch,
     unlinked_since: Option<Millis>,
@@ -89,10 +89,11 @@ impl FailureDetector {
     }
 
     /// Records which members `from` does not hear.
-    pub(super) fn on_report(&mut self, facts: &Facts, from: &NodeId, mut unheard: Vec<NodeId>) {
-        unheard.retain(|id| id != from && facts.view.contains(id));
+    pub(super) fn on_report(&mut self, facts: &Facts, from: &NodeId, unheard: &[NodeId]) {
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.unheard = BTreeSet::from_iter(unheard).into_iter().collect();
+            let members = facts.view.ids().enumerate();
+            let listed = members.filter(|(_, id)| unheard.contains(id) && *id != from);
+            peer.unheard = listed.map(|(at, _)| at).collect();
         }
     }
 
@@ -170,9 +171,7 @@ impl FailureDetector {
 
     /// Whether the member `id` has been silent for the suspicion timeout, or refuses connections.
     pub(super) fn suspects(&self, facts: &Facts, id: &NodeId) -> bool {
-        self.peers
-            .get(id)
-            .is_some_and(|h| h.refused || facts.now - h.heard >= facts.timings().suspicion)
+        self.peers.get(id).is_some_and(|it| it.is_suspected(facts))
     }
 
     /// Whether the member `id` is neither known dead nor suspected.
@@ -195,11 +194,8 @@ impl FailureDetector {
 
     /// The members that this node suspects.
     pub(super) fn unheard(&self, facts: &Facts) -> Vec<NodeId> {
-        self.peers
-            .keys()
-            .filter(|id| self.suspects(facts, id))
-            .cloned()
-            .collect()
+        let suspected = self.peers.iter().filter(|(_, it)| it.is_suspected(facts));
+        suspected.map(|(id, _)| id.clone()).collect()
     }
 
     /// The members that can form the next view. Starts with all that are not known dead, and
@@ -209,37 +205,50 @@ impl FailureDetector {
     /// if another member does not hear that peer either: a node that notices a death late must not
     /// evict one that noticed it early.
     pub(super) fn survivors(&self, facts: &Facts) -> Vec<NodeId> {
-        let mut stay: Vec<&NodeId> = facts.living().collect();
-        let mut broken: BTreeSet<(&NodeId, &NodeId)> = BTreeSet::new();
-        for (id, peer) in self.peers.iter().filter(|(id, _)| !facts.dead.contains(id)) {
-            let reported = self.peers.values().any(|other| other.unheard.contains(id));
-            if self.suspects(facts, id) || peer.unlinked_since.is_some() && reported {
-                broken.insert(pair(&facts.me.id, id));
+        if self
+            .peers
+            .values()
+            .all(|it| it.unheard.is_empty() && !it.is_suspected(facts))
+        {
+            return facts.living().cloned().collect();
+        }
+        let ids = Vec::from_iter(facts.view.ids());
+        let mut stays = Vec::from_iter(ids.iter().map(|id| !facts.dead.contains(id)));
+        let mut broken = self.broken_links(facts, &stays);
+        let tie_breaker = |id| (self.admitted(id), self.suspects(facts, id), id);
+        let tie_breakers = Vec::from_iter(ids.iter().copied().map(tie_breaker));
+        loop {
+            let candidates = (0..ids.len()).filter(|at| stays[*at] && broken.counts[*at] > 0);
+            let Some(worst) = candidates.max_by_key(|at| (broken.counts[*at], tie_breakers[*at]))
+            else {
+                let staying = ids.into_iter().zip(stays).filter(|(_, stays)| *stays);
+                return staying.map(|(id, _)| id.clone()).collect();
+            };
+            stays[worst] = false;
+            (0..ids.len()).for_each(|other| broken.set(worst, other, false));
+        }
+    }
+
+    /// The broken links between the members that are alive.
+    fn broken_links(&self, facts: &Facts, is_alive: &[bool]) -> BrokenLinks {
+        let mut broken = BrokenLinks::none(is_alive.len());
+        let Some(me) = facts.view.ids().position(|id| *id == facts.me.id) else {
+            return broken;
+        };
+        for (at, id) in facts.view.ids().enumerate().filter(|(at, _)| is_alive[*at]) {
+            let Some(peer) = self.peers.get(id) else {
+                continue;
+            };
+            let is_reported = || self.peers.values().any(|other| other.unheard.contains(&at));
+            if peer.is_suspected(facts) || peer.unlinked_since.is_some() && is_reported() {
+                broken.set(me, at, true);
             } else {
                 // This node hears the member, so it trusts the member's report about others.
-                broken.extend(
-                    peer.unheard
-                        .iter()
-                        .filter(|u| !facts.dead.contains(u))
-                        .map(|u| pair(id, u)),
-                );
+                let others = peer.unheard.iter().filter(|other| is_alive[**other]);
+                others.for_each(|other| broken.set(at, *other, true));
             }
         }
-        while !broken.is_empty() {
-            let missing = |id: &NodeId| broken.iter().filter(|(a, b)| *a == id || *b == id).count();
-            let worst = stay.iter().max_by_key(|id| {
-                (
-                    missing(id),
-                    self.admitted(id),
-                    self.suspects(facts, id),
-                    **id,
-                )
-            });
-            let Some(worst) = worst.copied() else { break };
-            stay.retain(|id| *id != worst);
-            broken.retain(|(a, b)| *a != worst && *b != worst);
-        }
-        stay.into_iter().cloned().collect()
+        broken
     }
 
     fn admitted(&self, id: &NodeId) -> Epoch {
@@ -247,8 +256,39 @@ impl FailureDetector {
     }
 }
 
-fn pair<'a>(a: &'a NodeId, b: &'a NodeId) -> (&'a NodeId, &'a NodeId) {
-    if a < b { (a, b) } else { (b, a) }
+impl PeerHealth {
+    fn is_suspected(&self, facts: &Facts) -> bool {
+        self.refused || facts.now - self.heard >= facts.timings().suspicion
+    }
+}
+
+/// An adjacency matrix, by positions in the view. Under overload most links seem broken, and each
+/// input evaluates them, so this must be fast.
+struct BrokenLinks {
+    matrix: Vec<bool>,
+    /// How many broken links each member has.
+    counts: Vec<usize>,
+}
+
+impl BrokenLinks {
+    fn none(members: usize) -> Self {
+        Self {
+            matrix: vec![false; members * members],
+            counts: vec![0; members],
+        }
+    }
+
+    fn set(&mut self, a: usize, b: usize, is_broken: bool) {
+        let cell = &mut self.matrix[a.min(b) * self.counts.len() + a.max(b)];
+        if std::mem::replace(cell, is_broken) != is_broken {
+            for count in [a, b] {
+                match is_broken {
+                    true => self.counts[count] += 1,
+                    false => self.counts[count] -= 1,
+                }
+            }
+        }
+    }
 }
 
 #[cfg(test)]

@@ -225,8 +225,8 @@ impl Clusters<'_> {
 
     /// Whether a linked node called `name` belongs to `cluster`, even if it is only rejoining.
     fn is_of(&self, name: &NodeName, cluster: ClusterId) -> bool {
-        let mut hellos = self.hellos.iter();
-        hellos.any(|(id, hello)| id.name == *name && cluster_of(hello) == Some(cluster))
+        let mut hellos = self.hellos.of_name(name);
+        hellos.any(|(_, hello)| cluster_of(hello) == Some(cluster))
     }
 
     /// Whether any linked node is a member of `cluster`.

@@ -101,9 +101,11 @@ impl Pinger<'_> {
     }
 
     /// Pings all members as soon as the list of unheard members changes. The others need to know of
-    /// a broken link at once, not with the next heartbeat.
+    /// a broken link at once, not with the next heartbeat. A large view waits for that: under
+    /// overload its list changes all the time, and these pings would add to the load.
     pub(super) fn report_unheard(&mut self, out: &mut Vec<Effect>) {
-        if self.health.unheard(self.facts) != self.heartbeat.unheard {
+        if !self.facts.has_large_view() && self.health.unheard(self.facts) != self.heartbeat.unheard
+        {
             self.ping_all(out);
         }
     }

@@ -3,7 +3,8 @@
 //! Rule: **Hello** (bootstrap).
 //!
 //! A node resends its whole hello whenever it changes, so the loss of an earlier hello does not
-//! matter.
+//! matter. While many nodes join, each new member changes the hellos of all. So a large audience
+//! gets such a change only with the next retransmission, as if the first attempt had been lost.
 //!
 //! [`Hellos`] owns the hellos received from and sent to each linked node, and drops them when
 //! the link ends. It reads the facts and the failure detector.
@@ -22,6 +23,9 @@ pub(super) const HELLO_HEARTBEATS: u64 = 5;
 /// The idle timeout, in heartbeats, of the link to a node outside the view. Such nodes retransmit
 /// their hellos several times within it.
 const SILENCE_HEARTBEATS: u64 = 20;
+
+/// The largest audience that gets every change of a hello at once.
+const EAGER_AUDIENCE_MAX: usize = 8;
 
 /// The hellos that this node has received and sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -92,7 +96,15 @@ impl Hellos {
         if self.own.as_ref() != Some(&hello) {
             hello.serial += 1;
         }
+        let can_wait = audience.len() > EAGER_AUDIENCE_MAX
+            && self
+                .own
+                .as_ref()
+                .is_some_and(|own| agree_in_urgent_fields(own, &hello));
         for peer in audience {
+            if can_wait && self.sent.contains_key(peer) {
+                continue;
+            }
             if self.sent.insert(peer.clone(), hello.serial) != Some(hello.serial) {
                 out.push(send(peer, Msg::Hello(Box::new(hello.clone()))));
             }
@@ -152,6 +164,13 @@ impl Hellos {
     }
 }
 
+/// Whether two hellos of a node agree in the fields whose changes are sent at once. The view is not
+/// among these, so a large cold start may wait for one retransmission.
+fn agree_in_urgent_fields(a: &Hello, b: &Hello) -> bool {
+    (&a.role, a.leads, a.invites, a.refuses) == (&b.role, b.leads, b.invites, b.refuses)
+        && (&a.seen, &a.store, &a.unawaited) == (&b.seen, &b.store, &b.unawaited)
+}
+
 /// The recipients of this node's hello: all linked nodes outside the view, and the `unmet` members,
 /// which must learn the name of a candidate that has not met them. In a view that waits for stores,
 /// all members get it too.
@@ -190,6 +209,32 @@ mod tests {
         a.follow(&b);
         assert!(a.has_bootstrapped());
         assert!(a.node.view().epoch < absurd.epoch);
+    }
+
+    #[test]
+    fn a_large_audience_gets_only_urgent_changes_at_once() {
+        let (first, later) = (empty_hello(Role::Looking), Some(mark(7, 2)));
+        for (peers, eager) in [(8, 8), (9, 0)] {
+            let audience = Vec::from_iter((0..peers).map(|place| member(place, 1).id));
+            let mut hellos = super::Hellos::default();
+            let sent = |hellos: &mut super::Hellos, latest, invites| {
+                let (hello, mut out) = (
+                    Hello {
+                        latest,
+                        invites,
+                        ..first.clone()
+                    },
+                    Vec::new(),
+                );
+                hellos.send(hello, &audience, &mut out);
+                out.len()
+            };
+            assert_eq!(sent(&mut hellos, None, 0), peers);
+            assert_eq!(sent(&mut hellos, later, 0), eager);
+            hellos.repeat();
+            assert_eq!(sent(&mut hellos, later, 0), peers);
+            assert_eq!(sent(&mut hellos, later, 1), peers);
+        }
     }
 
     #[test]

@@ -101,7 +101,7 @@ impl JoinState {
         let mut views = hellos.iter().filter_map(|(_, g)| g.view.as_ref());
         let left_out = views.any(|view| {
             let later = |its: &View| its.cluster == view.cluster && its.epoch < view.epoch;
-            !view.contains(leader) && its.is_some_and(later)
+            its.is_some_and(later) && !view.contains(leader)
         });
         lost || gave_up || left_out
     }

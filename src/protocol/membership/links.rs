@@ -43,7 +43,11 @@ impl LinkedPeers {
     }
 
     pub(super) fn incarnations_of(&self, name: &NodeName) -> impl Iterator<Item = &NodeId> {
-        self.ids().filter(move |id| id.name == *name)
+        let id = |incarnation| NodeId {
+            name: name.clone(),
+            incarnation,
+        };
+        self.0.range(id(0)..=id(u64::MAX)).map(|(id, _)| id)
     }
 
     /// Whether any incarnation of `name` is linked.

@@ -38,9 +38,11 @@ pub(super) fn receive_frame<'a, E>(
     } = frame;
     let same_epoch = head.epoch == engine.epoch();
     if let Some(FrameAck { number, copies }) = head.ack {
-        let outbox = out.exchange.outbox(from);
-        let sent = outbox.acked(number, engine.planted());
-        let count = sent.len();
+        let sent = out.exchange.outbox(from).acked(number, engine.planted());
+        if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
+            sent.iter().for_each(|(key, _)| engine.not_kept(key, out));
+        }
+        let (outbox, count) = (out.exchange.outbox(from), sent.len());
         let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
         outbox.keep(kept.as_deref().filter(|kept| kept.len() == count));
         if let Some(kept) = kept {

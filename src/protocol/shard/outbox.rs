@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::super::defect::{Defect, Planted};
-use super::super::engine::{Bases, Engine, Msg, PREFETCHED};
+use super::super::engine::{Bases, DelegatedReply, Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{FrameAck, FrameHead, FrameWriter, KeptCopies};
 use super::keys::KeyQueue;
@@ -76,6 +76,9 @@ pub(super) struct Outbox {
     asked: BTreeSet<RequestKey>,
     /// Keys whose latest state the peer must get, with clients waiting for that.
     puts: KeyQueue,
+    /// Replies that the peer passes on. Each follows the copy of its key, so it waits while the key
+    /// is in `puts`. The owner holds each of them too, within its quota.
+    delegated: VecDeque<DelegatedReply>,
     /// Keys whose latest state the peer must get, with no client waiting: the repair copies.
     repairs: KeyQueue,
     bases: Bases,
@@ -85,7 +88,9 @@ impl Outbox {
     /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are
     /// dropped, and the peer retransmits the requests that still matter.
     pub(super) fn push(&mut self, msg: Msg, bytes_max: usize) {
-        if msg.is_answer() {
+        if let Msg::Delegate(delegated) = msg {
+            self.delegated.push_back(delegated);
+        } else if msg.is_answer() {
             let bytes = msg.weight();
             if self.answers.is_empty() || self.answers_bytes + bytes <= bytes_max {
                 self.answers_bytes += bytes;
@@ -222,6 +227,7 @@ impl Outbox {
         self.requests.clear();
         self.asked.clear();
         self.puts = KeyQueue::default();
+        self.delegated.clear();
         self.repairs = KeyQueue::default();
         self.bases = Bases::default();
     }
@@ -237,7 +243,7 @@ impl Outbox {
         self.is_waiting() && !self.is_in_flight()
     }
 
-    /// Whether requests or copies are queued.
+    /// Whether requests or copies are queued. A delegated reply is queued only with its copy.
     fn is_waiting(&self) -> bool {
         !self.requests.is_empty() || !self.puts.is_empty() || !self.repairs.is_empty()
     }
@@ -274,8 +280,8 @@ impl Outbox {
         })
     }
 
-    /// Fills a frame with requests, then with copies that clients wait for, then with some repair
-    /// copies. Returns the copies.
+    /// Fills a frame with requests, then with copies that clients wait for and their replies, then
+    /// with some repair copies. Returns the copies.
     fn ask(
         &mut self,
         peer: &NodeId,
@@ -308,6 +314,14 @@ impl Outbox {
                 let Some(key) = self.puts.pop() else { break };
                 copy(frame, key);
                 awaited += 1;
+            }
+        }
+        for _ in 0..self.delegated.len() {
+            match self.delegated.pop_front() {
+                Some(it) if self.puts.contains(&it.key) => self.delegated.push_back(it),
+                Some(it) if frame.is_full() => self.requests.push_back(Msg::Delegate(it)),
+                Some(it) => frame.push(&Msg::Delegate(it)),
+                None => break,
             }
         }
         let repair_start = frame.len();

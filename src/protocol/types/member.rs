@@ -95,6 +95,12 @@ pub struct Member {
     /// The last incarnation of its previous process, if that has stopped in order.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub stopped_in_order: Option<u64>,
+    /// Whether it passes replies on as a keeper. Releases up to 0.2.16 do not.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub knows_delegation: bool,
+    /// Whether it may join a new cluster together with others. Releases up to 0.2.16 do not.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub joins_in_groups: bool,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -117,6 +123,8 @@ impl Member {
             knows_sends: false,
             knows_jobs: false,
             stopped_in_order: None,
+            knows_delegation: false,
+            joins_in_groups: false,
             later: UnknownFields::default(),
         }
     }

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use smol_str::SmolStr;
 use tokio::sync::oneshot;
@@ -38,6 +39,10 @@ use super::handle::ShardHandle;
 use super::handle::checkpoint_job::{CheckpointJob, JobOutcome};
 use super::handle::inbox::Inbox;
 use super::handle::messages::{ToDisks, ToMembers, ToShard};
+
+/// How long a manifest may wait that has only new counters of the other members. This is less than
+/// the interval of regular checkpoints, so the next of those writes it.
+const COUNTERS_DELAY: Duration = Duration::from_millis(300);
 
 /// A command for the writer thread.
 pub(crate) enum WriterCommand {
@@ -106,11 +111,12 @@ pub(crate) struct DiskTrouble {
 }
 
 impl DiskWriter {
-    /// Starts the writer thread for a store and its latest manifest.
+    /// Starts the writer thread for a store and its latest manifest. `drive` has the shard with
+    /// that index handle its inbox.
     pub(crate) fn start(
         node: NodeName,
         (store, manifest): (Store, Manifest),
-        shards: Vec<Arc<ShardHandle>>,
+        (shards, drive): (Vec<Arc<ShardHandle>>, impl Fn(usize) + Send + 'static),
         members: Arc<Inbox<ToMembers>>,
     ) -> std::io::Result<Self> {
         let (commands, received) = channel();
@@ -127,6 +133,8 @@ impl DiskWriter {
             store,
             manifest,
             shards,
+            drive: Box::new(drive),
+            manifest_written: None,
             members,
             gauges: Arc::clone(&gauges),
             last_checkpoint: None,
@@ -207,7 +215,10 @@ struct WriterThread {
     store: Store,
     /// The latest manifest in the store.
     manifest: Manifest,
+    /// When this process last wrote a manifest.
+    manifest_written: Option<Instant>,
     shards: Vec<Arc<ShardHandle>>,
+    drive: Box<dyn Fn(usize) + Send>,
     members: Arc<Inbox<ToMembers>>,
     gauges: Arc<Gauges>,
     last_checkpoint: Option<Box<Checkpoint>>,
@@ -321,7 +332,7 @@ impl WriterThread {
         };
         let holds_removals = ends.iter().any(|end| end.oldest_held.is_some());
         let written = checkpoint.written(self.has_records, holds_removals);
-        if self.has_records || written.manifest != self.manifest {
+        if self.has_records || self.is_due(&written.manifest) {
             self.write_manifest(&written.manifest)?;
         }
         if let Some(compaction) = &mut self.compaction
@@ -337,6 +348,17 @@ impl WriterThread {
         Ok(Some(written))
     }
 
+    /// Whether a checkpoint without records must write this manifest. Each durable call changes the
+    /// counters of two members, and must not wait for an fsync on all the others.
+    fn is_due(&self, manifest: &Manifest) -> bool {
+        match self.manifest_written {
+            Some(at) if at.elapsed() < COUNTERS_DELAY => {
+                !manifest.equals_but_counters(&self.manifest)
+            }
+            Some(_) | None => *manifest != self.manifest,
+        }
+    }
+
     /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
     /// ended the checkpoint, if all have.
     fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
@@ -345,16 +367,10 @@ impl WriterThread {
             Arc::new(checkpoint.clone()),
             self.compaction.map(|it| it.walk()),
         );
-        for shard in &self.shards {
+        for shard in 0..self.shards.len() {
             let batch = self.spare.pop().unwrap_or_default();
-            let job = CheckpointJob::new(
-                shard.index,
-                Arc::clone(&checkpoint),
-                walk,
-                batch,
-                back.clone(),
-            );
-            shard.inbox.push(ToShard::Checkpoint(Box::new(job)));
+            let job = CheckpointJob::new(shard, Arc::clone(&checkpoint), walk, batch, back.clone());
+            self.submit(Box::new(job));
         }
         drop(back);
         let (mut ends, mut result) = (Vec::new(), Ok(()));
@@ -369,12 +385,18 @@ impl WriterThread {
                 }
                 JobOutcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
-                    self.shards[job.shard].inbox.push(ToShard::Checkpoint(job));
+                    self.submit(job);
                 }
                 JobOutcome::Unfinished | JobOutcome::Void => {}
             }
         }
         result.map(|()| (ends.len() == SHARDS && !self.lacks_records).then_some(ends))
+    }
+
+    fn submit(&self, job: Box<CheckpointJob>) {
+        let shard = job.shard;
+        self.shards[shard].inbox.put(ToShard::Checkpoint(job));
+        (self.drive)(shard);
     }
 
     fn write_unwritten(&mut self) -> Result<(), Error> {
@@ -393,6 +415,7 @@ impl WriterThread {
             self.store.sync()?;
         }
         self.on_durable(manifest);
+        self.manifest_written = Some(Instant::now());
         Ok(())
     }
 
@@ -490,6 +513,7 @@ impl WriterThread {
             return Ok(());
         };
         checkpoint.manifest.changes = checkpoint.manifest.changes.max(self.manifest.changes);
+        self.manifest_written = None;
         // The first attempt may find that a full checkpoint is needed.
         for _ in 0..2 {
             checkpoint.number += 1;

@@ -31,7 +31,7 @@ fn start(fault: &str) -> (TempDir, DiskWriter, Arc<Inbox<ToMembers>>) {
     let writer = DiskWriter::start(
         node,
         (store, Manifest::default()),
-        vec![],
+        (vec![], drop),
         Arc::clone(&inbox),
     );
     (data, writer.unwrap(), inbox)

@@ -7,21 +7,31 @@ use crate::log::debug;
 use crate::log::unlinked::{Reason, Why};
 use crate::net::DialError;
 use crate::protocol::membership::Input;
-use crate::protocol::types::{Member, NodeName};
+use crate::protocol::types::{Member, Millis, NodeName};
 use crate::runtime::handle::messages::ToMembers;
+
+/// How many files of the registry a node reads per heartbeat, on average.
+const RECORDS_PER_HEARTBEAT: u64 = 8;
+
+/// The longest pause between two reads of the registry, in heartbeats.
+const REGISTRY_PAUSE_MAX: u64 = 5;
 
 impl MembersActor {
     /// Reads this machine's registry while the node needs it for discovery, at most once per
     /// heartbeat.
     pub(super) fn read_registry(&self, s: &mut MembersState) {
-        let (now, pause) = (
+        let (now, heartbeat) = (
             self.shared.lease.now(),
             self.shared.config.timings.heartbeat,
         );
-        if s.machine.looks_around() && s.registry_read_at.is_none_or(|last| now - last >= pause) {
-            s.registry_read_at = Some(now);
-            let neighbours = s.address_book.neighbours().into_iter().map(credible);
-            self.step(s, Input::Neighbours(neighbours.collect()));
+        if s.machine.looks_around() && now >= s.registry_due {
+            let neighbours = s.address_book.neighbours();
+            let heartbeats = 1 + neighbours.len() as u64 / RECORDS_PER_HEARTBEAT;
+            s.registry_due = now + Millis(heartbeat.0 * heartbeats.min(REGISTRY_PAUSE_MAX));
+            self.step(
+                s,
+                Input::Neighbours(neighbours.into_iter().map(credible).collect()),
+            );
         }
     }
 

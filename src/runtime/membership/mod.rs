@@ -58,8 +58,8 @@ pub(crate) struct MembersState {
     machine: Members,
     address_book: AddressBook,
     storage: StorageDriver,
-    /// When this machine's registry was last read.
-    registry_read_at: Option<Millis>,
+    /// When this machine's registry may be read again.
+    registry_due: Millis,
     effects: Vec<Effect>,
     reply_txs: HashMap<u64, CommandReplySender>,
     /// Counts the commands so far, so that each gets a unique token.
@@ -109,7 +109,7 @@ impl Actor for MembersActor {
             machine,
             address_book,
             storage: StorageDriver::default(),
-            registry_read_at: None,
+            registry_due: Millis(0),
             effects: Vec::new(),
             reply_txs: HashMap::new(),
             tokens: 0,
@@ -138,13 +138,19 @@ impl Actor for MembersActor {
     ) -> Result<(), ActorProcessingErr> {
         let mut items = Vec::new();
         if self.shared.members.take(&mut items) {
+            let are_messages = items
+                .iter()
+                .all(|it| matches!(it, ToMembers::Control { .. }));
             for item in items {
                 self.item(s, item);
             }
             while let Some(durable) = s.storage.next_durable_batch() {
                 self.step(s, Input::Disk(durable));
             }
-            self.publish(s);
+            // In a large view, the next tick publishes what the heartbeats have changed.
+            if !(are_messages && s.machine.has_large_view() && s.seen.view.epoch == s.epoch) {
+                self.publish(s);
+            }
             self.set_tick_interval(s);
             let _ = myself.cast(Wake);
         }
@@ -408,6 +414,7 @@ impl MembersActor {
                     }
                     self.shared.set_me(me.id.clone());
                     s.storage.end_incarnation(&self.shared);
+                    s.registry_due = Millis(0);
                     let view = s.machine.view();
                     self.shared.set_members(view);
                     self.shared.for_all_shards(|| ToShard::Reset {

@@ -539,9 +539,16 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let timers = cx.take_timers();
         *transport = cx.take_transport();
         if call::is_refusal(&reply) {
-            // The handler may have changed the state before it refused. The next call reloads it
-            // from the backup.
-            discard(state.take());
+            // If the handler has changed the state, the next call reloads it from the backup. That
+            // is slow, and reorders a `HashMap`, so that the next patch has the whole state.
+            let before = written.as_deref().or(backup.state());
+            let is_same = |before: &Blob| {
+                encoding::rewrite_state(G::VERSION, value, Some(before)).as_ref() == Ok(before)
+            };
+            // A refused first call must leave no actor.
+            if backup.state().is_none() || !before.is_some_and(is_same) {
+                discard(state.take());
+            }
             return Ok(Done::plain(reply, StateChange::None));
         }
         let mail = match (cx.take_sends(), delivery) {
@@ -582,9 +589,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
             return Ok(done);
         }
-        let now = encoding::write_state(G::VERSION, value);
-        let now = now.map_err(|reason| state_failed(name, &reason))?;
         let before = written.as_deref().or(backup.state());
+        let now = encoding::rewrite_state(G::VERSION, value, before);
+        let now = now.map_err(|reason| state_failed(name, &reason))?;
         // The first call always writes the state.
         let is_changed = before != Some(&now);
         if is_read && is_changed {

@@ -149,6 +149,20 @@ impl Runner {
     }
 }
 
+/// The function by which the disk writer has a shard handle its inbox. An idle shard does that on
+/// the writer's thread, which saves a durable call two wake-ups for each shard.
+pub(crate) fn for_writer(runners: &[Arc<Runner>]) -> impl Fn(usize) + use<> {
+    // The drivers hold the writer, so the writer must not hold them.
+    let runners = Vec::from_iter(runners.iter().map(Arc::downgrade));
+    let runtime = tokio::runtime::Handle::current();
+    move |shard| {
+        let _entered = runtime.enter();
+        if let Some(runner) = runners[shard].upgrade() {
+            runner.run_if_idle();
+        }
+    }
+}
+
 /// The ractor actor of a shard. It supervises the shard's actors.
 pub(crate) struct ShardActor {
     pub(crate) runner: Arc<Runner>,

@@ -66,6 +66,10 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     stopped_in_order: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
+    knows_delegation: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    joins_in_groups: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -85,6 +89,8 @@ fn zoned(name: &str) -> ZonedMember {
         knows_sends: true,
         knows_jobs: true,
         stopped_in_order: None,
+        knows_delegation: true,
+        joins_in_groups: true,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }

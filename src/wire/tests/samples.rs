@@ -8,7 +8,7 @@ use crate::protocol::dedup::Fingerprint;
 use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
-    CallAnswer, ListedBackup, Located, Page, Patch, Report, Request, Selection,
+    CallAnswer, DelegatedReply, ListedBackup, Located, Page, Patch, Report, Request, Selection,
 };
 use crate::protocol::membership::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
 use crate::protocol::site::Site;
@@ -378,6 +378,25 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             },
         ),
         ("NotKnown", Msg::NotKnown(NotKnown { kind: 99, token })),
+        (
+            "Delegate",
+            Msg::Delegate(DelegatedReply {
+                token,
+                caller: 2,
+                key: key("a"),
+                gen_,
+                ver,
+                reply: Blob::from(b"a reply"),
+            }),
+        ),
+        (
+            "KeeperReply",
+            Msg::KeeperReply {
+                token,
+                owner: 1,
+                reply: Blob::from(b"a reply"),
+            },
+        ),
     ]
 }
 

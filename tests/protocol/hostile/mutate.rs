@@ -7,7 +7,7 @@ use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::codec;
 use statekeeper::protocol::delta::{Delta, DeltaPiece};
 use statekeeper::protocol::engine::{
-    CallAnswer, Located, Msg, Page, Patch, Report, Request, Selection,
+    CallAnswer, DelegatedReply, Located, Msg, Page, Patch, Report, Request, Selection,
 };
 use statekeeper::protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
@@ -161,6 +161,12 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
             *key = some_key(rng, all);
             *token = number(rng, *token);
         }
+        Msg::Delegate(delegated) => {
+            (delegated.token, delegated.caller) = (number(rng, 3), number(rng, 3) as u32)
+        }
+        Msg::KeeperReply { token, owner, .. } => {
+            (*token, *owner) = (number(rng, 3), number(rng, 3) as u32)
+        }
         Msg::Located { token, .. } => *token = number(rng, *token),
         Msg::Patch(patch) => (patch.delta, patch.base) = (some_delta(rng), number(rng, 3)),
         Msg::NotKnown(what) => what.token = number(rng, 3),
@@ -221,7 +227,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(rng);
     let token = number(rng, 3);
     let node = rng.pick(nodes).expect("there are nodes");
-    match rng.between(0, 22) {
+    match rng.between(0, 24) {
         0 => Msg::Claim {
             key,
             passivations: token,
@@ -310,6 +316,19 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
         }),
         19 => Msg::Unavailable { key },
         20 => Msg::Reserve { key, to: node },
+        21 => Msg::Delegate(DelegatedReply {
+            token,
+            caller: number(rng, 3) as u32,
+            key,
+            gen_,
+            ver,
+            reply: data,
+        }),
+        22 => Msg::KeeperReply {
+            token,
+            owner: number(rng, 3) as u32,
+            reply: data,
+        },
         _ => Msg::Located {
             token,
             found: Some(Located {

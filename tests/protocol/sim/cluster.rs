@@ -146,9 +146,9 @@ pub struct Cluster {
     pub has_stalled: bool,
     /// For how many records the node at a place has memory, if that is limited.
     pub budgets: BTreeMap<Place, usize>,
-    /// Whether all nodes are present, and wait for a store that its node has replaced before a
-    /// base. An operator must end that wait, and the previous store must ensure that nothing is
-    /// lost.
+    /// Whether all nodes are present, and miss a store that its node has replaced before a base.
+    /// They may wait for an operator, and report a possible loss. But the previous store must
+    /// ensure that nothing is lost.
     pub misses_replaced_store: bool,
     /// Places that do not respond at all, not even by refusing a connection.
     pub silent: BTreeSet<Place>,

@@ -24,6 +24,8 @@ impl Cluster {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
         me.reports_load = self.plan.moves > 0 || self.plan.has_budgets;
+        me.knows_delegation = self.plan.delegates;
+        me.joins_in_groups = self.plan.delegates;
         me.site = Some(Site {
             machine: self.plan.machine(place) as u64,
             zone: 0,

@@ -146,6 +146,10 @@ fn simulate_with_disks(run: &mut Run) -> Result<(), String> {
         run.cluster.count("waits for a replaced store");
         run.cluster.misses_replaced_store = true;
     }
+    // If no previous store is outdated, the nodes use them all, and report without waiting.
+    let reports = |it: &Process| !it.members.possible_loss().is_empty();
+    run.cluster.misses_replaced_store |=
+        has_replaced_store && run.cluster.processes.values().any(reports);
     run.heal()
 }
 

@@ -3,7 +3,7 @@
 
 use std::mem::{replace, take};
 
-use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, Msg};
+use statekeeper::protocol::engine::{BarrierProgress, CallAnswer, DelegatedReply, Msg};
 use statekeeper::protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Shard, ShardFrame};
 use statekeeper::protocol::types::{Epoch, Key, NodeId};
 use statekeeper::protocol::{SHARDS, membership};
@@ -136,6 +136,11 @@ impl Cluster {
                 Msg::Patch(_) => self.count("patches"),
                 Msg::Erase { .. } => self.count("tombstones dropped"),
                 Msg::Reply { answer, .. } => relayed.push(answer),
+                // The clients' checks judge these replies.
+                Msg::Delegate(DelegatedReply { reply, .. }) | Msg::KeeperReply { reply, .. } => {
+                    self.count("delegated replies");
+                    relayed.push(CallAnswer::Reply(reply));
+                }
                 _ => {}
             }
         }

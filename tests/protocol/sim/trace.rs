@@ -100,6 +100,8 @@ pub fn message(msg: &Msg) -> String {
         | Msg::Full { .. }
         | Msg::Unavailable { .. }
         | Msg::Reserve { .. }
+        | Msg::Delegate(_)
+        | Msg::KeeperReply { .. }
         | Msg::Changed { .. }
         | Msg::ListKeys { .. }
         | Msg::Patch(_)

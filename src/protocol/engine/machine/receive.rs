@@ -1,9 +1,10 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
+use crate::protocol::engine::delegation;
 use crate::protocol::engine::effect::{Effect, Effects};
 use crate::protocol::engine::key_recovery;
-use crate::protocol::engine::messages::{Copied, Msg, Patch};
+use crate::protocol::engine::messages::{Copied, DelegatedReply, Msg, Patch};
 use crate::protocol::engine::pending::Origin;
 use crate::protocol::engine::request::CallAnswer;
 use crate::protocol::engine::slots::{PREFETCHED, Slot};
@@ -77,6 +78,18 @@ impl Engine {
                     owner.put_ack(leased, from, *ver, out);
                 }
             }
+        }
+        self.follow_up(out);
+    }
+
+    /// Records that a keeper may have refused the copy of `key`, and dropped its delegated replies.
+    pub(crate) fn not_kept(&mut self, key: &Key, out: &mut dyn Effects) {
+        if !self.cx.layout.delegates() {
+            return;
+        }
+        let key = self.touch(key, out);
+        if let Some(mut own) = self.slots.owned(key) {
+            own.revoke_delegations();
         }
         self.follow_up(out);
     }
@@ -198,6 +211,17 @@ impl Engine {
                 self.accept(key, Origin::Peer(from.clone(), token), request, None, out);
             }
             Msg::Reply { token, answer } => self.reply(from, token, answer, out),
+            Msg::Delegate(delegated) => self.pass_reply_on(from, delegated, out),
+            Msg::KeeperReply {
+                token,
+                owner,
+                reply,
+            } => {
+                let owner = self.cx.layout.placement().active().nth(owner as usize);
+                if let Some(owner) = owner.cloned() {
+                    self.reply(&owner, token, CallAnswer::Reply(reply), out);
+                }
+            }
             Msg::Locate { key, token } => {
                 let key = self.touch(&key, out);
                 self.locator().answer(leased, from, token, key, out);
@@ -250,6 +274,33 @@ impl Engine {
             }
             // Validation has rejected this message.
             Msg::NotKnown(_) => {}
+        }
+    }
+
+    /// Passes the reply of `owner` on to its caller, if we keep the version.
+    fn pass_reply_on(&mut self, owner: &NodeId, delegated: DelegatedReply, out: &mut dyn Effects) {
+        // A view change does not alter the version of a record, so the key need not be swept.
+        let rec = self
+            .slots
+            .unswept()
+            .get(&delegated.key)
+            .and_then(Slot::as_rec);
+        let Some(caller) = delegation::caller_of(&self.cx, &delegated, rec) else {
+            return;
+        };
+        let DelegatedReply { token, reply, .. } = delegated;
+        if caller == self.cx.layout.me() {
+            self.reply(owner, token, CallAnswer::Reply(reply), out);
+        } else if let Some(position) = self.cx.layout.placement().position(owner) {
+            let owner = position as u32;
+            out.send(
+                caller,
+                Msg::KeeperReply {
+                    token,
+                    owner,
+                    reply,
+                },
+            );
         }
     }
 

@@ -307,6 +307,13 @@ impl OwnedSlot<'_> {
         &mut self.own.waiting
     }
 
+    /// Makes this node send the waiting replies itself, since the keeper may drop them.
+    pub(crate) fn revoke_delegations(&mut self) {
+        for handled in self.own.waiting.iter_mut() {
+            handled.set_delegated(false);
+        }
+    }
+
     /// The requests that the actor has not handled yet, then those whose replies wait.
     pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
         let handled = self.own.waiting.iter_mut().map(HeldReply::pending_mut);

@@ -53,7 +53,10 @@ impl Members {
         if !is_heartbeat {
             self.drive_entry(out);
         }
-        self.drive_proposal(out);
+        // A large view has so many heartbeats that proposals wait for the next tick.
+        if !is_heartbeat || !self.facts.has_large_view() {
+            self.drive_proposal(out);
+        }
         self.drive_disks(out);
         if self.stopped {
             return;
@@ -137,7 +140,7 @@ impl Members {
                     self.pinger().on_pong(from, pong);
                 }
                 if gossip::is_current_ping(&self.facts, from, epoch, out) {
-                    self.health.on_report(&self.facts, from, unheard);
+                    self.health.on_report(&self.facts, from, &unheard);
                     if let Some(progress) = disk {
                         self.disks.hear(self.facts.now, from, *progress);
                     }

@@ -20,6 +20,11 @@ impl Members {
         &self.facts.view
     }
 
+    /// Whether the view is so large that the driver must avoid work for each message.
+    pub fn has_large_view(&self) -> bool {
+        self.facts.has_large_view()
+    }
+
     /// Until when this node may answer clients, by its own clock.
     pub fn leased_until(&self) -> Millis {
         self.serving.until()

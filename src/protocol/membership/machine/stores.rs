@@ -166,6 +166,15 @@ impl Members {
         }
     }
 
+    /// Whether a joiner has no store, or has shown an empty one.
+    pub(super) fn has_no_records(&self, joiner: &Member) -> bool {
+        let shown = self
+            .hellos
+            .of(&joiner.id)
+            .and_then(|it| it.store.as_deref());
+        joiner.store.is_none() || shown.is_some_and(|it| !it.summary.has_records)
+    }
+
     /// Records in the facts which cluster's records the store has.
     pub(super) fn update_has_records(&mut self) {
         let found = self.disks.store().map(|store| &store.summary);

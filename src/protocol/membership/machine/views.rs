@@ -67,6 +67,12 @@ impl Members {
                     view.set_vanished(self.losses.vanished_in(facts, health, &view));
                 }
                 view = self.admit(view, joiner, have_all == Some(true));
+                let has_no_records = |it: &_| self.has_no_records(it);
+                let group = self
+                    .admission
+                    .group_beside(facts, health, joiner, has_no_records);
+                view.members.extend(group.into_iter().cloned());
+                view.members.sort();
             }
             DesiredView { view, ..desired }
         });

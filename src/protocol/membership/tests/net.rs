@@ -49,7 +49,7 @@ pub(crate) struct Net {
 }
 
 pub(crate) fn member(place: usize, incarnation: u64) -> Member {
-    let name = ["a@h", "b@h", "c@h", "d@h", "e@h"][place];
+    let name = format!("{}@h", char::from(b'a' + place as u8));
     Member::new(NodeId::new(name, incarnation), format!("h:{place}"))
 }
 
@@ -119,7 +119,7 @@ impl Net {
 
     /// The places of the members in the view of the node at `place`.
     pub(crate) fn seen_by(&self, place: usize) -> Vec<usize> {
-        let places = |id: &NodeId| (0..5).find(|p| name(*p) == id.name);
+        let places = |id: &NodeId| (0..26).find(|p| name(*p) == id.name);
         self.sims[place]
             .node
             .view()
@@ -406,14 +406,11 @@ impl Net {
     pub(crate) fn until(&mut self, ms_max: u64, what: &str, done: impl Fn(&Self) -> bool) -> u64 {
         let start = self.now;
         while !done(self) {
-            let views: Vec<_> = self
-                .sims
-                .iter()
-                .map(|s| (s.node.me().id.clone(), s.node.view().clone()))
-                .collect();
+            let views = self.sims.iter().map(|s| (&s.node.me().id, s.node.view()));
             assert!(
                 self.now - start < ms_max,
-                "not in {ms_max} ms: {what}\n{views:#?}"
+                "not in {ms_max} ms: {what}\n{:#?}",
+                Vec::from_iter(views)
             );
             self.step();
         }

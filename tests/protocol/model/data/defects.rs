@@ -157,6 +157,16 @@ fn an_answer_before_the_copy_is_there_is_lost() {
 }
 
 #[test]
+fn a_reply_that_is_delegated_without_its_copy_is_lost() {
+    let passed_on = Cfg {
+        delegates: true,
+        ops: 2,
+        ..ONE
+    };
+    violates(I2_AUTHORITY, Defect::DelegatedUnkept, passed_on);
+}
+
+#[test]
 fn a_server_that_does_not_hear_the_ids_applies_a_retry_twice() {
     violates(I3, Defect::NoDedup, RETRIED);
 }

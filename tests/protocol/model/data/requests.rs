@@ -239,3 +239,20 @@ fn a_hint_may_be_wrong() {
     ];
     all_hold(&table, at_depth(FIRST / 4, usize::MAX, usize::MAX));
 }
+
+/// Requests reach the owner through each other node: its keeper, and the third one.
+#[test]
+fn replies_that_the_keeper_passes_on() {
+    let passed_on = Cfg {
+        delegates: true,
+        live_every: 8,
+        ..THREE
+    };
+    let read_beside = Cfg {
+        reads: true,
+        lease: true,
+        ..passed_on
+    };
+    holds(&passed_on, 33_482);
+    holds(&read_beside, 19_371);
+}

@@ -29,6 +29,7 @@ const THREE: Cfg = Cfg {
     nodes: 3,
     formed: true,
     listed: false,
+    groups: false,
     files: true,
     reckless: false,
     recovers: true,
@@ -334,6 +335,23 @@ fn nodes_with_one_list_bootstrap_one_cluster() {
         &[goals::RECOVERED],
         20_432,
     );
+}
+
+#[test]
+fn a_new_cluster_admits_a_group_beside_a_crash() {
+    let budget = Budget {
+        requests: 1,
+        crashes: 1,
+        restarts: 1,
+        ..NOTHING
+    };
+    let cfg = Cfg {
+        formed: false,
+        groups: true,
+        budget,
+        ..LISTED
+    };
+    holds(&cfg, &[goals::ANSWERED, goals::RECOVERED], 6_803);
 }
 
 #[test]

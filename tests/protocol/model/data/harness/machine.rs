@@ -106,6 +106,8 @@ impl Cfg {
             | Content::HoldAck { .. }
             | Content::Forward { .. }
             | Content::Reply { .. }
+            | Content::Delegate { .. }
+            | Content::KeeperReply { .. }
             | Content::Elsewhere { .. }
             | Content::RecoverKey
             | Content::Reserve { .. }
@@ -192,15 +194,20 @@ impl Cfg {
         let mut events = VecDeque::from([(n, event)]);
         loop {
             while let Some((n, event)) = events.pop_front() {
-                let relays = matches!(
-                    event,
+                let owner = match event {
                     Event::Message {
-                        msg: Msg::Reply { .. },
+                        msg: Msg::Reply { .. } | Msg::KeeperReply { .. },
                         ..
-                    }
-                );
+                    } => None,
+                    Event::Message {
+                        msg: Msg::Delegate(_),
+                        from,
+                        ..
+                    } => Some(from),
+                    _ => Some(n),
+                };
                 self.feed(w, n, event);
-                self.carry_out(w, n, relays, &mut events);
+                self.carry_out(w, n, owner, &mut events);
             }
             w.take_direct(&mut events);
             if events.is_empty() {
@@ -242,9 +249,15 @@ impl Cfg {
         }
     }
 
-    /// Drains the effects and messages of a shard. `relays`: the shard only relays the answer of an
-    /// owner.
-    fn carry_out(&self, w: &mut World, n: u8, relays: bool, events: &mut VecDeque<(u8, Event)>) {
+    /// Drains the effects and messages of a shard. `owner` has computed the replies among them. It
+    /// is None if they count as acknowledged already.
+    fn carry_out(
+        &self,
+        w: &mut World,
+        n: u8,
+        owner: Option<u8>,
+        events: &mut VecDeque<(u8, Event)>,
+    ) {
         let Some(Node { shard, .. }) = w.node_mut(n) else {
             return;
         };
@@ -262,10 +275,14 @@ impl Cfg {
             (true, true) | (false, false) => {}
         }
         for (to, msg) in messages {
+            if let (Msg::KeeperReply { reply, .. }, Some(owner)) = (&msg, owner) {
+                let (op, val) = decode_reply(reply);
+                self.acknowledge(w, (n, owner), op, val);
+            }
             self.send(w, n, index(&to), &msg, events);
         }
         for effect in effects {
-            self.interpret(w, n, relays, effect, events);
+            self.interpret(w, n, owner, effect, events);
         }
     }
 
@@ -309,7 +326,7 @@ impl Cfg {
         }
         if direct && known && self.is_leased(w, n) && node.engine().readable_version(&KEY).is_some()
         {
-            self.acknowledge(w, n, op, val);
+            self.acknowledge(w, (n, n), op, val);
             return None;
         }
         let data = (!known).then(|| val.encode());
@@ -348,7 +365,7 @@ impl Cfg {
             return;
         };
         if let Content::Reply { op, val, .. } = content {
-            self.acknowledge(w, from, op, val);
+            self.acknowledge(w, (from, from), op, val);
         }
         let packet = Packet {
             epoch,
@@ -372,7 +389,7 @@ impl Cfg {
         &self,
         w: &mut World,
         n: u8,
-        relays: bool,
+        owner: Option<u8>,
         effect: Effect,
         events: &mut VecDeque<(u8, Event)>,
     ) {
@@ -400,9 +417,11 @@ impl Cfg {
             Effect::Answer {
                 answer: CallAnswer::Reply(reply),
                 ..
-            } if !relays => {
-                let (op, val) = decode_reply(&reply);
-                self.acknowledge(w, n, op, val);
+            } => {
+                if let Some(owner) = owner {
+                    let (op, val) = decode_reply(&reply);
+                    self.acknowledge(w, (n, owner), op, val);
+                }
             }
             Effect::Broken(_) | Effect::Refused { .. } => w.flags |= flags::BROKEN,
             Effect::Answer { .. }
@@ -428,15 +447,15 @@ impl Cfg {
     }
 
     /// An owner answers. Checks that the answer is consistent with all earlier answers.
-    pub(super) fn acknowledge(&self, w: &mut World, n: u8, op: u8, val: Val) {
+    pub(super) fn acknowledge(&self, w: &mut World, (n, owner): (u8, u8), op: u8, val: Val) {
         let Some(epoch) = w.node(n).map(|node| usize::from(node.epoch())) else {
             return;
         };
         let is_read = has(self.read_ops(), op);
-        if !is_read && *w.acker[epoch].get_or_insert(n) != n {
+        if !is_read && *w.acker[epoch].get_or_insert(owner) != owner {
             w.flags |= flags::TWO_ACKERS;
         }
-        if !is_read && self.lacks_memory() && !is_kept(w, n, op) {
+        if !is_read && self.lacks_memory() && !is_kept(w, owner, op) {
             w.flags |= flags::UNKEPT;
         }
         // Linearizability of increments that return the state: an answer has its own operation and

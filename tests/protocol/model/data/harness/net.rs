@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 
 use statekeeper::protocol::blob::Blob;
-use statekeeper::protocol::engine::{CallAnswer, Msg, Report, Request};
+use statekeeper::protocol::engine::{CallAnswer, DelegatedReply, Msg, Report, Request};
 use statekeeper::protocol::placement::Placement;
 use statekeeper::protocol::site::Site;
 use statekeeper::protocol::types::{
@@ -309,6 +309,19 @@ pub enum Content {
         op: u8,
         val: Val,
     },
+    Delegate {
+        token: u8,
+        caller: u8,
+        at: Version,
+        op: u8,
+        val: Val,
+    },
+    KeeperReply {
+        token: u8,
+        owner: u8,
+        op: u8,
+        val: Val,
+    },
     Elsewhere {
         token: u8,
         owner: u8,
@@ -391,6 +404,29 @@ impl Content {
                 token: *token as u8,
                 owner: index(owner),
             },
+            Msg::Delegate(delegated) => {
+                let (op, val) = decode_reply(&delegated.reply);
+                Self::Delegate {
+                    token: delegated.token as u8,
+                    caller: delegated.caller as u8,
+                    at: Version::of(delegated.gen_, delegated.ver),
+                    op,
+                    val,
+                }
+            }
+            Msg::KeeperReply {
+                token,
+                owner,
+                reply,
+            } => {
+                let (op, val) = decode_reply(reply);
+                Self::KeeperReply {
+                    token: *token as u8,
+                    owner: *owner as u8,
+                    op,
+                    val,
+                }
+            }
             Msg::RecoverKey { .. } => Self::RecoverKey,
             Msg::Reserve { to, .. } => Self::Reserve { to: index(to) },
             Msg::Full { .. } => Self::Full,
@@ -481,6 +517,30 @@ impl Content {
             Self::Reply { token, op, val } => Msg::Reply {
                 token: token.into(),
                 answer: CallAnswer::Reply(encode_reply(op, val)),
+            },
+            Self::Delegate {
+                token,
+                caller,
+                at,
+                op,
+                val,
+            } => Msg::Delegate(DelegatedReply {
+                token: token.into(),
+                caller: caller.into(),
+                key,
+                gen_: at.epoch(),
+                ver: at.ver.into(),
+                reply: encode_reply(op, val),
+            }),
+            Self::KeeperReply {
+                token,
+                owner,
+                op,
+                val,
+            } => Msg::KeeperReply {
+                token: token.into(),
+                owner: owner.into(),
+                reply: encode_reply(op, val),
             },
             Self::Elsewhere { token, owner } => Msg::Reply {
                 token: token.into(),

@@ -130,6 +130,8 @@ impl Cfg {
             | Content::HoldAck { .. }
             | Content::Forward { .. }
             | Content::Reply { .. }
+            | Content::Delegate { .. }
+            | Content::KeeperReply { .. }
             | Content::Elsewhere { .. }
             | Content::Reserve { .. }
             | Content::Full

@@ -89,6 +89,8 @@ pub struct Cfg {
     pub slow_reports: bool,
     /// Requests may go to any other member first, as if it had been the owner a moment ago.
     pub hints: bool,
+    /// Keepers pass replies on. Each is a message of its own, which may overtake its copy.
+    pub delegates: bool,
     /// The nodes that do not host the actor type of the key.
     pub frontends: Set,
     /// The nodes that share a machine, and may be lost together. Each other node has its own
@@ -131,6 +133,7 @@ impl Cfg {
         give_ups: 0,
         slow_reports: true,
         hints: false,
+        delegates: false,
         frontends: 0,
         together: 0,
         live_every: 64,
@@ -174,6 +177,7 @@ impl Cfg {
         let mut view = membership.view(epoch, self.frontends, self.together, self.backups);
         for member in &mut view.members {
             member.reports_load = self.shares_load();
+            member.knows_delegation = self.delegates;
         }
         view
     }
@@ -556,7 +560,10 @@ impl World {
         for p in std::mem::take(&mut self.net) {
             let direct = matches!(
                 p.content,
-                Content::Forward { .. } | Content::Reply { .. } | Content::Elsewhere { .. }
+                Content::Forward { .. }
+                    | Content::Reply { .. }
+                    | Content::KeeperReply { .. }
+                    | Content::Elsewhere { .. }
             );
             match self.node(p.to).map(Node::epoch) {
                 _ if !direct => self.net.push(p),

@@ -19,7 +19,8 @@ impl Cfg {
     pub fn start(&self, w: &mut World, at: Place) {
         let before = (w.incarnations[at] > 0).then_some(w.incarnations[at]);
         w.incarnations[at] = NodeId::next_incarnation(1, before, self.planted);
-        let me = member(at, w.incarnations[at]);
+        let mut me = member(at, w.incarnations[at]);
+        me.joins_in_groups = self.groups;
         let cluster = ClusterId(at as u64 * 100 + w.incarnations[at] + w.now.0);
         let mut members = Members::new(me.clone(), cluster, TIMINGS, 1, at as u64);
         members.plant(self.planted);
