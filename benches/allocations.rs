@@ -13,6 +13,10 @@ mod naive;
 mod node;
 #[path = "cluster/path.rs"]
 mod path;
+#[path = "cluster/profile.rs"]
+mod profile;
+#[path = "cluster/redis.rs"]
+mod redis;
 #[path = "cluster/report.rs"]
 mod report;
 #[allow(dead_code, reason = "the other benches use more of it")]

@@ -1,6 +1,9 @@
 //! Measures startup time, from `start.sh NAME` to its first prompt in a terminal. Also measures a
 //! graceful shutdown while the other nodes call the leaving node's players.
 //!
+//! With `--nodes N`, it measures only how long N nodes of the binary take to become one cluster, if
+//! they start at once with one list.
+//!
 //! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N] [--json]`
 //!
 //! `--in-flight` is per remaining node, and `--starts 0` skips the starts. A failed request fails
@@ -9,8 +12,9 @@
 #[allow(dead_code, reason = "the other benches use more of it")]
 mod support;
 
+use std::fs::File;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,12 +23,14 @@ use rexpect::session::spawn_with_options;
 use support::Res;
 use support::fleet::{Fleet, Mark, Mode};
 use support::options::Options;
+use support::process::KillOnDrop;
 
 /// The allocator of the binary, which suits many small states and messages.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const START_TIMEOUT_MS: u64 = 600_000;
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);
 const NODES: usize = 3;
 /// The clients run this long before the node leaves, and after it has left.
 const AROUND: Duration = Duration::from_secs(1);
@@ -34,7 +40,13 @@ fn main() -> ExitCode {
 }
 
 fn drive() -> Res<()> {
-    let options = Options::parse(&["--starts", "--players", "--in-flight"], &["--json"])?;
+    let options = Options::parse(
+        &["--starts", "--players", "--in-flight", "--nodes"],
+        &["--json"],
+    )?;
+    if options.has("--nodes") {
+        return form_cluster(options.value("--nodes", 0)?);
+    }
     let json = options.has("--json");
     let players = options.value("--players", 100_000)?;
     let starts = start(options.value("--starts", 10)?)?;
@@ -101,6 +113,45 @@ fn start(times: usize) -> Res<Vec<f64>> {
     }
     seconds.sort_by(f64::total_cmp);
     Ok(seconds)
+}
+
+/// Starts the nodes at once, and waits until the log of each shows a view with all of them.
+fn form_cluster(count: usize) -> Res<()> {
+    let (dir, begun) = (tempfile::tempdir()?, Instant::now());
+    let names = Vec::from_iter((0..count).map(|number| format!("n{number}")));
+    let mut nodes = Vec::new();
+    for name in &names {
+        let log = dir.path().join(format!("{name}.log"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_statekeeper"));
+        command.args([name, "--connect", &names.join(","), "--log", "info"]);
+        command
+            .env("HOME", dir.path())
+            .env("STATEKEEPER_DATA", dir.path().join("run"));
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(File::create(&log)?);
+        nodes.push((KillOnDrop::spawn(&mut command), log));
+    }
+    let has_all = |line: &str| {
+        let members = line
+            .split_once("members=")
+            .filter(|_| line.contains("view.install"));
+        members.is_some_and(|(_, members)| members.matches('@').count() == count)
+    };
+    for (_, log) in &nodes {
+        while !std::fs::read_to_string(log)?.lines().any(has_all) {
+            if begun.elapsed() > CLUSTER_TIMEOUT {
+                return Err(format!("no cluster after {CLUSTER_TIMEOUT:?}").into());
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+    }
+    println!(
+        "{count} nodes are one cluster after {:.1?}",
+        begun.elapsed()
+    );
+    Ok(())
 }
 
 /// The results of a leave.

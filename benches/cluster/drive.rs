@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::path::Path;
 use crate::report::Report;
-use crate::support::Res;
 use crate::support::options::Options;
 use crate::support::plot::{self, Chart};
+use crate::support::{Res, is_installed};
 use crate::system::System;
-use crate::{naive, node};
+use crate::{naive, node, redis};
 
 const IN_FLIGHT: [usize; 4] = [1, 64, 1_024, 8_192];
 
@@ -19,6 +19,7 @@ pub(crate) async fn run_role(role: String) -> Res<()> {
     let words: Vec<&str> = role.split(' ').collect();
     match words[..] {
         ["node", name, index, backups] => node::run(name, index.parse()?, backups.parse()?).await,
+        ["redis-clients", port] => redis::clients(port.parse()?).await,
         ["naive-keepers", port] => naive::keepers(port.parse()?).await,
         ["naive-owner", port] => naive::owner(port.parse()?).await,
         _ => Err(format!("no such role: {role}").into()),
@@ -35,6 +36,7 @@ pub(crate) fn drive() -> Res<()> {
     let in_flights = options.list("--in-flight", &IN_FLIGHT)?;
     let mut paths = options.list("--paths", &Path::ALL)?;
     leave_out_erlang(&mut paths);
+    paths.retain(|path| *path != Path::Redis || is_installed(redis::PROGRAM));
     let mut report = Report::default();
     for round in 1..=repeat {
         // A private data directory isolates these nodes from any that already run here. Each round
@@ -46,7 +48,7 @@ pub(crate) fn drive() -> Res<()> {
             for system in &mut systems {
                 for path in system.paths.iter().filter(|path| paths.contains(path)) {
                     eprintln!("round {round} of {repeat}: {path}, {in_flight} in flight");
-                    let figures = system.measure(path.order(), *in_flight, wait)?;
+                    let figures = system.measure(*path, *in_flight, wait)?;
                     report.add(*path, *in_flight, figures);
                 }
             }
@@ -83,6 +85,9 @@ fn start(dir: &File, paths: &[Path]) -> Res<Vec<System>> {
         if any(measured) {
             systems.push(System::nodes(dir, name, backups, threads, measured)?);
         }
+    }
+    if any(&[Path::Redis]) {
+        systems.push(System::redis(dir)?);
     }
     if any(&[Path::Naive]) {
         systems.push(System::naive(dir)?);

@@ -6,6 +6,7 @@
 //!     ├─▶ bench_node1 ⇄ bench_node2, bench_node3     one backup; the clients are in the first
 //!     ├─▶ pair_node1  ⇄ pair_node2,  pair_node3      the same with two backups
 //!     ├─▶ thread_node1 ⇄ thread_node2, thread_node3  the same with one thread in each node
+//!     ├─▶ clients ─▶ Redis ⇄ its replica            needs `redis-server`
 //!     ├─▶ naive owner ⇄ naive keepers                ractor_cluster alone
 //!     └─▶ erl owner   ⇄ erl keepers, twice           plain, and batched by hand; needs `erl`
 //! ```
@@ -14,6 +15,9 @@
 //! closed loop. Each figure is the median of the rounds. Each round has new processes, because
 //! memory layout makes a process up to a tenth faster or slower for its whole lifetime. After each
 //! round every total is checked: a lost or duplicated reward fails the bench.
+//!
+//! In the paths `everywhere` and `mixed`, all three nodes have clients. Their latencies are those
+//! of the first node.
 //!
 //! `alloc` is the allocations of all processes of the path together, per reward. Counting them
 //! costs time, so with `--allocations` the bench `allocations` does it in a short, separate run.
@@ -45,6 +49,8 @@ mod drive;
 mod naive;
 mod node;
 mod path;
+mod profile;
+mod redis;
 mod report;
 #[path = "../support/mod.rs"]
 #[allow(dead_code, reason = "the other benches use more of it")]

@@ -1,4 +1,4 @@
-//! A statekeeper node in its own process. The first of the three nodes generates the load.
+//! A statekeeper node in its own process. The first of the three nodes checks the totals.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use smol_str::SmolStr;
 use statekeeper::config::Config;
 use statekeeper::{GenServer, Node};
 
+use crate::profile::Profiles;
 use crate::support::Res;
 use crate::support::load::{Give, PLAYERS, closed_loop, order};
 use crate::support::player::{Call, Guest, Plain, Player, Reward, name};
@@ -27,6 +28,15 @@ struct Bench {
     guests: Players,
     /// Players that are spread evenly over the three nodes.
     spread: Players,
+    /// Like `spread`, with larger states.
+    profiles: Players,
+}
+
+impl Bench {
+    /// The rewards that this node has given to the players whom all nodes call.
+    fn given(&self) -> impl Iterator<Item = &AtomicU64> {
+        self.spread.given.iter().chain(&self.profiles.given)
+    }
 }
 
 struct Players {
@@ -71,7 +81,7 @@ impl Players {
     }
 }
 
-/// Both actor types take the same calls.
+/// All actor types take the same calls.
 trait PlayerType: GenServer<Call = Call> {}
 
 impl<G: GenServer<Call = Call>> PlayerType for G {}
@@ -83,6 +93,7 @@ enum Workload {
     Local,
     Guests,
     Spread,
+    Mixed,
     Reads,
     GuestReads,
 }
@@ -96,6 +107,7 @@ impl FromStr for Workload {
             "local" => Ok(Self::Local),
             "guests" => Ok(Self::Guests),
             "spread" => Ok(Self::Spread),
+            "mixed" => Ok(Self::Mixed),
             "reads" => Ok(Self::Reads),
             "guest-reads" => Ok(Self::GuestReads),
             other => Err(format!("no such path: {other}")),
@@ -110,7 +122,7 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
         backups,
         ..Config::new(name)
     };
-    let builder = Node::builder(config).register(Player {});
+    let builder = Node::builder(config).register(Player {}).register(Profiles);
     let node = builder.register_shared(Guest {}).start().await?;
     println!("up");
     let mut lines = lines();
@@ -130,10 +142,25 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
             let node = &bench.node;
             let checked = bench.local.check::<Player>(node).await;
             let checked = checked.and(bench.guests.check::<Guest>(node).await);
+            let checked = checked.and(bench.profiles.check::<Profiles>(node).await);
             match checked.and(bench.spread.check::<Player>(node).await) {
                 Ok(()) => println!("right"),
                 Err(reason) => println!("wrong {reason}"),
             }
+            continue;
+        }
+        if line == "given" {
+            let counts = bench
+                .given()
+                .map(|it| it.load(Ordering::Relaxed).to_string());
+            println!("{}", Vec::from_iter(counts).join(" "));
+            continue;
+        }
+        if let Some(of_peer) = line.strip_prefix("given ") {
+            for (own, count) in bench.given().zip(of_peer.split(' ')) {
+                own.fetch_add(count.parse()?, Ordering::Relaxed);
+            }
+            println!("added");
             continue;
         }
         if line == "allocations" {
@@ -152,10 +179,12 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
 /// Creates the players that live on this node.
 async fn prepare(node: Node, index: usize) -> Res<Bench> {
     node.wait_for(|view| view.members.len() == NODES).await;
-    let [local, guests, spread] = ["local", "guest", "spread"].map(Players::new);
+    let [local, guests, spread, profiles] =
+        ["local", "guest", "spread", "profile"].map(Players::new);
     let mut plain = Vec::new();
     for at in (index..PLAYERS).step_by(NODES) {
         spread.points::<Player>(&node, at).await?;
+        profiles.points::<Profiles>(&node, at).await?;
     }
     if index == 0 {
         for at in 0..PLAYERS {
@@ -170,6 +199,7 @@ async fn prepare(node: Node, index: usize) -> Res<Bench> {
         local,
         guests,
         spread,
+        profiles,
     })
 }
 
@@ -186,6 +216,7 @@ impl Give for Clients {
             local,
             guests,
             spread,
+            profiles,
         } = &*self.bench;
         match self.workload {
             Workload::Floor => {
@@ -194,6 +225,12 @@ impl Give for Clients {
             Workload::Local => local.reward::<Player>(node, at).await?,
             Workload::Guests => guests.reward::<Guest>(node, at).await?,
             Workload::Spread => spread.reward::<Player>(node, at).await?,
+            Workload::Mixed if rand::random_ratio(1, 4) => {
+                profiles.reward::<Profiles>(node, at).await?
+            }
+            Workload::Mixed => {
+                profiles.points::<Profiles>(node, at).await?;
+            }
             Workload::Reads => {
                 local.points::<Player>(node, at).await?;
             }

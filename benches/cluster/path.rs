@@ -20,10 +20,16 @@ pub(crate) enum Path {
     Erlang,
     /// One batch in flight per peer.
     ErlangBatched,
+    /// Increments in a pipeline, and a `WAIT` for the replica.
+    Redis,
     /// Players of all nodes, called through this one: two thirds of the calls are forwarded.
     Spread,
     /// Like `Spread`, but each node has one thread.
     SpreadThread,
+    /// Like `Spread`, but the clients are spread over the nodes too.
+    Everywhere,
+    /// Like `Everywhere`, with states of 550 bytes, and one write to three reads.
+    Mixed,
     /// Reads of players of this node.
     Reads,
     /// Like `Reads`, but the players share a few ractor actors.
@@ -31,7 +37,7 @@ pub(crate) enum Path {
 }
 
 impl Path {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Floor,
         Self::Local,
         Self::Guests,
@@ -39,8 +45,11 @@ impl Path {
         Self::Naive,
         Self::Erlang,
         Self::ErlangBatched,
+        Self::Redis,
         Self::Spread,
         Self::SpreadThread,
+        Self::Everywhere,
+        Self::Mixed,
         Self::Reads,
         Self::GuestReads,
     ];
@@ -49,11 +58,18 @@ impl Path {
         matches!(self, Self::Erlang | Self::ErlangBatched)
     }
 
+    /// Whether each node has clients.
+    pub(crate) fn has_clients_everywhere(self) -> bool {
+        matches!(self, Self::Everywhere | Self::Mixed)
+    }
+
     /// The name of the path in `--paths`.
     fn name(self) -> &'static str {
         match self {
             Self::LocalTwo => "two",
             Self::SpreadThread => "spread-thread",
+            Self::Everywhere => "everywhere",
+            Self::Redis => "redis",
             Self::Naive => "naive",
             Self::Erlang => "erlang",
             Self::ErlangBatched => "batched",
@@ -65,7 +81,12 @@ impl Path {
     pub(crate) fn is_other(self) -> bool {
         matches!(
             self,
-            Self::Spread | Self::SpreadThread | Self::Reads | Self::GuestReads
+            Self::Spread
+                | Self::SpreadThread
+                | Self::Everywhere
+                | Self::Mixed
+                | Self::Reads
+                | Self::GuestReads
         )
     }
 
@@ -75,10 +96,11 @@ impl Path {
             Self::Floor => "floor",
             Self::Local | Self::LocalTwo => "local",
             Self::Guests => "guests",
-            Self::Spread | Self::SpreadThread => "spread",
+            Self::Spread | Self::SpreadThread | Self::Everywhere => "spread",
+            Self::Mixed => "mixed",
             Self::Reads => "reads",
             Self::GuestReads => "guest-reads",
-            Self::Naive | Self::Erlang | Self::ErlangBatched => "-",
+            Self::Naive | Self::Erlang | Self::ErlangBatched | Self::Redis => "-",
         }
     }
 }
@@ -107,6 +129,9 @@ impl fmt::Display for Path {
             Self::ErlangBatched => "Erlang, batched by hand",
             Self::Spread => "statekeeper, any of three nodes asked",
             Self::SpreadThread => "statekeeper, any of three, one thread",
+            Self::Redis => "Redis with a replica, pipelined",
+            Self::Everywhere => "statekeeper, clients on all nodes",
+            Self::Mixed => "statekeeper, 550 bytes, 3 of 4 read",
             Self::Reads => "statekeeper, reads under the lease",
             Self::GuestReads => "statekeeper, reads, shared actors",
         })

@@ -20,6 +20,8 @@ struct Row {
     cpu_us: f64,
     wire_bytes: f64,
     allocations: Option<f64>,
+    ratio_local: Option<f64>,
+    ratio_redis: Option<f64>,
     ratio_floor: Option<f64>,
     ratio_naive: Option<f64>,
     ratio_erlang: Option<f64>,
@@ -63,7 +65,7 @@ impl Report {
         }
         for (title, spread) in [("Rewards", false), ("Other ways to ask", true)] {
             println!(
-                "\n{title:<38}{:>9}{:>11}{:>8}{:>8}{:>8}{:>8}{:>7}{:>7}{:>8}{:>8}{:>8}{:>9}",
+                "\n{title:<38}{:>9}{:>11}{:>8}{:>8}{:>8}{:>8}{:>7}{:>7}{:>8}{:>8}{:>8}{:>8}{:>8}{:>10}",
                 "in flight",
                 "per s",
                 "p50 us",
@@ -72,6 +74,8 @@ impl Report {
                 "cpu us",
                 "wire",
                 "alloc",
+                "x local",
+                "x Redis",
                 "x floor",
                 "x naive",
                 "x erl",
@@ -82,7 +86,7 @@ impl Report {
                     |ratio: Option<f64>| ratio.map_or("-".to_owned(), |r| format!("{r:.2}"));
                 let count = |n: Option<f64>| n.map_or("-".to_owned(), |n| format!("{n:.1}"));
                 println!(
-                    "{:<38}{:>9}{:>11.0}{:>8.0}{:>8.0}{:>8.0}{:>8.2}{:>7.0}{:>7}{:>8}{:>8}{:>8}{:>9}",
+                    "{:<38}{:>9}{:>11.0}{:>8.0}{:>8.0}{:>8.0}{:>8.2}{:>7.0}{:>7}{:>8}{:>8}{:>8}{:>8}{:>8}{:>10}",
                     row.path,
                     row.in_flight,
                     row.rewards_per_s,
@@ -92,6 +96,8 @@ impl Report {
                     row.cpu_us,
                     row.wire_bytes,
                     count(row.allocations),
+                    ratio(row.ratio_local),
+                    ratio(row.ratio_redis),
                     ratio(row.ratio_floor),
                     ratio(row.ratio_naive),
                     ratio(row.ratio_erlang),
@@ -131,6 +137,8 @@ impl Report {
             cpu_us: of(|f| f.cpu_us as f64 / f.sample.all()),
             wire_bytes: of(|f| f.wire_bytes as f64 / f.sample.all()),
             allocations: self.allocations(path, in_flight),
+            ratio_local: ratio(Path::Local),
+            ratio_redis: ratio(Path::Redis),
             ratio_floor: ratio(Path::Floor),
             ratio_naive: ratio(Path::Naive),
             ratio_erlang: ratio(Path::Erlang),

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use crate::node::NODES;
 use crate::path::Path;
+use crate::redis;
 use crate::support::Res;
 use crate::support::load::Sample;
-use crate::support::process::{Process, free_port, wire_bytes};
+use crate::support::process::{KillOnDrop, Process, free_port, wire_bytes};
 use crate::support::{node, this};
 
 /// One measurement, and its costs.
@@ -25,14 +26,18 @@ pub(crate) struct Figures {
 pub(crate) struct System {
     pub(crate) paths: &'static [Path],
     processes: Vec<Process>,
+    /// The processes that take no commands.
+    servers: Vec<KillOnDrop>,
 }
 
 impl System {
     /// The paths that are measured on nodes with one backup.
-    pub(crate) const ONE_BACKUP: [Path; 6] = [
+    pub(crate) const ONE_BACKUP: [Path; 8] = [
         Path::Floor,
         Path::Local,
         Path::Spread,
+        Path::Everywhere,
+        Path::Mixed,
         Path::Guests,
         Path::Reads,
         Path::GuestReads,
@@ -64,7 +69,25 @@ impl System {
         for process in &mut processes {
             process.expect("ready")?;
         }
-        Ok(Self { paths, processes })
+        Ok(Self {
+            paths,
+            processes,
+            servers: Vec::new(),
+        })
+    }
+
+    /// Redis, its replica, and a process with their clients.
+    pub(crate) fn redis(dir: &File) -> Res<Self> {
+        let port = free_port()?;
+        let servers = vec![
+            redis::server(dir, port, None),
+            redis::server(dir, free_port()?, Some(port)),
+        ];
+        Ok(Self {
+            paths: &[Path::Redis],
+            processes: vec![Process::start(this(&format!("redis-clients {port}"))?)?],
+            servers,
+        })
     }
 
     /// ractor_cluster alone.
@@ -79,6 +102,7 @@ impl System {
         Ok(Self {
             paths: &[Path::Naive],
             processes: vec![role("naive-owner")?, keepers],
+            servers: Vec::new(),
         })
     }
 
@@ -125,19 +149,33 @@ impl System {
         Ok(Self {
             paths,
             processes: vec![owner, keepers],
+            servers: Vec::new(),
         })
     }
 
-    pub(crate) fn measure(
-        &mut self,
-        order: &str,
-        in_flight: usize,
-        wait: Duration,
-    ) -> Res<Figures> {
+    pub(crate) fn measure(&mut self, path: Path, in_flight: usize, wait: Duration) -> Res<Figures> {
         let allocations = self.allocations()?;
         let (cpu, wire) = (self.cpu_us()?, wire_bytes()?);
-        let line = format!("measure {order} {in_flight} {}", wait.as_millis());
-        let sample: Sample = self.processes[0].ask(&line)?.parse()?;
+        let nodes = if path.has_clients_everywhere() {
+            NODES.min(in_flight)
+        } else {
+            1
+        };
+        let with_clients = &mut self.processes[..nodes];
+        for (index, process) in with_clients.iter_mut().enumerate() {
+            let share = (in_flight + index) / nodes;
+            process.tell(&format!(
+                "measure {} {share} {}",
+                path.order(),
+                wait.as_millis()
+            ))?;
+        }
+        let mut sample: Sample = with_clients[0].answer()?.parse()?;
+        for process in &mut with_clients[1..] {
+            let other: Sample = process.answer()?.parse()?;
+            sample.count += other.count;
+            sample.uncounted += other.uncounted;
+        }
         let (cpu, wire) = (self.cpu_us()? - cpu, wire_bytes()? - wire);
         let counted = self.allocations()?.zip(allocations);
         Ok(Figures {
@@ -149,6 +187,12 @@ impl System {
     }
 
     pub(crate) fn check(&mut self) -> Res<()> {
+        if self.paths.contains(&Path::Everywhere) {
+            for index in 1..NODES {
+                let given = self.processes[index].ask("given")?;
+                self.processes[0].order(&format!("given {given}"), "added")?;
+            }
+        }
         match self.processes[0].ask("check")?.as_str() {
             "right" => Ok(()),
             wrong => Err(format!("{:?}: {wrong}", self.paths).into()),
@@ -169,6 +213,7 @@ impl System {
     }
 
     fn cpu_us(&self) -> Res<u64> {
-        self.processes.iter().map(Process::cpu_us).sum()
+        let children = self.processes.iter().map(|it| &it.child);
+        children.chain(&self.servers).map(KillOnDrop::cpu_us).sum()
     }
 }

@@ -193,7 +193,7 @@ async fn run_client(
     measurement: Arc<Measurement>,
     give: Arc<impl Give>,
 ) -> Res<u64> {
-    let mut rng = SmallRng::seed_from_u64(client as u64);
+    let mut rng = SmallRng::seed_from_u64(u64::from(std::process::id()) << 32 | client as u64);
     let mut uncounted = 0;
     measurement.started().await;
     let mut asked = Instant::now();

@@ -55,6 +55,15 @@ where
     }
 }
 
+/// Whether a program can be run. If not, this prints that its measurements are skipped.
+pub(crate) fn is_installed(program: &str) -> bool {
+    let is_there = Command::new(program).arg("--version").output().is_ok();
+    if !is_there {
+        eprintln!("SKIPPED: {program}, which is not installed");
+    }
+    is_there
+}
+
 /// Prints whether a target is met.
 pub(crate) fn verdict(is_met: bool, target: &str) {
     println!("{:<8}{target}", if is_met { "met" } else { "MISSED" });
