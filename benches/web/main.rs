@@ -11,7 +11,7 @@
 //! then owns the actors, or are spread over the three. Each round starts new processes, and each
 //! figure is the median of the rounds. A response other than 2xx fails the bench.
 //!
-//! It needs `wrk`. It skips nginx unless that is installed, and Restate unless `RESTATE_SERVER`
+//! The bench needs `wrk`. It skips nginx if that is missing, and Restate unless `RESTATE_SERVER`
 //! names its binary (npm: `@restatedev/restate-server`).
 //!
 //! `cargo bench --bench web [-- --seconds N] [--repeat N] [--connections N,N] [--plot FILE.svg]`

@@ -198,7 +198,7 @@ pub(super) async fn no_method(method: Method) -> Problem {
 pub(super) fn answer(value: &impl Serialize) -> Response {
     let text = serde_json::to_string(value).expect("our answers have only what JSON has");
     let mut response = Response::new((text + "\n").into());
-    // The guard and the server add theirs.
+    // The spare capacity is for the headers that the guard and the server add.
     let headers = response.headers_mut();
     headers.reserve(6);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));

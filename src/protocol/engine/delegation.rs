@@ -5,7 +5,7 @@
 //!   caller ── Forward ──▶ owner ── Put, Delegate ──▶ keeper ── KeeperReply ──▶ caller
 //! ```
 //!
-//! That takes three hops instead of four, and two if the caller is the keeper.
+//! A forwarded write takes three hops instead of four, and two if the caller is the keeper.
 //!
 //! Rule: **Delegated reply** (owner).
 //!

@@ -147,7 +147,7 @@ pub struct Cluster {
     /// For how many records the node at a place has memory, if that is limited.
     pub budgets: BTreeMap<Place, usize>,
     /// Whether all nodes are present, and miss a store that its node has replaced before a base.
-    /// They may wait for an operator, and report a possible loss. But the previous store must
+    /// The nodes may wait for an operator, and report a possible loss. But the previous store must
     /// ensure that nothing is lost.
     pub misses_replaced_store: bool,
     /// Places that do not respond at all, not even by refusing a connection.
