@@ -27,7 +27,8 @@ use crate::protocol::durability::StoreInfo;
 use crate::protocol::membership::{Members, MembershipRecord, Status};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, is_page, set_table_secret,
+    ActorKind, ClusterId, Hosts, Member, Millis, NodeId, NodeName, PROTOCOL_LEVEL, is_page,
+    set_table_secret,
 };
 use crate::protocol::view::View;
 use crate::runtime::client::{NodeTransport, WeakNodeTransport};
@@ -124,6 +125,7 @@ impl Node {
             knows_jobs: true,
             knows_delegation: true,
             joins_in_groups: true,
+            level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
         let net = Net::start(
@@ -221,6 +223,7 @@ impl Node {
             off_disk: off_disk(&types),
             knows_sends: true,
             knows_jobs: true,
+            level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), addr.to_string())
         };
         me.cluster_config.backups = 0;

@@ -22,6 +22,8 @@ pub struct ClusterConditions {
     pub without_jobs: Vec<NodeName>,
     /// The members whose releases have no events.
     pub without_events: Vec<NodeName>,
+    /// The members of the previous release. The rules and formats of this one wait for them.
+    pub not_upgraded: Vec<NodeName>,
     /// The last epoch that this node saw begin without a member that had not left.
     pub died_at: Epoch,
     /// This node. None before its first view.
@@ -60,6 +62,7 @@ impl ClusterConditions {
             without_sends: without(|it| it.knows_sends),
             without_jobs: without(|it| it.knows_jobs),
             without_events: without(|it| it.hosts.has(ActorKind::of(PAGE_TYPES[1]))),
+            not_upgraded: without(Member::is_upgraded),
             me: Some(me.clone()),
             died_at: match self.members.iter().any(has_died) {
                 true => view.epoch,

@@ -134,6 +134,12 @@ impl View {
         self.active().any(|a| a == id)
     }
 
+    /// Whether all members have the protocol level of this release. This is the one gate for the
+    /// rules and formats that the previous release lacks.
+    pub fn is_upgraded(&self) -> bool {
+        self.members.iter().all(Member::is_upgraded)
+    }
+
     /// Whether all members support moves and the rules for full members.
     pub fn shares_load(&self) -> bool {
         self.members.iter().all(|member| member.reports_load)

@@ -33,8 +33,8 @@
 //!   it unread.
 //!
 //! **A new behaviour** that all nodes must support, such as a new rule for keepers, starts when all
-//! members support it. Announce the support in a new field of `Member` (a feature flag), as
-//! `protocol/membership/cluster_config.rs` does for settings.
+//! members support it. A release with such changes raises `PROTOCOL_LEVEL` once, and all of them
+//! wait for `View::is_upgraded`.
 //!
 //! **Anything else** (a field that is removed, or changes its type or meaning) needs a new
 //! [`VERSION`]. The release that introduces it still reads and writes the previous version, for

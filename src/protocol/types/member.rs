@@ -12,6 +12,10 @@ use super::key::ActorKind;
 use super::node::{NodeId, StoreId, TEXT_BYTES_MAX};
 use super::time::Millis;
 
+/// The protocol level of this release. Releases up to 0.2.17 have level 0. The rules and formats of
+/// a level start when all members have it: see `View::is_upgraded`.
+pub const PROTOCOL_LEVEL: u8 = 1;
+
 /// The most bytes of all actor type names of one node. Every view carries these names.
 const HOSTS_BYTES_MAX: usize = 4_096;
 
@@ -101,6 +105,9 @@ pub struct Member {
     /// Whether it may join a new cluster together with others. Releases up to 0.2.16 do not.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub joins_in_groups: bool,
+    /// The [`PROTOCOL_LEVEL`] of its release.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub level: u8,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -125,8 +132,14 @@ impl Member {
             stopped_in_order: None,
             knows_delegation: false,
             joins_in_groups: false,
+            level: 0,
             later: UnknownFields::default(),
         }
+    }
+
+    /// Whether its release has the rules and formats of this one.
+    pub fn is_upgraded(&self) -> bool {
+        self.level >= PROTOCOL_LEVEL
     }
 }
 

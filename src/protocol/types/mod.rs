@@ -9,7 +9,7 @@ mod time;
 
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub(crate) use key::{FixedTables, Unhashed, set_table_secret, spread};
-pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss};
+pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss, PROTOCOL_LEVEL};
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;

@@ -70,6 +70,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     joins_in_groups: bool,
     #[serde(default, skip_serializing_if = "is_default")]
+    level: u8,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -91,6 +93,7 @@ fn zoned(name: &str) -> ZonedMember {
         stopped_in_order: None,
         knows_delegation: true,
         joins_in_groups: true,
+        level: 1,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }
