@@ -1,11 +1,11 @@
 //! Measures transfers between accounts with reliable sends, against plain writes in the same
 //! cluster. The target is a third of the rate of plain writes.
 //!
-//! Three nodes with disks have 10,000 accounts, a third each, and do not rebalance. Clients in
-//! every node call accounts of any node in a closed loop. A plain write changes one random account.
-//! A transfer debits one account, which sends the amount to another, with a refund as the fallback.
-//! In the skewed workloads, 1 % of the accounts are the receiver, or the sender and the receiver,
-//! of half of the transfers.
+//! Three nodes with disks have 10,000 accounts, at first a third each. Clients in every node call
+//! accounts of any node in a closed loop. A plain write changes one random account. A transfer
+//! debits one account, which sends the amount to another, with a refund as the fallback. In the
+//! skewed workloads, 1 % of the accounts are the receiver, or the sender and the receiver, of half
+//! of the transfers.
 //!
 //! A transfer is complete when its receiver has handled it. The time runs from the start of the
 //! clients to the last credit, so a backlog does not raise the rate. The CPU time also includes the
@@ -237,10 +237,7 @@ async fn run_role(name: String) -> Res<()> {
         call_timeout: Duration::from_secs(60),
         ..vitals::config(&name)?
     };
-    let builder = Node::builder(config)
-        .disk()
-        .never_rebalance()
-        .register(Account);
+    let builder = Node::builder(config).disk().register(Account);
     let node = builder.start().await?;
     println!("up");
     let mut lines = lines();

@@ -94,6 +94,17 @@ defects! {
     /// A forwarding node claims to have received the replies to all its earlier requests, even if
     /// it has not.
     UnheardForgotten,
+    /// A node caches no reply, so a retransmission depends on the dedup window.
+    ReplyNotCached,
+    /// An owner forgets a delegated reply when the keeper acknowledges the copy.
+    DelegatedReplyNotCached,
+    /// Under a new view, a request goes to the actor's present owner, not to the node that had it.
+    RetransmittedElsewhere,
+    /// A node leaves although its replies are not acknowledged.
+    LeaverDropsReplies,
+    /// A request that was never executed counts as forgotten once a later one of its node is
+    /// evicted.
+    OvertakenForgotten,
     /// The home grants a key to a node that does not host the actor type.
     AnybodyHosts,
     /// An actor executes a late duplicate of a request whose reply was received and evicted from
@@ -368,7 +379,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 119);
+        assert_eq!(Defect::ALL.len(), 124);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -222,6 +222,11 @@
 //! - **Dedup window** (`dedup/mod.rs`). An actor stores, with its state, the replies to requests
 //!   that may be retried. It evicts the replies to a node's older requests, and does not execute
 //!   late duplicates of those requests.
+//! - **Reply cache** (`engine/reply_cache.rs`). A node keeps each reply to a forwarded request
+//!   until the caller's node acknowledges it, and answers retransmissions from it. A leaver waits
+//!   for these acknowledgements, and so do the actors of a shard whose cache is full.
+//! - **Anti-replay window** (`dedup/anti_replay.rs`). An active actor knows exactly which of a
+//!   node's latest ids it has evicted. So it executes a request that later ones have overtaken.
 //! - **Ids of clients** (`dedup/old_ids.rs`). A client's id (an idempotency key) is remembered for
 //!   some minutes, even after its reply is evicted.
 //! - **Commit** (`shard/backup.rs`). A change and its reply are committed atomically in one

@@ -14,6 +14,7 @@ mod lifecycle;
 mod memory;
 mod overload;
 mod placement;
+mod retransmissions;
 mod sends;
 mod simulated;
 mod slow_handlers;

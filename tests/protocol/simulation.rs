@@ -126,7 +126,7 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
 /// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 61] = [
+const UNSEEN: [Defect; 66] = [
     Defect::GroupJoinsLater,
     Defect::DelegatedUnkept,
     Defect::PositionReused,
@@ -156,6 +156,11 @@ const UNSEEN: [Defect; 61] = [
     Defect::TombstoneDroppedEarly,
     Defect::OnlyDeadOwnersPushed,
     Defect::UnheardForgotten,
+    Defect::ReplyNotCached,
+    Defect::DelegatedReplyNotCached,
+    Defect::RetransmittedElsewhere,
+    Defect::LeaverDropsReplies,
+    Defect::OvertakenForgotten,
     Defect::Outsider,
     Defect::LowestAccepted,
     Defect::ClaimBelieved,

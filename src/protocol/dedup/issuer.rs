@@ -13,6 +13,8 @@
 
 use std::collections::VecDeque;
 
+use serde::{Deserialize, Serialize};
+
 use super::super::defect::{Defect, Planted};
 use super::super::types::{NodeId, RequestId};
 
@@ -41,6 +43,31 @@ impl RequestId {
     /// The position of this id in the sequence of its issuer.
     pub(super) fn number(self) -> u128 {
         self.0 & ((1 << NUMBER_BITS) - 1)
+    }
+}
+
+/// The latest id that the [span](Issuer::span) of request `id` shows to be finished, like all ids
+/// before it.
+pub(crate) fn latest_finished(id: RequestId, span: u16) -> Option<RequestId> {
+    (span > 0 && id.number() >= span.into()).then(|| RequestId(id.0 - u128::from(span)))
+}
+
+/// The ids that an issuer may still retransmit. Unlike a span, this acknowledges the requests after
+/// a slow one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct OpenIds {
+    /// The latest id that was issued.
+    pub latest: RequestId,
+    /// How far each open id is before the latest one, ascending.
+    pub distances: Vec<u64>,
+}
+
+impl OpenIds {
+    /// Whether the request with this id of the issuer is never retransmitted again.
+    pub(crate) fn is_finished(&self, id: RequestId) -> bool {
+        let distance = self.latest.0.checked_sub(id.0);
+        let distance = distance.and_then(|it| u64::try_from(it).ok());
+        distance.is_some_and(|it| self.distances.binary_search(&it).is_err())
     }
 }
 
@@ -110,6 +137,14 @@ impl Issuer {
             && let Ok(at) = self.open.binary_search(&count)
         {
             self.open.remove(at);
+        }
+    }
+
+    /// The open ids, for a peer that has cached replies.
+    pub(crate) fn report(&self) -> OpenIds {
+        OpenIds {
+            latest: self.id(self.last),
+            distances: self.open.iter().rev().map(|it| self.last - it).collect(),
         }
     }
 

@@ -27,7 +27,10 @@
 //! long ones all but the latest. It keeps the latest evicted id of each node as a high-water mark.
 //! The ids of a node increase, and its requests reach an actor in that order. So a request with a
 //! later id was never executed, however many requests of other nodes were. A request with an
-//! earlier id may have been executed: it is not executed again, and its outcome is unknown.
+//! earlier id may have been executed: it is not executed again, and its outcome is unknown. Two
+//! rules spare a node's own retransmissions that outcome while no node is lost. The reply to one
+//! that was executed is in the reply cache (`engine/reply_cache.rs`). One that was overtaken, and
+//! never executed, is recognised by `dedup/anti_replay.rs`.
 //!
 //! *Client ids outlive their replies.* A first attempt can sit in the input of a hung node, while
 //! the client is answered elsewhere and never asks again. When the node resumes, the attempt is new
@@ -45,6 +48,7 @@
 //! - Requests without a client id have their own quota of entries. However many there are, they
 //!   push out no client id.
 
+mod anti_replay;
 mod fingerprint;
 mod issuer;
 mod old_ids;
@@ -58,9 +62,11 @@ use super::codec;
 use super::defect::{Defect, Planted};
 use super::types::RequestId;
 
+use anti_replay::AntiReplayWindow;
 pub use fingerprint::Fingerprint;
 use issuer::SPAN_MAX;
-pub use issuer::{INCARNATION_MAX, Issuer};
+pub(crate) use issuer::latest_finished;
+pub use issuer::{INCARNATION_MAX, Issuer, OpenIds};
 use old_ids::OldIds;
 pub use old_ids::{REMEMBERED_IDS, REMEMBERED_MS};
 
@@ -108,6 +114,9 @@ struct EvictedIds {
     /// For each node, the latest id whose reply was evicted.
     of_nodes: Vec<RequestId>,
     of_clients: OldIds,
+    /// For the nodes in `of_nodes` with an eviction since the window was deserialized. This is not
+    /// serialized.
+    exactly: Vec<AntiReplayWindow>,
 }
 
 /// The ids by which an actor deduplicates a request.
@@ -174,6 +183,7 @@ impl From<(Vec<RequestId>, OldIds)> for EvictedIds {
         Self {
             of_nodes,
             of_clients,
+            exactly: Vec::new(),
         }
     }
 }
@@ -221,11 +231,13 @@ impl DedupEntry<'_> {
     /// Whether the span of this entry shows that request `id` is finished: its reply has arrived,
     /// or it was abandoned.
     fn is_after(&self, id: RequestId) -> bool {
-        let says = self.once.is_none() && self.span > 0;
-        says && self.id.is_some_and(|own| {
-            let over = id.number().saturating_add(self.span.into());
-            id.issuer() == own.issuer() && over <= own.number()
-        })
+        self.latest_finished()
+            .is_some_and(|finished| id.issuer() == finished.issuer() && id <= finished)
+    }
+
+    /// The latest id that the span of this entry shows to be finished.
+    fn latest_finished(&self) -> Option<RequestId> {
+        latest_finished(self.id.filter(|_| self.once.is_none())?, self.span)
     }
 }
 
@@ -289,7 +301,7 @@ impl DedupWindow {
         }
         let is_old = || self.has_failed(ids).is_some() && !planted.has(Defect::IdForgottenEarly);
         let is_over = is_over && !planted.has(Defect::LateRequest);
-        if is_over || self.may_have_forgotten(ids) || is_old() {
+        if is_over || self.may_have_forgotten(ids, planted) || is_old() {
             return DedupResult::Forgotten;
         }
         DedupResult::New
@@ -308,15 +320,19 @@ impl DedupWindow {
     }
 
     /// Whether a request that is not in the window may have been executed.
-    fn may_have_forgotten(&self, Ids { id, again, .. }: Ids) -> bool {
+    fn may_have_forgotten(&self, Ids { id, again, .. }: Ids, planted: Planted) -> bool {
         // A node gives an id to each request that it forwards, unless it has handled the request
         // before.
         let Some(id) = id else { return again };
         let Some(evicted) = &self.evicted else {
             return false;
         };
+        let is_overtaken = || {
+            let exactly = evicted.exactly.iter().find(|it| it.is_for(id));
+            exactly.is_some_and(|it| !it.may_have(id)) && !planted.has(Defect::OvertakenForgotten)
+        };
         match evicted.latest_of_node(id) {
-            Some(at) => id.number() <= evicted.of_nodes[at].number(),
+            Some(at) => id <= evicted.of_nodes[at] && !is_overtaken(),
             None => again && evicted.of_nodes.len() >= EVICTED_NODES_MAX,
         }
     }
@@ -393,6 +409,9 @@ impl DedupWindow {
         {
             bytes -= forgotten;
         }
+        if let Some(evicted) = &mut self.evicted {
+            evicted.raise_floor(id.and_then(|id| latest_finished(id, span)));
+        }
         self.push(now);
     }
 
@@ -406,6 +425,8 @@ impl DedupWindow {
                 let evicted = self.evicted.get_or_insert_default();
                 if let Some(id) = entry.id {
                     evicted.forget_node(id);
+                    // Only this entry may show that those requests were executed.
+                    evicted.raise_floor(entry.latest_finished());
                 }
                 if let Some(once) = entry.once {
                     evicted.of_clients.push(once, entry.has_failed());
@@ -515,15 +536,42 @@ impl EvictedIds {
     }
 
     fn forget_node(&mut self, id: RequestId) {
-        match self.latest_of_node(id) {
-            Some(at) => self.of_nodes[at] = self.of_nodes[at].max(id),
+        let floor = match self.latest_of_node(id) {
+            Some(at) => {
+                let mark = self.of_nodes[at];
+                self.of_nodes[at] = mark.max(id);
+                mark
+            }
             None => {
+                // The node may have had a mark that a full list has lost.
+                let may_be_lost = self.of_nodes.len() >= EVICTED_NODES_MAX;
                 // A loop, since a window from a peer may have more entries than it should.
                 while self.of_nodes.len() >= EVICTED_NODES_MAX {
-                    self.of_nodes.remove(0);
+                    let oldest = self.of_nodes.remove(0);
+                    self.exactly.retain(|it| !it.is_for(oldest));
                 }
                 self.of_nodes.push(id);
+                match may_be_lost {
+                    true => id,
+                    false => RequestId(id.0 - id.number()),
+                }
             }
+        };
+        let at = self.exactly.iter().position(|it| it.is_for(id));
+        let at = at.unwrap_or_else(|| {
+            self.exactly.reserve_exact(1);
+            self.exactly.push(AntiReplayWindow::above(floor));
+            self.exactly.len() - 1
+        });
+        self.exactly[at].insert(id);
+    }
+
+    /// Records that the requests of a node are finished up to this id.
+    fn raise_floor(&mut self, finished: Option<RequestId>) {
+        if let Some(id) = finished
+            && let Some(exactly) = self.exactly.iter_mut().find(|it| it.is_for(id))
+        {
+            exactly.raise_floor(id);
         }
     }
 }

@@ -170,8 +170,7 @@ fn a_retry_whose_reply_is_forgotten_is_not_carried_out_and_hears_whether_the_cal
         for _ in 0..4 {
             dedup.record(issue("b@h"), 1, &large);
         }
-        let written = postcard::to_stdvec(&dedup).expect("it encodes");
-        assert_eq!(postcard::from_bytes(&written), Ok(dedup.clone()));
+        let dedup = deserialized(&dedup);
         // The retry comes from another node, which gives it another id.
         for (retried, has_failed) in [(0, Some(false)), (1, Some(true)), (2, None)] {
             let retry = of_client(id(retried), Some(issue("c@h")));
@@ -431,4 +430,47 @@ fn a_fingerprint_without_its_request_is_an_entry_of_no_client() {
     assert_eq!(clients, [Some(id(1)), None, Some(id(3))]);
     assert!(!dedup.is_reused(fingerprinted(1, 7, 8)));
     assert!(dedup.is_reused(fingerprinted(3, 7, 8)));
+}
+
+/// The window after a move or a restart of its actor.
+fn deserialized(dedup: &DedupWindow) -> DedupWindow {
+    let written = postcard::to_stdvec(dedup).expect("it encodes");
+    postcard::from_bytes(&written).expect("it decodes")
+}
+
+#[test]
+fn an_overtaken_request_is_executed_and_none_of_those_that_overtook_it_is_executed_again() {
+    let mut issuer = Issuer::new(&NodeId::new("a@h", 1), 2);
+    let mut dedup = DedupWindow::default();
+    // The lowest 16 bits of the ids wrap around.
+    for _ in 0..usize::from(u16::MAX) - 100 {
+        let id = issuer.issue();
+        issuer.close(id);
+    }
+    let ids = Vec::from_iter((0..300).map(|_| issuer.issue()));
+    let is_lost = |n: usize| n.is_multiple_of(50);
+    for n in (0..300).map(|n| n ^ 1).filter(|n| !is_lost(*n)) {
+        dedup.record(ids[n], issuer.span(ids[n], Planted::NONE), b"");
+    }
+    for (n, id) in ids.iter().enumerate() {
+        assert_eq!(again(&dedup, *id) == DedupResult::New, is_lost(n), "{n}");
+    }
+    // The next activation knows only the high-water mark.
+    let mut dedup = deserialized(&dedup);
+    dedup.record(issuer.issue(), 0, b"");
+    assert!(
+        ids[..250]
+            .iter()
+            .all(|id| again(&dedup, *id) == DedupResult::Forgotten)
+    );
+}
+
+#[test]
+fn an_id_that_is_further_back_than_any_span_counts_as_evicted() {
+    let mut dedup = DedupWindow::default();
+    for n in [10, 70_000, 70_002] {
+        dedup.remember(of_node(id(n), 0), b"", 1);
+    }
+    let is_new = [10, 11, 69_999, 70_000].map(|n| again(&dedup, id(n)) == DedupResult::New);
+    assert_eq!(is_new, [false, false, true, false]);
 }

@@ -1,5 +1,6 @@
 //! Backpressure and deduplication for incoming requests. A shard does not queue a duplicate of a
-//! pending request, and refuses a request if too many are pending, in the shard or for its key.
+//! pending request, or of one whose reply it has cached. It refuses a request if too many are
+//! pending, in the shard or for its key.
 //!
 //! Rule: **Backpressure** (retries).
 //!
@@ -9,6 +10,7 @@
 
 use super::effect::Effects;
 use super::leave::LeaveState;
+use super::messages::Msg;
 use super::moves::Moves;
 use super::pending::{Origin, PendingRequest, PendingRequests};
 use super::request::{CallAnswer, Request};
@@ -50,6 +52,14 @@ impl RequestIntake<'_> {
         request: Request,
         out: &mut dyn Effects,
     ) -> Option<PendingRequest> {
+        let cache = &mut self.pending_requests.reply_cache;
+        if let (Origin::Peer(peer, token), Some(id)) = (&origin, request.id)
+            && let Some(reply) = cache.lookup(peer, id, request.span)
+        {
+            let (token, reply) = (*token, reply.clone());
+            out.send(peer, Msg::CachedReply { token, reply });
+            return None;
+        }
         if request.again
             && let Some(mut own) = self.slots.owned(key)
         {

@@ -15,9 +15,10 @@
 //!   that moment, and the detour only delays the reply, as the network may. A later view that keeps
 //!   either node has the write: the owner has it already, and the keeper stores it before it
 //!   installs that view. A view without both is a reported loss, as for any earlier write.
-//! - *The owner is the fallback.* It holds the reply as usual, and drops it at the acknowledgement.
-//!   It sends the reply itself if the keeper has refused a copy, or if the copy or the request is
-//!   retransmitted. A reply that a broken link loses is recovered by a retry, like any other.
+//! - *The owner is the fallback.* It holds the reply as usual, and caches it at the
+//!   acknowledgement. It sends the reply itself if the keeper has refused a copy, or if the copy or
+//!   the request is retransmitted. If the keeper's message is late or lost, a retransmission finds
+//!   the reply in the owner's reply cache.
 //!
 //! The rule starts when every member has it. Its state is a flag in [`HeldReply`], which
 //! `revoke_delegations` clears. The shard's outbox sends each delegated reply after its copy.

@@ -9,6 +9,9 @@
 //! still in flight, and the actor's dedup window would mistake the older requests for late
 //! duplicates (`dedup/mod.rs`).
 //!
+//! Under a new view the requests go to the same node again, even if the actor has moved. Only that
+//! node is sure to have their replies (`reply_cache.rs`).
+//!
 //! Rule: **Forwarding** (retries).
 //!
 //! [`Forwards`] owns the forwarded requests, their tokens and routes, and the set of disconnected
@@ -204,8 +207,20 @@ impl Forwards {
     }
 
     /// Removes all requests, since `view` was installed and the messages of the previous view are
-    /// void.
+    /// void. A held request is addressed to the node that has the other requests of its key, since
+    /// the first one that is sent again decides the route of all.
     pub(super) fn recall(&mut self, view: &View) -> impl Iterator<Item = Forwarded> + use<> {
+        if view.is_upgraded() && self.routes.iter().any(|(_, it)| it.held.is_some()) {
+            let all = self.by_token.iter().map(|(_, it)| it);
+            let sent = all.filter(|it| it.sent_at.is_some() && it.outbound.dead.is_empty());
+            let nodes = sent.map(|it| (it.outbound.key.hash(), it.to.clone()));
+            let nodes = BTreeMap::from_iter(nodes);
+            self.by_token.for_each_mut(|_, it| {
+                if let (None, Some(to)) = (it.sent_at, nodes.get(&it.outbound.key.hash())) {
+                    it.to = to.clone();
+                }
+            });
+        }
         self.unlinked.retain(|peer| view.contains(peer));
         self.forwarded_as.clear();
         self.routes.clear();

@@ -1,6 +1,7 @@
 //! Graceful shutdown of a shard: what happens to requests when their node leaves. First the node
-//! quiesces: it refuses its clients, and starts no request of a peer. Once it is quiet, a new view
-//! marks it as leaving, and it stops all its actors.
+//! quiesces: it refuses its clients, and starts no request of a peer. Once it is quiet, and the
+//! peers have acknowledged its replies, a new view marks it as leaving, and it stops all its
+//! actors.
 //!
 //! Rule: **Quiesce** (views).
 //!
@@ -41,9 +42,11 @@ impl LeaveState {
     }
 }
 
-/// Whether the only requests left are those of peers that this node has not started.
+/// Whether the only requests left are those of peers that this node has not started, and no
+/// peer may ask it for a reply after it has left.
 pub(super) fn is_quiet(pending_requests: &PendingRequests, unrouted: &Unrouted) -> bool {
     pending_requests.pending() == unrouted.requests().filter(|p| p.is_from_peer()).count()
+        && !pending_requests.reply_cache.delays_leave()
 }
 
 /// The member to which a quiescing node moves an actor that peers wait for: the first of them that

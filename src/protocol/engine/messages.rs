@@ -4,6 +4,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::super::blob::Blob;
 use super::super::codec::{NotKnown, is_default};
+use super::super::dedup::OpenIds;
 use super::super::delta::Delta;
 use super::super::types::{ActorKind, Epoch, Key, NodeId};
 use super::request::{CallAnswer, Located, REQUEST_BYTES, Request};
@@ -205,6 +206,17 @@ pub enum Msg {
         /// The reply.
         reply: Blob,
     },
+    /// The answer to a retransmitted request, from the sender's reply cache.
+    CachedReply {
+        /// The receiver's token for the request.
+        token: u64,
+        /// The reply.
+        reply: Blob,
+    },
+    /// From a node with cached replies: which requests may the receiver still retransmit?
+    AskOpenIds,
+    /// The answer to `AskOpenIds`. It acknowledges the replies to all other requests.
+    OpenIds(OpenIds),
 }
 
 /// Deserializes an answer. One that only later releases know becomes `Unknown`: the request may
@@ -290,6 +302,9 @@ impl Msg {
             Self::Done { .. }
             | Self::Reply { .. }
             | Self::KeeperReply { .. }
+            | Self::CachedReply { .. }
+            | Self::AskOpenIds
+            | Self::OpenIds(_)
             | Self::Located { .. }
             | Self::ListKeys { .. }
             | Self::Keys { .. }
@@ -364,6 +379,7 @@ impl<'a> Copied<'a> {
 
 impl Msg {
     /// Whether this message answers one from the peer, which may have been sent long before.
+    /// `AskOpenIds` counts as an answer, so that it follows the replies that it asks about.
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::PutAck { .. }
@@ -372,6 +388,9 @@ impl Msg {
             | Self::Grant { .. }
             | Self::Reply { .. }
             | Self::KeeperReply { .. }
+            | Self::CachedReply { .. }
+            | Self::AskOpenIds
+            | Self::OpenIds(_)
             | Self::Located { .. }
             | Self::Report { .. }
             | Self::Full { .. }
@@ -420,8 +439,11 @@ impl Msg {
                 ..
             }
             | Self::Delegate(DelegatedReply { reply: bytes, .. })
-            | Self::KeeperReply { reply: bytes, .. } => bytes.len(),
+            | Self::KeeperReply { reply: bytes, .. }
+            | Self::CachedReply { reply: bytes, .. } => bytes.len(),
+            Self::OpenIds(open) => size_of_val(&open.distances[..]),
             Self::Reply { .. }
+            | Self::AskOpenIds
             | Self::Claim { .. }
             | Self::OwnerIs { .. }
             | Self::PutAck { .. }

@@ -29,7 +29,7 @@
 //! | the home of a key | `directory.rs`, `key_recovery.rs`, `locate.rs`, `key_scan.rs` |
 //! | the owner and its keepers | `owner.rs`, `delegation.rs`, `committed_read.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
 //! | the slots, and their missing copies | `slots/` |
-//! | queues and their limits | `pending.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
+//! | queues and their limits | `pending.rs`, `reply_cache.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
 //! | the inputs from the driver | `input.rs` |
 //! | the view | `layout.rs`, `proof.rs`, `room.rs`, `barrier.rs`, `context.rs`, `validate.rs` |
 //! | types and containers, without rules | `effect.rs`, `messages.rs`, `request.rs`, `selection.rs`, `containers/` |
@@ -60,6 +60,7 @@ mod patch;
 mod pending;
 mod poison;
 mod proof;
+mod reply_cache;
 mod request;
 mod room;
 mod routing;

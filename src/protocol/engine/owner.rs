@@ -187,7 +187,8 @@ impl Owner<'_> {
             acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
         };
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
-            self.pending_requests.send_reply(handled, out);
+            self.pending_requests
+                .send_reply(handled, self.cx.planted, out);
         }
         if !self.cx.room.refusing.is_empty() {
             self.send_degraded(out);
@@ -208,7 +209,8 @@ impl Owner<'_> {
             if !planted.has(Defect::BarrierSkipsRead) {
                 self.own.sync_up_to(handled.ver());
             }
-            self.pending_requests.send_reply(handled, out);
+            self.pending_requests
+                .send_reply(handled, self.cx.planted, out);
         }
     }
 

@@ -3,10 +3,10 @@
 //!
 //! Rule: **Pending requests** (owner).
 //!
-//! [`PendingRequests`] owns the counters and their limits, and touches nothing else. No other rule
-//! counts: only this type can create a [`PendingRequest`], a [`HeldReply`] or a [`LocateQuery`] or
-//! change its size, and it consumes the value at the end. These values are not drop guards: that
-//! would need a shared counter, and the models clone and hash a shard.
+//! [`PendingRequests`] owns the counters, their limits and the [`ReplyCache`], and touches nothing
+//! else. No other rule counts: only this type can create a [`PendingRequest`], a [`HeldReply`] or a
+//! [`LocateQuery`] or change its size, and it consumes the value at the end. These values are not
+//! drop guards: that would need a shared counter, and the models clone and hash a shard.
 //!
 //! ```text
 //!   enter ──▶ PendingRequest ──hold_reply──▶ HeldReply ──send_reply──▶ answered
@@ -20,10 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::containers::peer_requests::PeerRequests;
 use super::effect::{Effect, Effects};
 use super::messages::Msg;
+use super::reply_cache::ReplyCache;
 use super::request::{CallAnswer, REQUEST_BYTES, Request};
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::Issuer;
-use crate::protocol::defect::Planted;
+use crate::protocol::dedup::{Issuer, OpenIds};
+use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Key, NodeId, NodeName, RequestId};
 
 /// The most refused requests that are remembered for deduplication. A duplicate arrives shortly
@@ -187,10 +188,12 @@ pub(super) struct PendingRequests {
     refused: BTreeMap<(u64, NodeId), Blob>,
     /// Issues the ids of the requests that we forward for clients of this node.
     issuer: Issuer,
+    /// The replies that peers may ask for again.
+    pub(super) reply_cache: ReplyCache,
 }
 
 impl PendingRequests {
-    pub(super) fn new(issuer: Issuer, pending_max: usize) -> Self {
+    pub(super) fn new(issuer: Issuer, reply_cache: ReplyCache, pending_max: usize) -> Self {
         Self {
             pending: 0,
             pending_max,
@@ -199,6 +202,7 @@ impl PendingRequests {
             peer_requests: PeerRequests::default(),
             refused: BTreeMap::new(),
             issuer,
+            reply_cache,
         }
     }
 
@@ -276,13 +280,29 @@ impl PendingRequests {
         }
     }
 
-    /// Ends a request by sending its held reply, unless the keeper has done that.
-    pub(super) fn send_reply(&mut self, handled: HeldReply, out: &mut dyn Effects) {
+    /// Ends a request by sending its held reply, unless the keeper has done that. The reply to a
+    /// peer is cached.
+    pub(super) fn send_reply(
+        &mut self,
+        handled: HeldReply,
+        planted: Planted,
+        out: &mut dyn Effects,
+    ) {
         self.bytes -= handled.reply.len();
         self.release(&handled.pending);
+        let (reply, PendingRequest { origin, request }) = (handled.reply, handled.pending);
+        let (Origin::Peer(peer, token), Some(id)) = (&origin, request.id) else {
+            return origin.answer(CallAnswer::Reply(reply), out);
+        };
         if !handled.is_delegated {
-            let answer = CallAnswer::Reply(handled.reply);
-            handled.pending.origin.answer(answer, out);
+            let (token, answer) = (*token, CallAnswer::Reply(reply.clone()));
+            out.send(peer, Msg::Reply { token, answer });
+        }
+        let is_dropped = planted.has(Defect::ReplyNotCached)
+            || handled.is_delegated && planted.has(Defect::DelegatedReplyNotCached);
+        // A duplicate of a committed read simply reads again.
+        if !request.is_committed_read() && !is_dropped {
+            self.reply_cache.insert(peer, id, reply, out);
         }
     }
 
@@ -321,6 +341,11 @@ impl PendingRequests {
         if let Origin::Local(_) = pending.origin {
             request.span = request.id.map_or(0, |id| self.issuer.span(id, planted));
         }
+    }
+
+    /// The ids of the forwarded requests that this node may still retransmit.
+    pub(super) fn open_ids(&self) -> OpenIds {
+        self.issuer.report()
     }
 
     /// [Quarantines](Request::quarantine) a request. The request carries the names of the dead
@@ -371,7 +396,7 @@ impl PendingRequests {
         all: &[&PendingRequest],
         reply_bytes: usize,
         queries: usize,
-    ) -> [(&'static str, bool); 6] {
+    ) -> [(&'static str, bool); 7] {
         let request_bytes: usize = all.iter().map(|p| p.request.weight()).sum();
         let bytes = request_bytes + reply_bytes + queries * REQUEST_BYTES;
         let of_peers = all.iter().filter_map(|p| match &p.origin {
@@ -388,6 +413,7 @@ impl PendingRequests {
             ("the pending bytes", self.bytes == bytes),
             ("the requests of peers", has_those_of_peers),
             ("the ids that may be retried", open_ids_wait),
+            ("the cached replies", self.reply_cache.is_consistent()),
             ("the limit of requests", self.pending <= self.pending_max),
             ("the limit of locate queries", queries <= self.pending_max),
         ]

@@ -309,7 +309,7 @@ impl TrialRunner<'_> {
         if request.dead.is_empty() {
             return self
                 .router
-                .retry(&request.key, request.pending, Some(to), out);
+                .retransmit(request.key, request.pending, to, out);
         }
         if self.is_poison(&request) {
             return self.quarantine(request, out);

@@ -84,6 +84,27 @@ impl Router<'_> {
         }
     }
 
+    /// Retransmits the request of a local client under a new view. It goes to the same node `to`
+    /// if that can serve, since `to` may have cached its reply.
+    pub(super) fn retransmit(
+        &mut self,
+        key: Key,
+        pending: PendingRequest,
+        to: NodeId,
+        out: &mut dyn Effects,
+    ) {
+        let layout = &self.cx.layout;
+        let may_have_reply = layout.view().is_upgraded() && layout.can_serve(&to);
+        if may_have_reply
+            && layout.serves()
+            && to != *layout.me()
+            && !self.cx.planted.has(Defect::RetransmittedElsewhere)
+        {
+            return self.pass_on(key, to, pending, out);
+        }
+        self.retry(&key, pending, Some(to), out);
+    }
+
     /// Routes the request of a local client again. `hint`: the node that was to handle it.
     pub(super) fn retry(
         &mut self,

@@ -112,6 +112,9 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Done { .. }
         | Msg::Forward { .. }
         | Msg::Reply { .. }
+        | Msg::CachedReply { .. }
+        | Msg::AskOpenIds
+        | Msg::OpenIds(_)
         | Msg::Locate { .. }
         | Msg::Located { .. }
         | Msg::Changed { .. }

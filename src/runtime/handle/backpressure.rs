@@ -8,7 +8,7 @@
 //! are queued in front of the engine.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::Notify;
 
@@ -31,7 +31,9 @@ pub(crate) struct ShardLoad {
     held: AtomicUsize,
     /// Bytes of states and replies that the engine has not seen yet.
     outcomes: AtomicUsize,
-    /// Notifies actors that outcomes were taken.
+    /// Whether the engine's reply cache is full.
+    is_cache_full: AtomicBool,
+    /// Notifies actors that outcomes were taken, or that the reply cache has room again.
     taken: Notify,
 }
 
@@ -56,6 +58,7 @@ impl ShardLoad {
             queued: AtomicUsize::new(0),
             held: AtomicUsize::new(0),
             outcomes: AtomicUsize::new(0),
+            is_cache_full: AtomicBool::new(false),
             taken: Notify::new(),
         }
     }
@@ -122,9 +125,18 @@ impl ShardLoad {
         self.held.store(bytes, Relaxed);
     }
 
+    /// Sets whether the engine's reply cache is full.
+    pub(crate) fn set_cache_full(&self, is_full: bool) {
+        if self.is_cache_full.load(Relaxed) != is_full {
+            self.is_cache_full.store(is_full, Relaxed);
+            self.taken.notify_waiters();
+        }
+    }
+
     /// Whether actors may handle more calls.
     pub(crate) fn has_room(&self) -> bool {
         self.outcomes.load(Relaxed) < self.room.load(Relaxed) / OUTCOMES_SHARE
+            && !self.is_cache_full.load(Relaxed)
     }
 
     /// Waits until actors may handle more calls.
@@ -189,6 +201,16 @@ mod tests {
         drop(second);
         assert_eq!((load.bytes(), load.clients()), (50, 0));
         assert!(!load.admits(usize::MAX));
+    }
+
+    #[test]
+    fn a_server_waits_while_the_reply_cache_is_full() {
+        let load = ShardLoad::new(100, 1);
+        load.set_cache_full(true);
+        let mut waiting = Box::pin(load.room());
+        assert!((&mut waiting).now_or_never().is_none());
+        load.set_cache_full(false);
+        assert!(waiting.now_or_never().is_some());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use super::super::*;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
-use crate::protocol::dedup::Fingerprint;
+use crate::protocol::dedup::{Fingerprint, OpenIds};
 use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
@@ -396,6 +396,21 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 owner: 1,
                 reply: Blob::from(b"a reply"),
             },
+        ),
+        (
+            "CachedReply",
+            Msg::CachedReply {
+                token,
+                reply: Blob::from(b"a reply"),
+            },
+        ),
+        ("AskOpenIds", Msg::AskOpenIds),
+        (
+            "OpenIds",
+            Msg::OpenIds(OpenIds {
+                latest: RequestId(1_000),
+                distances: vec![0, 300],
+            }),
         ),
     ]
 }

@@ -4,6 +4,7 @@
 use super::recorded::check_codec;
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::blob::Blob;
+use crate::protocol::codec;
 use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
@@ -21,6 +22,10 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         dedup.remember(ids, &[n as u8], 3);
     }
     dedup.advance_clock(1_700_000_000_000);
+    // The anti-replay windows are not part of a backup.
+    let mut bytes = Vec::new();
+    codec::write(&dedup, &mut bytes).expect("it can be serialized");
+    let dedup: DedupWindow = codec::read(&bytes).expect("it can be deserialized");
     let backup = |content, dedup: &DedupWindow| Snapshot {
         content,
         dedup: dedup.clone(),

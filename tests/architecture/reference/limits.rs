@@ -43,6 +43,7 @@ const LIMITS: &str = "
 | Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |
+| Unacknowledged replies | protocol/engine/reply_cache.rs | waiting_bytes_max / SHARE |
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
 | Memory in use | protocol/memory.rs | PASSIVATE |

@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use statekeeper::protocol::blob::Blob;
 use statekeeper::protocol::codec;
+use statekeeper::protocol::dedup::OpenIds;
 use statekeeper::protocol::delta::{Delta, DeltaPiece};
 use statekeeper::protocol::engine::{
     CallAnswer, DelegatedReply, Located, Msg, Page, Patch, Report, Request, Selection,
@@ -167,7 +168,9 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         Msg::KeeperReply { token, owner, .. } => {
             (*token, *owner) = (number(rng, 3), number(rng, 3) as u32)
         }
-        Msg::Located { token, .. } => *token = number(rng, *token),
+        Msg::Located { token, .. } | Msg::CachedReply { token, .. } => *token = number(rng, *token),
+        Msg::AskOpenIds => {}
+        Msg::OpenIds(open) => open.distances = vec![number(rng, 3), number(rng, 3)],
         Msg::Patch(patch) => (patch.delta, patch.base) = (some_delta(rng), number(rng, 3)),
         Msg::NotKnown(what) => what.token = number(rng, 3),
         Msg::ListKeys { token, from, .. } => (*token, *from) = (number(rng, 3), number(rng, 3)),
@@ -227,7 +230,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(rng);
     let token = number(rng, 3);
     let node = rng.pick(nodes).expect("there are nodes");
-    match rng.between(0, 24) {
+    match rng.between(0, 27) {
         0 => Msg::Claim {
             key,
             passivations: token,
@@ -329,6 +332,12 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             owner: number(rng, 3) as u32,
             reply: data,
         },
+        23 => Msg::CachedReply { token, reply: data },
+        24 => Msg::AskOpenIds,
+        25 => Msg::OpenIds(OpenIds {
+            latest: RequestId(token.into()),
+            distances: vec![ver, token],
+        }),
         _ => Msg::Located {
             token,
             found: Some(Located {

@@ -6,12 +6,13 @@
 //! The [`Issuer`]s and the [`DedupWindow`] are the real ones. A sent message can arrive at any
 //! later time, repeatedly, or never. The actor can crash, and then restarts from its backup. Only
 //! backed-up requests are answered. If the actor keeps fewer replies than there are requests in
-//! flight, it may refuse a request only if it has executed that one or a later one of the same
-//! node.
+//! flight, it may refuse a request only if it has executed that one, or a later one of the same
+//! node before a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::depth::at_depth;
+use statekeeper::protocol::codec;
 use statekeeper::protocol::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper::protocol::defect::Planted;
 use statekeeper::protocol::types::{NodeId, RequestId};
@@ -41,6 +42,21 @@ struct Config {
 struct Server {
     dedup: DedupWindow,
     applied: BTreeMap<RequestId, u8>,
+}
+
+impl Server {
+    /// What a backup has of the actor.
+    fn serialized(&self) -> Self {
+        let (dedup, applied) = (serialized(&self.dedup), self.applied.clone());
+        Self { dedup, applied }
+    }
+}
+
+/// What a backup has of a dedup window.
+fn serialized(dedup: &DedupWindow) -> DedupWindow {
+    let mut bytes = Vec::new();
+    codec::write(dedup, &mut bytes).expect("it can be serialized");
+    codec::read(&bytes).expect("it can be deserialized")
 }
 
 /// A request in flight.
@@ -162,12 +178,14 @@ impl Model for Config {
                     DedupResult::Forgotten => {
                         let of_node = |other: &&RequestId| other.0 >> 100 == id.0 >> 100;
                         let mut applied = s.server.applied.keys().filter(of_node);
-                        let may_refuse = self.forgets() && applied.any(|other| *other >= id);
+                        let counts =
+                            |other: &RequestId| *other == id || s.crashes > 0 && *other > id;
+                        let may_refuse = self.forgets() && applied.any(counts);
                         s.refused |= is_open && !may_refuse;
                     }
                 }
             }
-            Action::Backup => s.backup = s.server.clone(),
+            Action::Backup => s.backup = s.server.serialized(),
             Action::Crash => {
                 s.crashes += 1;
                 s.server = s.backup.clone();
@@ -372,6 +390,8 @@ mod clients {
                         s.server.dedup.advance_clock(1 + s.now * PAUSE);
                         // There is room for one reply, so the next attempt evicts it.
                         s.server.dedup.remember(ids, b"reply", 1);
+                        // No node retransmits here, so the anti-replay window only adds states.
+                        s.server.dedup = serialized(&s.server.dedup);
                         if let Some(at) = s.server.applied.insert(once, s.now) {
                             let after = s.now - at;
                             s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));
@@ -445,6 +465,17 @@ mod defects {
     #[test]
     fn a_request_that_comes_late_is_applied_twice() {
         is_caught(Defect::LateRequest, ONCE);
+    }
+
+    #[test]
+    fn a_request_that_was_overtaken_is_refused() {
+        let config = Config {
+            planted: Defect::OvertakenForgotten.into(),
+            dedup_len: 1,
+            ..ONE
+        };
+        let checker = config.checker().finish_when(HasDiscoveries::AnyFailures);
+        checker.spawn_bfs().join().assert_any_discovery(KNOWN);
     }
 
     #[test]

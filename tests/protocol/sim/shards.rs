@@ -141,6 +141,7 @@ impl Cluster {
                     self.count("delegated replies");
                     relayed.push(CallAnswer::Reply(reply));
                 }
+                Msg::CachedReply { reply, .. } => relayed.push(CallAnswer::Reply(reply)),
                 _ => {}
             }
         }

@@ -102,6 +102,9 @@ pub fn message(msg: &Msg) -> String {
         | Msg::Reserve { .. }
         | Msg::Delegate(_)
         | Msg::KeeperReply { .. }
+        | Msg::CachedReply { .. }
+        | Msg::AskOpenIds
+        | Msg::OpenIds(_)
         | Msg::Changed { .. }
         | Msg::ListKeys { .. }
         | Msg::Patch(_)

@@ -48,6 +48,9 @@ impl Engine {
         self.key_recoveries = KeyRecoveries::default();
         self.scans.forget_answers();
         self.pending_requests.forget_refused();
+        let continues = change.is_same_cluster && recovered.is_none();
+        let reply_cache = &mut self.pending_requests.reply_cache;
+        reply_cache.install(self.cx.layout.view(), continues);
 
         let passivations = self.passivations.count();
         let mut give_up = |key: &Key, own, out: &mut dyn Effects| {

@@ -32,6 +32,7 @@ use super::patch::{LARGE_BYTES, Patches};
 use super::pending::{Origin, PendingRequests};
 use super::poison::{Probation, TrialRunner};
 use super::proof::Proof;
+use super::reply_cache::ReplyCache;
 use super::request::Request;
 use super::room::{Lost, Room};
 use super::routing::Router;
@@ -66,8 +67,9 @@ pub struct Engine {
 impl Engine {
     /// Creates the shard with the index `shard`, for a node that is alone.
     pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
+        let (issuer, reply_cache) = (Issuer::new(&me, shard), ReplyCache::new(&view));
         Self {
-            pending_requests: PendingRequests::new(Issuer::new(&me, shard), pending_max),
+            pending_requests: PendingRequests::new(issuer, reply_cache, pending_max),
             cx: StepContext {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
@@ -98,6 +100,7 @@ impl Engine {
     pub fn with_bytes_max(mut self, bytes_max: usize) -> Self {
         let left = self.parked.take_share_of(bytes_max);
         self.pending_requests.set_bytes_max(left);
+        self.pending_requests.reply_cache.set_quota(bytes_max);
         self
     }
 

@@ -43,9 +43,14 @@ impl Engine {
     }
 
     /// Whether the only requests left are those of peers that this node has not started. A leaving
-    /// node never starts them.
+    /// node never starts them. It also waits until its replies are acknowledged.
     pub fn is_quiet(&self) -> bool {
         leave::is_quiet(&self.pending_requests, &self.unrouted)
+    }
+
+    /// Whether actors must wait with their queued calls, until peers acknowledge more replies.
+    pub fn is_reply_cache_full(&self) -> bool {
+        self.pending_requests.reply_cache.is_full()
     }
 
     /// The bytes of all pending requests, replies and parked messages.

@@ -222,6 +222,14 @@ impl Engine {
                     self.reply(&owner, token, CallAnswer::Reply(reply), out);
                 }
             }
+            Msg::CachedReply { token, reply } => {
+                self.reply(from, token, CallAnswer::Reply(reply), out)
+            }
+            Msg::AskOpenIds => out.send(from, Msg::OpenIds(self.pending_requests.open_ids())),
+            Msg::OpenIds(open) => self
+                .pending_requests
+                .reply_cache
+                .acknowledge(from, &open, out),
             Msg::Locate { key, token } => {
                 let key = self.touch(&key, out);
                 self.locator().answer(leased, from, token, key, out);

@@ -78,13 +78,19 @@ impl Engine {
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);
+                self.pending_requests.reply_cache.tick(out);
             }
             Input::Linked => {
                 self.forwards.linked();
                 self.resend(leased, 0, out);
             }
             Input::Leased => self.revisit_lagging(leased, None, out),
-            Input::Quiesce => self.leave.quiesce(),
+            Input::Quiesce => {
+                self.leave.quiesce();
+                if !self.cx.planted.has(Defect::LeaverDropsReplies) {
+                    self.pending_requests.reply_cache.drain(out);
+                }
+            }
             Input::Refuse => self.refuse(out),
         }
         self.follow_up(out);

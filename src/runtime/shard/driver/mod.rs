@@ -561,6 +561,9 @@ impl Driver {
         let (handle, round) = (&self.handle, &mut self.round);
         handle.load.set_held(self.shard.engine().held_bytes());
         handle
+            .load
+            .set_cache_full(self.shard.engine().is_reply_cache_full());
+        handle
             .stored_bytes
             .store(self.shard.engine().stored_bytes(), Relaxed);
         handle.active_bytes.store(self.servers.bytes(), Relaxed);

@@ -451,6 +451,9 @@ impl Content {
             | Msg::ListKeys { .. }
             | Msg::Patch(_)
             | Msg::NotKnown(_)
+            | Msg::CachedReply { .. }
+            | Msg::AskOpenIds
+            | Msg::OpenIds(_)
             | Msg::Keys { .. } => {
                 return None;
             }
