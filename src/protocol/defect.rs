@@ -277,6 +277,8 @@ defects! {
     JoinerEmpties,
     /// A cold start after a loss leaves out the stores that could revive deleted actors.
     OutdatedLeftOut,
+    /// The timeout of a checkpoint that hangs ends with the incarnation that requested it.
+    HungDiskForgotten,
     /// In a full shutdown, a node begins its next drain phase without waiting for the others.
     DrainsAlone,
     /// Votes do not wait until the lease promises to the evicted members have expired.
@@ -379,7 +381,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 124);
+        assert_eq!(Defect::ALL.len(), 125);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -282,7 +282,7 @@
 //! - **Checkpoints** (`durability/checkpoint.rs`). A node writes an incremental *checkpoint* about
 //!   twice a second, and ends it with a *manifest* that records the node's place in the cluster. A
 //!   newcomer replaces its store, and keeps the old one until the new one has all its copies. A
-//!   disk that completes no checkpoint for ten seconds is given up.
+//!   disk that completes no checkpoint for ten seconds is given up, also across an eviction.
 //! - **Sync rounds** (`durability/sync_rounds.rs`). A member asks for a *sync round* in its pings.
 //!   Each other member answers when a checkpoint that began after the request is durable.
 //! - **Garbage collection** (`durability/gc.rs`). A disk keeps a record that has moved away until

@@ -126,7 +126,8 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
 /// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 66] = [
+const UNSEEN: [Defect; 67] = [
+    Defect::HungDiskForgotten,
     Defect::GroupJoinsLater,
     Defect::DelegatedUnkept,
     Defect::PositionReused,

@@ -15,7 +15,8 @@
 //!   exactly what was read.
 //! - *A disk that completes no checkpoint for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it,
 //!   and the other members' manifests record that it is behind. It counts again when it has caught
-//!   up.
+//!   up. The timeout belongs to the disk, not to the incarnation: while a checkpoint hangs, no
+//!   other can be requested, so nothing would start the timeout again.
 //! - *A stalled checkpoint leaves a marker in the store*, so that a cold start knows that more than
 //!   the last second is missing.
 //! - *A pause of the process does not count against its disk.* The node has changed nothing
@@ -179,9 +180,11 @@ impl Checkpoints {
     }
 
     /// Stops the checkpoints, because this incarnation has ended.
-    pub(super) fn detach(&mut self) {
-        (self.store.has_memory, self.store.is_read) = (false, None);
-        (self.tried_at, self.is_given_up, self.waits) = (None, false, None);
+    pub(super) fn detach(&mut self, planted: Planted) {
+        (self.store.has_memory, self.store.is_read, self.waits) = (false, None, None);
+        if !self.is_under_way || planted.has(Defect::HungDiskForgotten) {
+            self.cancel_timeout();
+        }
     }
 
     /// Excludes a pause of the process from the disk's timeouts.
@@ -253,14 +256,18 @@ impl Checkpoints {
         found.manifest.changes = found.manifest.changes.max(manifest.changes);
         self.written = manifest;
         self.complete_at = self.complete_at.max(self.requested.1);
-        self.tried_at = None;
-        (self.is_under_way, self.has_failed, self.is_given_up) = (false, false, false);
+        self.cancel_timeout();
+        (self.is_under_way, self.has_failed) = (false, false);
         self.complete = self.requested.0;
         self.complete
     }
 
     pub(super) fn on_not_written(&mut self) {
         (self.is_under_way, self.has_failed) = (false, true);
+        // The disk has answered, and gets no chance to catch up until this node is a member again.
+        if !self.is_attached() {
+            self.cancel_timeout();
+        }
     }
 
     /// Makes the next checkpoint start as soon as possible, and returns its number.
@@ -328,6 +335,10 @@ impl Checkpoints {
     /// Sets the incarnation whose memory the checkpoints write.
     pub(super) fn set_incarnation(&mut self, me: &NodeId) {
         self.incarnation = me.incarnation;
+    }
+
+    fn cancel_timeout(&mut self) {
+        (self.tried_at, self.is_given_up) = (None, false);
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {

@@ -237,7 +237,9 @@ impl Durability {
     pub fn next_incarnation(&mut self, out: &mut Vec<Effect>) -> Self {
         self.durable.fail(out);
         let mut checkpoints = self.checkpoints.take();
-        checkpoints.iter_mut().for_each(Checkpoints::detach);
+        checkpoints
+            .iter_mut()
+            .for_each(|it| it.detach(self.planted));
         Self {
             checkpoints,
             shutdown: self.shutdown.clone(),

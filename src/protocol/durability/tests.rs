@@ -113,6 +113,17 @@ impl Three {
         self.nodes[node].handle(self.now, input);
     }
 
+    /// Evicts the last node, which begins its next incarnation.
+    fn evict_last(&mut self) {
+        self.nodes[2] = self.nodes[2].next_incarnation(&mut self.effects[2]);
+        self.install(view(self.view.epoch.0 + 1, &[0, 1]));
+    }
+
+    /// Whether the first node knows the disk of the last one as given up.
+    fn is_last_given_up(&self) -> bool {
+        self.nodes[0].disk_statuses(self.now, &id(0), self.view.epoch)[2].is_given_up
+    }
+
     /// The store of that node, as its next process finds it.
     fn store(&self, node: usize) -> StoreInfo {
         let store = self.nodes[node].store().expect("a store");
@@ -193,6 +204,53 @@ fn a_node_that_was_paused_in_a_checkpoint_still_writes_its_final_one() {
     assert!(three.nodes[2].flush().is_some());
     three.pass(Millis(3_000));
     assert_eq!(three.effects[2], [Effect::Stalled], "the disk does hang");
+}
+
+/// Lets the disk of the last node hang, and that node be evicted after `before`, and rejoin at once.
+/// Returns the nodes just after the disk's timeout.
+fn after_hanging_across_an_eviction(before: Millis, planted: Planted) -> Three {
+    let mut three = Three::new();
+    three.nodes[2].plant(planted);
+    three.hanging = vec![2];
+    three.pass(before);
+    three.evict_last();
+    three.install(view(4, &[0, 1, 2]));
+    three.pass((GIVEN_UP_AFTER - before) + Millis(1_500));
+    three
+}
+
+#[test]
+fn a_disk_that_hangs_across_an_eviction_is_given_up_in_time_and_blocks_no_newcomer() {
+    for before in [1_000, 9_000, 12_000].map(Millis) {
+        let mut three = after_hanging_across_an_eviction(before, Planted::NONE);
+        assert!(three.is_last_given_up(), "evicted after {before:?}");
+        assert_eq!(three.nodes[0].have_all(three.now, &three.view), Some(true));
+        three.hanging.clear();
+        three.pass(Millis(1_000));
+        assert!(!three.is_last_given_up(), "it has caught up");
+    }
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn a_hung_disk_without_a_timeout_blocks_newcomers() {
+    let three = after_hanging_across_an_eviction(Millis(1_000), Defect::HungDiskForgotten.into());
+    assert!(!three.is_last_given_up());
+    assert_eq!(three.nodes[0].have_all(three.now, &three.view), None);
+}
+
+#[test]
+fn a_checkpoint_that_an_eviction_has_voided_does_not_count_against_the_disk() {
+    let mut three = Three::new();
+    three.hanging = vec![2];
+    three.pass(Millis(500));
+    three.evict_last();
+    three.checkpoints[2] = None;
+    three.give(2, Input::NotWritten);
+    three.pass(GIVEN_UP_AFTER);
+    three.install(view(4, &[0, 1, 2]));
+    three.pass(Millis(1_000));
+    assert!(!three.is_last_given_up());
 }
 
 #[test]

@@ -148,6 +148,32 @@ fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejo
     });
 }
 
+#[test]
+fn a_disk_that_hangs_across_an_eviction_is_given_up_and_keeps_no_node_from_joining() {
+    skip_at_quick_depth!();
+    let stage = Stage::with(&ABC, |spec| {
+        spec.option("--lease", "2000").option("--suspicion", "3000")
+    });
+    stage.wait_safe("a");
+    stage.break_disk("a", "slow");
+    let marker = stage.store_dir("a").join("records/refused");
+    wait_until("a checkpoint hangs", || marker.exists());
+    stage.cluster.stop("a");
+    let b = stage.cluster.node("b");
+    wait_until("a is evicted", || b.view().members == ["b", "c"]);
+    stage.cluster.cont("a");
+    wait_until("a is back", || b.view().members == ABC);
+    wait_until("the disk is given up", || {
+        disk_line(&b, "a").contains("given up")
+    });
+    assert!(stage.terminate(&["c"]));
+    stage.start(&["c"]);
+    stage.cluster.wait_serving();
+    stage.fix_disk("a");
+    stage.wait_safe("a");
+    stage.check_all();
+}
+
 /// The stores of a and b have no record of the last incarnation of c, which has everything.
 #[test]
 fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_without_it() {
