@@ -53,17 +53,18 @@ impl CrashFile {
         for old in &before[..surplus] {
             fs::remove_file(old)?;
         }
-        let path = dir.join(format!("{time}-{}.crash", self.server.replace('/', "-")));
         let bytes = encoding::collect(|to| encoding::append(self, to)).map_err(io::Error::other)?;
         let mut options = OpenOptions::new();
-        let mut file = options
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&path)?;
-        file.write_all(&bytes)?;
-        Ok(path)
+        options.write(true).create_new(true).mode(0o600);
+        // Another file may have been written in the same millisecond.
+        for time in time..=time + FILES_MAX as u64 {
+            let path = dir.join(format!("{time}-{}.crash", self.server.replace('/', "-")));
+            match options.open(&path) {
+                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+                opened => return opened?.write_all(&bytes).map(|()| path),
+            }
+        }
+        Err(io::ErrorKind::AlreadyExists.into())
     }
 
     /// Reads a file.
@@ -105,6 +106,13 @@ mod tests {
         let since = [write(999), write(1_000)];
         assert!(since.iter().all(|path| path.exists()));
         assert!(ahead[..2].iter().all(|path| !path.exists()) && ahead[2].exists());
+    }
+
+    #[test]
+    fn two_files_of_one_millisecond_are_both_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let paths = [7, 7].map(|time| file().write(dir.path(), time).expect("it is written"));
+        assert!(paths[0] != paths[1] && paths.iter().all(|path| path.exists()));
     }
 
     #[test]

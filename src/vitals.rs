@@ -260,6 +260,9 @@ pub enum AlarmKind {
     /// A handler on this node has run for longer than the
     /// [call timeout](crate::config::Config::call_timeout).
     SlowHandler,
+    /// Within the last hour, this node has dropped a send or a timer as a
+    /// [poison message](crate::guide::errors#poison-messages).
+    PoisonMessage,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -285,6 +288,7 @@ impl AlarmKind {
         Self::CertificateExpiry,
         Self::SendsStuck,
         Self::SlowHandler,
+        Self::PoisonMessage,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -306,6 +310,7 @@ impl AlarmKind {
             Self::CertificateExpiry => "certificate_expiry",
             Self::SendsStuck => "sends_stuck",
             Self::SlowHandler => "slow_handler",
+            Self::PoisonMessage => "poison_message",
             Self::Other => "other",
         }
     }

@@ -111,8 +111,8 @@ pub struct JobFailure {
     pub id: String,
     /// The error of the last attempt, or that nodes were lost. The text is for people.
     pub reason: String,
-    /// Whether two nodes were lost while they ran the job. It may be innocent. But if it has
-    /// crashed them, starting it again costs two more nodes.
+    /// Whether three nodes have crashed or hung while they ran the job. It may be innocent. But if
+    /// it is the cause, starting it again costs three more nodes.
     pub has_lost_nodes: bool,
 }
 
@@ -287,7 +287,7 @@ fn run<J: Job>(actor: &J::Actor, start: AttemptStart) -> AttemptFuture<'_> {
         if is_report {
             let has_lost_nodes = stored.has_lost_nodes();
             let reason = match has_lost_nodes {
-                true => "two nodes were lost while they ran the job".to_owned(),
+                true => "three nodes were lost while they ran the job".to_owned(),
                 false => stored.error,
             };
             return encoding::write_checked(&job.failed(JobFailure {

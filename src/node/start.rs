@@ -200,18 +200,16 @@ impl Node {
             incarnation: incarnation::now(),
         };
         config.backups = 0;
-        config.crash_files = false;
+        config.crash_files &= disk.is_on;
         let (name, data) = (id.name.clone(), config.data.clone());
         let open = move || {
-            disk.open(
-                Registry::open(data.as_deref())?.dir(),
-                &name,
-                OpenMode::Solo,
-            )
+            let dir = Registry::open(data.as_deref())?.dir().to_path_buf();
+            Ok((disk.open(&dir, &name, OpenMode::Solo)?, Some(dir)))
         };
-        let opened = match disk.is_on {
+        let opened;
+        (opened, config.data) = match disk.is_on {
             true => blocking(open).await?,
-            false => None,
+            false => (None, config.data),
         };
         let store_info = opened.as_ref().map(|(_, store_info)| store_info);
         let known = store_info.and_then(|store_info| store_info.manifest().mark());

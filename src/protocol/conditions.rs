@@ -1,10 +1,12 @@
-//! The facts about the cluster that the rules for sends, jobs and events depend on, as one node
-//! sees them.
+//! The facts about the cluster that the rules for sends, jobs, events and poison messages depend
+//! on, as one node sees them.
+
+use std::ops::Range;
 
 use crate::protocol::types::{ActorKind, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
 use crate::protocol::view::View;
 
-/// How many members that have left are remembered.
+/// How many members are remembered that have left, and how many that have outlived an eviction.
 const LEFT_MAX: usize = 64;
 
 /// The conditions of one view. The default is a healthy cluster without disks.
@@ -24,14 +26,19 @@ pub struct ClusterConditions {
     pub without_events: Vec<NodeName>,
     /// The members of the previous release. The rules and formats of this one wait for them.
     pub not_upgraded: Vec<NodeName>,
-    /// The last epoch that this node saw begin without a member that had not left.
-    pub died_at: Epoch,
+    /// When this node installed the view, as Unix time.
+    pub installed_ms: u64,
+    /// The last view that has lost a member or was restored from the stores, and when this node
+    /// installed it. Its first view counts too, since it knows nothing of the earlier ones.
+    pub last_loss: (Epoch, u64),
     /// This node. None before its first view.
     pub me: Option<NodeId>,
     /// The members of the view.
     pub members: Vec<NodeId>,
     /// The latest members that have left in order, as this node has seen or their successors say.
     pub left: Vec<NodeId>,
+    /// The latest incarnations that were evicted although their process ran on without hanging.
+    pub lived: Vec<(NodeName, Range<u64>)>,
     /// The epoch of the last cold start.
     pub restored_at: Epoch,
     lost_at: Epoch,
@@ -39,9 +46,10 @@ pub struct ClusterConditions {
 }
 
 impl ClusterConditions {
-    /// The conditions when `me` installs `view`. The nodes in `left` have handed over and left.
+    /// The conditions when `me` installs `view` at the Unix time `now_ms`. The nodes in `left` have
+    /// handed over and left.
     #[must_use]
-    pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId]) -> Self {
+    pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId], now_ms: u64) -> Self {
         let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
         let members = view.members.iter();
         let without = |knows: fn(&Member) -> bool| {
@@ -55,6 +63,15 @@ impl ClusterConditions {
         });
         let recently_left = just_left.cloned().chain(predecessors);
         let recently_left = recently_left.chain(self.left.iter().cloned());
+        let outlived = members.clone().filter_map(|it| {
+            let incarnations = it.responsive_since?..it.id.incarnation;
+            Some((it.id.name.clone(), incarnations)).filter(|it| !self.lived.contains(it))
+        });
+        let lived = outlived.chain(self.lived.iter().cloned());
+        let restored_at = view.restored().map(|it| it.epoch).unwrap_or_default();
+        let is_loss = self.me.as_ref() != Some(me)
+            || self.members.iter().any(has_died)
+            || restored_at != self.restored_at;
         Self {
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
@@ -64,14 +81,16 @@ impl ClusterConditions {
             without_events: without(|it| it.hosts.has(ActorKind::of(PAGE_TYPES[1]))),
             not_upgraded: without(Member::is_upgraded),
             me: Some(me.clone()),
-            died_at: match self.members.iter().any(has_died) {
-                true => view.epoch,
-                false => self.died_at.min(view.epoch),
+            installed_ms: now_ms,
+            last_loss: match is_loss {
+                true => (view.epoch, now_ms),
+                false => self.last_loss,
             },
+            lived: lived.take(LEFT_MAX).collect(),
             left: recently_left.take(LEFT_MAX).collect(),
             members: view.ids().cloned().collect(),
             lost_at: view.lost_at(),
-            restored_at: view.restored().map(|it| it.epoch).unwrap_or_default(),
+            restored_at,
             off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
         }
     }
@@ -80,6 +99,17 @@ impl ClusterConditions {
     /// installed a view before these conditions.
     pub fn epoch_of(&self, gen_: Epoch) -> Epoch {
         self.epoch.max(gen_)
+    }
+
+    /// Whether this incarnation is known to have run on after its eviction, without hanging.
+    pub(super) fn has_lived(&self, node: &NodeId) -> bool {
+        let mut lived = self.lived.iter();
+        lived.any(|(name, range)| *name == node.name && range.contains(&node.incarnation))
+    }
+
+    /// The last epoch that may have begun with older versions than the epoch before it had.
+    pub(super) fn rolled_back_at(&self) -> Epoch {
+        self.restored_at.max(self.lost_at)
     }
 
     /// Whether an actor of one of these types may have lost stable state since that epoch.

@@ -118,6 +118,17 @@ defects! {
     PoisonRetriedAtOnce,
     /// A poison message is never quarantined, however many nodes have died with it.
     PoisonRetriedForever,
+    /// The nodes that were lost while a request was sent to them, or while a timer was due, count
+    /// as evidence.
+    BlamedWithoutAttempt,
+    /// One attempt whose node was lost quarantines a message.
+    QuarantinedAtFirstLoss,
+    /// An attempt counts as evidence although its node has stopped gracefully.
+    LeaveIsEvidence,
+    /// An attempt counts as evidence although its node has run on after its eviction.
+    EvictionIsEvidence,
+    /// An attempt whose end a cold start may have rolled back counts like any other.
+    RollbackIsEvidence,
     /// A handler's casts are sent before the keepers have the state that it wrote.
     CastBeforeBackup,
     /// A send is delivered before its entry in the outbox is stable.
@@ -381,7 +392,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 125);
+        assert_eq!(Defect::ALL.len(), 130);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -17,20 +17,21 @@
 //! - *Fencing.* Each attempt has a higher number, which is durable before the attempt runs. So no
 //!   two attempts that ran share a number, and the actor accepts only the latest.
 //! - *The end counts once.* The last call and the removal of the job are one version.
-//! - *Poison jobs.* An attempt that has not ended was *lost* if its node is no longer a member, and
-//!   has not left in order. Only the witnesses of a leave and the node's next process know of it,
-//!   so a node that stops also *releases* its attempts, if it still can. After a loss, the job
-//!   waits until all copies are in place, so that a second loss costs no state. After two it fails.
+//! - *Poison jobs.* An attempt that has not ended may be evidence against the job: see
+//!   `attempts.rs`. A job fails where a message would be quarantined. Only the witnesses of a leave
+//!   and the node's next process know of it, so a node that stops also *releases* its attempts, if it
+//!   still can.
 //! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
-//!   call fails for good, or loses two nodes as well, the job is dropped and logged.
+//!   call fails for good, or is poison as well, the job is dropped and logged.
 //!
 //! A task has no state that matters. This file touches no other state.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::attempts::{Evidence, NODES_MAX, Ruling};
 use super::blob::Blob;
-use super::codec::UnknownFields;
+use super::codec::{UnknownFields, is_default};
 use super::conditions::ClusterConditions;
 use super::defect::{Defect, Planted};
 use super::types::{Epoch, NodeId};
@@ -41,8 +42,8 @@ pub const JOBS_MAX: usize = 100;
 /// The most bytes in the inputs of one actor's jobs.
 pub const JOB_BYTES_MAX: usize = 1024 * 1024;
 
-/// How many lost attempts make a job fail.
-const LOSSES_MAX: u32 = 2;
+/// From this value of [`StoredJob::losses`] on, a job has failed for its lost nodes.
+const HAS_LOST_NODES: u32 = 2;
 
 /// The longest backoff between two attempts.
 const BACKOFF_MS_MAX: u64 = 60_000;
@@ -80,9 +81,10 @@ pub struct StoredJob {
     pub attempt: u32,
     /// The node of that attempt, and the epoch in which it began. None once it has ended.
     pub runner: Option<(NodeId, Epoch)>,
-    /// How many attempts have failed, and how many were lost.
+    /// How many attempts have failed.
     pub failures: u32,
-    /// See `failures`.
+    /// Whether the job has failed for its lost nodes: see [`Self::has_lost_nodes`]. Release 0.2.17
+    /// counts the lost attempts here.
     pub losses: u32,
     /// The earliest time of the next attempt.
     pub retry_ms: u64,
@@ -90,6 +92,9 @@ pub struct StoredJob {
     pub error: String,
     /// Whether an import has not ended yet, so that other actors may still be missing.
     pub is_paused: bool,
+    /// The earlier attempts whose nodes were lost.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub evidence: Evidence,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
@@ -128,6 +133,8 @@ pub enum JobRequest {
     Fail(AttemptId, String),
     /// Record that this node has stopped its attempt, since it leaves.
     Release(JobId),
+    /// Begin the next attempt, which this node has isolated.
+    BeginIsolated(JobId),
 }
 
 /// The reply to a [`JobRequest`] other than a call.
@@ -143,6 +150,8 @@ pub enum JobReply {
     Gone,
     /// The actor could not be told that its job has failed, for this reason.
     Dropped(String),
+    /// Isolate the next attempt, and ask for it again.
+    Isolate,
 }
 
 /// A change to the jobs of an actor.
@@ -174,7 +183,7 @@ impl StoredJob {
 
     /// Whether the job has lost too many nodes to run again.
     pub fn has_lost_nodes(&self) -> bool {
-        self.losses >= LOSSES_MAX
+        self.losses >= HAS_LOST_NODES
     }
 
     /// Decides about the next attempt, on an owner with the generation `gen_`.
@@ -182,53 +191,55 @@ impl StoredJob {
         &self,
         policy: RetryPolicy,
         (gen_, conditions): (Epoch, &ClusterConditions),
-        now_ms: u64,
+        (now_ms, is_isolated): (u64, bool),
         planted: Planted,
     ) -> JobDecision {
         let wait = |ms, reason: &str| (JobReply::Wait(ms, reason.to_owned()), None);
         let Some(me) = conditions.me.clone().filter(|_| conditions.epoch >= gen_) else {
             return wait(REPAIR_POLL_MS, "its node is installing a view");
         };
-        let runner = self.runner.as_ref();
-        let has_left = runner.is_some_and(|(node, _)| conditions.left.contains(node));
-        let is_lost = !has_left
-            && runner.is_some_and(|(node, epoch)| {
-                !conditions.members.contains(node) || *epoch < conditions.restored_at
-            });
         if self.is_paused {
             return wait(
                 BLOCKED_POLL_MS,
                 "its import has not ended; repeat the import",
-            );
-        } else if is_lost && conditions.is_repairing {
-            return wait(
-                REPAIR_POLL_MS,
-                "its node was lost, and not all copies are in place yet",
             );
         }
         // A longer wait means that the clock was set back.
         if let wait_ms @ 1..=BACKOFF_MS_MAX = self.retry_ms.saturating_sub(now_ms) {
             return (self.backoff(wait_ms), None);
         }
-        let is_counted = is_lost && !planted.has(Defect::JobLossUncounted);
-        let next = Box::new(Self {
-            attempt: self.attempt.saturating_add(1),
-            runner: Some((me, conditions.epoch)),
-            losses: match has_left {
-                true => self.losses_after_leave(),
-                false => self.losses.saturating_add(is_counted.into()),
-            },
-            ..self.clone()
-        });
-        // The report may lose as many nodes as the job. The last error has reset the count.
-        let losses_max = match next.failures >= policy.failures_max {
-            true => LOSSES_MAX,
-            false => 2 * LOSSES_MAX,
-        };
-        if next.losses >= losses_max || next.has_lost_nodes() && planted.has(Defect::LostJobDropped)
+        let mut next = Box::new(self.clone());
+        let unfinished = next.runner.replace((me, conditions.epoch));
+        if unfinished
+            .as_ref()
+            .is_some_and(|it| conditions.left.contains(&it.0))
+            && !planted.has(Defect::LeaveIsEvidence)
         {
-            return self.dropped("two nodes were lost while they had that call");
+            next.forgive();
+        } else if !planted.has(Defect::JobLossUncounted) {
+            next.evidence.0.extend(unfinished);
         }
+        match next.evidence.judge(NODES_MAX, conditions, now_ms, planted) {
+            Ruling::Later | Ruling::Wait => {
+                return wait(
+                    REPAIR_POLL_MS,
+                    "its node was lost, and the cluster has not recovered yet",
+                );
+            }
+            Ruling::Isolate if !is_isolated => return (JobReply::Isolate, None),
+            Ruling::Attempt | Ruling::Isolate => {}
+            Ruling::Quarantine
+                if self.has_failed(policy) || planted.has(Defect::LostJobDropped) =>
+            {
+                let nodes = next.evidence.names();
+                return self.dropped(&format!("{nodes} were lost while they had that call"));
+            }
+            // The report may lose as many nodes as the job.
+            Ruling::Quarantine => {
+                (next.losses, next.evidence) = (HAS_LOST_NODES, Evidence::default())
+            }
+        }
+        next.attempt = self.attempt.saturating_add(1);
         let reply = match next.has_failed(policy) {
             true => JobReply::Report(next.clone()),
             false => JobReply::Run(next.clone()),
@@ -249,7 +260,7 @@ impl StoredJob {
         });
         let mut wait_ms = 0;
         if next.has_failed(policy) {
-            next.losses = 0;
+            next.forgive();
         } else {
             let doubled = 2_u64.saturating_pow(self.failures);
             let full = policy
@@ -267,11 +278,10 @@ impl StoredJob {
     pub fn release(&self, conditions: &ClusterConditions) -> Option<JobChange> {
         let (node, _) = self.runner.as_ref()?;
         (Some(node) == conditions.me.as_ref()).then(|| {
-            JobChange::Put(Box::new(Self {
-                runner: None,
-                losses: self.losses_after_leave(),
-                ..self.clone()
-            }))
+            let mut next = Box::new(self.clone());
+            next.runner = None;
+            next.forgive();
+            JobChange::Put(next)
         })
     }
 
@@ -285,11 +295,11 @@ impl StoredJob {
         self.failures >= policy.failures_max || self.has_lost_nodes()
     }
 
-    /// An attempt whose node stops in order has crashed no node, so an earlier loss is forgiven.
-    fn losses_after_leave(&self) -> u32 {
-        match self.has_lost_nodes() {
-            true => self.losses,
-            false => 0,
+    /// Drops the evidence: the job has run until its node stopped gracefully, or runs no more.
+    fn forgive(&mut self) {
+        self.evidence = Evidence::default();
+        if !self.has_lost_nodes() {
+            self.losses = 0;
         }
     }
 
@@ -304,7 +314,7 @@ impl StoredJob {
 
     fn weight(&self) -> usize {
         let texts = self.name.len() + self.kind.len() + self.error.len();
-        ENTRY_BYTES + texts + self.input.len() + self.later.len()
+        ENTRY_BYTES + texts + self.input.len() + self.evidence.weight() + self.later.len()
     }
 }
 
@@ -409,7 +419,12 @@ mod tests {
     }
 
     fn begin(job: &StoredJob, conditions: &ClusterConditions, now_ms: u64) -> JobDecision {
-        job.begin(POLICY, (Epoch(0), conditions), now_ms, Planted::NONE)
+        job.begin(
+            POLICY,
+            (Epoch(0), conditions),
+            (now_ms, false),
+            Planted::NONE,
+        )
     }
 
     fn stored((_, change): JobDecision) -> StoredJob {
@@ -447,10 +462,10 @@ mod tests {
         assert_eq!(running.release(&repairing), None, "another node runs it");
 
         let lost_once = stored(begin(&running, &conditions(3), 0));
-        assert_eq!(lost_once.losses, 1);
+        assert_eq!(lost_once.evidence.0.len(), 1);
         let released = stored((JobReply::Gone, lost_once.release(&conditions(3))));
-        assert_eq!(stored(begin(&released, &repairing, 0)).losses, 0);
+        assert_eq!(stored(begin(&released, &repairing, 0)).evidence.0, []);
         repairing.left = conditions(3).members;
-        assert_eq!(stored(begin(&lost_once, &repairing, 0)).losses, 0);
+        assert_eq!(stored(begin(&lost_once, &repairing, 0)).evidence.0, []);
     }
 }

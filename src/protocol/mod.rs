@@ -232,9 +232,12 @@
 //! - **Commit** (`shard/backup.rs`). A change and its reply are committed atomically in one
 //!   version. A failure is a reply like any other. A request that changed nothing, and whose client
 //!   gave no id, makes no version.
-//! - **Poison messages** (`engine/poison.rs`). A request that a node had when it died may have
-//!   crashed that node. It is retried *on probation*, on one more node, once all copies are in
-//!   place again. If that node dies too, the request is *quarantined*: no handler gets it again.
+//! - **Poison messages** (`attempts.rs`). A request, a send, a timer or a job that may have been on
+//!   a lost node is *on probation*. Its actor backs up each *attempt* before the handler runs. Only
+//!   an attempt whose node has crashed or hung is evidence, and after three such nodes the message
+//!   is *quarantined*: no handler gets it again.
+//! - **Probation of requests** (`engine/poison.rs`). The client's node retries the requests of a
+//!   lost node one at a time, once all copies are in place again.
 //!
 //! # Casts, timers, sends and jobs
 //!
@@ -245,8 +248,7 @@
 //!   its backup, and the home of its key fires the timer until a backup records that it has fired.
 //! - **Schedule** (`shard/schedule.rs`). The timers of an actor fire one after the other, and none
 //!   blocks the others. A repeating timer gets its next round even if its handler fails.
-//! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast. If it may have crashed a
-//!   lost node, it is retried as a possible poison message.
+//! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast.
 //! - **Sends** (`sends/mod.rs`). A send is stored with the change that made it. It is delivered,
 //!   settled and forgotten in three steps, each of which waits until the one before is *stable*.
 //! - **Mailbox** (`sends/mailbox.rs`). A receiver handles the sends of each sender in order, and
@@ -258,8 +260,8 @@
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
 //! - **Jobs** (`jobs.rs`). A job is stored with the change that starts it. Each attempt is backed
-//!   up before it runs, and only the latest may call the actor or end the job. A job that has lost
-//!   two nodes fails.
+//!   up before it runs, and only the latest may call the actor or end the job. A poison job
+//!   fails.
 //! - **Watchers** (`shard/watchers.rs`). A node that has asked for the version of an actor is
 //!   notified once of the next change. Meanwhile the actor is not passivated.
 //!
@@ -325,6 +327,7 @@
 //!   member can have sent in the installed epoch.
 
 pub mod agreement;
+pub mod attempts;
 pub mod balance;
 pub mod blob;
 pub mod codec;

@@ -1,9 +1,10 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! mailbox, its jobs, its history and its dedup window.
+//! mailbox, its jobs, its history, its attempts and its dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::attempts::{AttemptLog, Evidence, MessageId};
 use super::blob::{self, Blob, Raw, VALUE_BYTES_MAX};
 use super::codec::{self, UnknownFields, is_default};
 use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
@@ -37,6 +38,9 @@ pub struct Snapshot {
     /// The history. A node of release 0.2.15 preserves it, but does not read it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: Option<Box<StoredHistory>>,
+    /// The attempts that have not ended. A node of release 0.2.17 preserves them, but adds none.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub attempts: AttemptLog,
     /// Unknown fields of later releases. They belong to the state, and are deleted with it.
     #[serde(default)]
     pub later: UnknownFields,
@@ -273,6 +277,9 @@ pub struct SnapshotRef<'a> {
     /// As in [`Snapshot::history`].
     #[serde(skip_serializing_if = "is_default")]
     pub history: Option<&'a StoredHistory>,
+    /// As in [`Snapshot::attempts`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub attempts: &'a [(MessageId, Evidence, u64)],
     /// As in [`Snapshot::later`].
     pub later: &'a UnknownFields,
 }
@@ -313,6 +320,7 @@ mod tests {
             );
             SnapshotRef {
                 history: None,
+                attempts: &[],
                 content,
                 dedup,
                 named: &[],
@@ -347,6 +355,7 @@ mod tests {
         ] {
             let snapshot = SnapshotRef {
                 history: None,
+                attempts: &[],
                 content,
                 dedup: &dedup,
                 named: &[],
@@ -392,6 +401,7 @@ mod tests {
             ] {
                 let snapshot = Snapshot {
                     history: None,
+                    attempts: AttemptLog::default(),
                     content,
                     dedup: dedup.clone(),
                     named,

@@ -81,14 +81,21 @@ impl JobDriver {
         }
         let has_stores = transport.conditions().has_stores;
         let since = has_stores.then(|| transport.begin_durable()).transpose()?;
-        let (job, is_report) = match self.ask(&JobRequest::Begin(task.id)).await? {
+        let (mut reply, mut turn) = (self.ask(&JobRequest::Begin(task.id)).await?, None);
+        let is_isolated = reply == JobReply::Isolate;
+        if is_isolated {
+            // Without a turn the attempt begins anyway: only jobs that run long make others wait.
+            turn = jobs.isolation.turn(true, &**transport).await;
+            reply = self.ask(&JobRequest::BeginIsolated(task.id)).await?;
+        }
+        let (job, is_report) = match reply {
             JobReply::Run(job) => (*job, false),
             JobReply::Report(job) => (*job, true),
             other => return Ok(other),
         };
         if let Some(since) = since {
             let pause = async |ms| {
-                if is_restart {
+                if is_restart && !is_isolated {
                     transport.sleep(Duration::from_millis(ms)).await;
                 }
             };
@@ -97,6 +104,7 @@ impl JobDriver {
             // Otherwise all jobs of a sync round start at once, and delay the node's calls.
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
+        let _turn_end = turn.map(|turn| turn.begin(&**transport));
         let attempt = job.attempt_id();
         *lock(&task.status) = JobStatus {
             attempt: attempt.number,

@@ -24,12 +24,14 @@ use crate::protocol::membership::Msg;
 use crate::protocol::sends::pause::ExportPause;
 use crate::protocol::types::{ActorKind, ClusterId, Epoch, Member, NodeId, NodeName, is_page};
 use crate::protocol::view::View;
+use crate::util::clock;
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 use crate::wire::{self, DecodeError};
 
 use super::disk_writer::DiskWriter;
 use super::events::stats::NodeStats;
+use super::handle::attempts::NodeAttempts;
 use super::handle::backpressure::ShardLoad;
 use super::handle::deadlock::OpenCalls;
 use super::handle::inbox::Inbox;
@@ -118,6 +120,7 @@ impl Shared {
             release: config.release.clone(),
             open_calls: OpenCalls::default(),
             suspensions: Suspensions::default(),
+            attempts: Arc::default(),
             throttles: Throttles::default(),
             memory: NodeMemory::default(),
             jobs: Arc::default(),
@@ -172,6 +175,11 @@ impl Shared {
         &self.sends
     }
 
+    /// The attempts of the node's handlers.
+    pub(crate) fn attempts(&self) -> &NodeAttempts {
+        &self.shards[0].this_node.attempts
+    }
+
     /// The jobs of the node's active actors.
     pub(crate) fn jobs(&self) -> &NodeJobs {
         &self.shards[0].this_node.jobs
@@ -185,7 +193,7 @@ impl Shared {
     /// Records a new view, before the shards get it. The nodes in `left` have handed over and left.
     pub(crate) fn install_conditions(&self, view: &View, left: &[NodeId]) {
         let mut conditions = lock(&self.conditions);
-        *conditions = Arc::new(conditions.next(&self.me(), view, left));
+        *conditions = Arc::new(conditions.next(&self.me(), view, left, clock::now_ms()));
     }
 
     /// Records that the barrier of the view is complete.

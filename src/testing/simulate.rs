@@ -228,7 +228,7 @@ fn finish<G: GenServer>(
     this_node: &ThisNode,
     request: &Request,
 ) -> Served {
-    let mut serving = std::pin::pin!(server.serve(instance, this_node, request));
+    let mut serving = std::pin::pin!(server.serve(instance, this_node, request, &drop));
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     for _ in 0..YIELDS_MAX {
         if let std::task::Poll::Ready(served) = serving.as_mut().poll(&mut cx) {

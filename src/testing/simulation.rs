@@ -117,9 +117,8 @@ impl Simulation {
     /// handler waits for tokio or I/O. The message has the seed and a short trace. If `seeds` is a
     /// single seed, the trace has up to 10,000 lines.
     ///
-    /// The fault injector avoids losing two nodes with one call, since the cluster would quarantine
-    /// that call as a poison message. If that happens anyway, the run ends there and prints its
-    /// seed. It is a failure if no run reaches the end of the test.
+    /// The fault injector avoids losing several nodes with one call, since the cluster would
+    /// quarantine that call as a poison message.
     #[track_caller]
     pub fn run(&self, seeds: Range<u64>, mut test: impl AsyncFnMut(Sim) -> Result<(), BoxError>) {
         assert!(
@@ -127,7 +126,6 @@ impl Simulation {
             "{seeds:?} has no seed, so nothing would be tested; 7..8 is the seed 7"
         );
         let is_single = seeds.end - seeds.start == 1;
-        let mut has_ended = false;
         for seed in seeds {
             let mut world = World::new(seed, self.types.clone(), false, self.planted);
             let sim = Sim {
@@ -138,18 +136,7 @@ impl Simulation {
             if let Err(reason) = world.run(job(async { test(sim).await }), self.steps_max) {
                 panic!("{}", world.report(&reason, is_single));
             }
-            if world.ended_early() {
-                eprintln!(
-                    "seed {seed}: two nodes were lost with one call, so the rest of the test did not run"
-                );
-            } else {
-                has_ended = true;
-            }
         }
-        assert!(
-            has_ended,
-            "no run has reached the end of the test; take more seeds"
-        );
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod disks;
 mod events;
 mod hall;
 mod handlers;
+mod harmless;
 mod jobs;
 mod large;
 mod lifecycle;

@@ -106,8 +106,6 @@ async fn pay(node: &Node, number: u64, (from, to): (&str, &str), amount: u64) ->
             // The reason for the refusal has left the dedup window.
             Err(CallError::Failed(_)) => return false,
             Ok(Err(_)) => return false,
-            // Two nodes were killed while they had the call, so it is quarantined.
-            Err(CallError::Crashed(_)) => return false,
             Err(error) => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{from}: {error}"),
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -16,7 +16,7 @@ use crate::util::clock;
 use super::super::retry;
 
 /// How often a query is repeated after it was taken for a poison message. It runs no code of the
-/// application, so it was only under way while two nodes were lost.
+/// application, so only a cluster with a node of release 0.2.17 does that.
 const CRASH_RETRIES_MAX: u32 = 3;
 
 /// The history of one actor, with the options of a reader.

@@ -40,6 +40,9 @@ const ALONE_MAX: Duration = Duration::from_secs(60);
 /// The alarm threshold for disk lag. A working disk is at most a second behind.
 const BEHIND_MAX: Millis = Millis(5_000);
 
+/// How long the alarm about a poison message lasts.
+const POISON_ALARM: Duration = Duration::from_secs(3_600);
+
 /// The current causes, each with the moment at which it was first seen.
 #[derive(Default)]
 struct Causes(Vec<(Alarm, Instant)>);
@@ -103,6 +106,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::StateNearLimit
         | AlarmKind::CertificateExpiry
         | AlarmKind::SlowHandler
+        | AlarmKind::PoisonMessage
         | AlarmKind::Other => Duration::ZERO,
     }
 }
@@ -153,6 +157,10 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         }
         AlarmKind::SendsStuck => super::sends::stuck(shared),
         AlarmKind::SlowHandler => slow_handlers::overdue(shared),
+        AlarmKind::PoisonMessage => {
+            let (at, text) = lock(&shared.attempts().last_dropped).clone()?;
+            (at.elapsed() < POISON_ALARM).then_some(text)
+        }
         AlarmKind::Other => None,
     }
 }

@@ -59,6 +59,12 @@ impl Owner<'_> {
         self.record(leased, pending, ran, out);
     }
 
+    /// Replicates a version that the actor has made before its handler runs.
+    pub(super) fn announce(&mut self, data: Blob, out: &mut dyn Effects) {
+        self.own.write(data);
+        self.own.replicate(self.cx.tick, out);
+    }
+
     /// Answers a request that the actor has not begun to handle. The answer reveals nothing about
     /// the state, so it waits neither for the keepers nor for the lease.
     pub(super) fn answer_early(&mut self, request: &Request, reply: Blob, out: &mut dyn Effects) {

@@ -88,6 +88,11 @@ impl PendingRequest {
         self.request.again = true;
     }
 
+    /// Records that the request may have crashed a node.
+    pub(super) fn put_on_probation(&mut self) {
+        self.request.is_on_probation = true;
+    }
+
     /// The answer for the client when this attempt ends with `answer`. The refusal of a retry
     /// becomes `Unknown`, since an earlier attempt may have been executed.
     fn outcome(&self, answer: CallAnswer) -> CallAnswer {

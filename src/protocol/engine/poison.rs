@@ -1,34 +1,30 @@
-//! Poison messages. A request that a node had when it died may be the cause: endless recursion,
-//! exhausted memory, or a panic that aborts the process. So such a request is a possible poison
-//! message, and is retried *on probation*.
+//! The probation of requests. A request that a node had when it died may be the cause: endless
+//! recursion, exhausted memory, or a panic that aborts the process. So the client's node holds it
+//! back, and marks it as a possible poison message. Its actor then collects the evidence: see
+//! `attempts.rs`.
 //!
 //! ```text
-//!   its node dies ──▶ waits until all copies are in place ──▶ sent to one more node ──▶ answered
-//!                                                              └─ dies as well ──▶ quarantined
+//!   its node dies ──▶ waits until all copies are in place ──▶ sent to another node ──▶ answered
+//!                       ▲                                      └─ dies as well ─┐
+//!                       └───────────────────────────────────────────────────────┘
 //! ```
-//! Requests on probation are sent one at a time: the next one follows when the previous one is
-//! answered, or after 0.3 seconds. So the death of the second node identifies the cause. One second
-//! after the first request, all remaining ones are sent together, since their clients would time
-//! out. If a node dies while it has several of them, all are blamed.
-//!
-//! Why one request crashes at most two nodes, and no state is lost:
+//! Requests on probation are sent one at a time, so that two of them do not crash two nodes at once.
+//! The next one follows when the previous one is answered, or after 0.3 seconds. One second after
+//! the first request, all remaining ones are sent together, since their clients would time out.
 //!
 //! - *We know which node had it.* Only the client's node forwards a request. A node that does not
 //!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
 //! - *One node may be lost.* A request on probation is sent only when all shards of this node have
 //!   completed the barrier of this view. Then every state has all its copies. (Two requests that
 //!   are sent together may crash two nodes at once. This is as bad as any loss of two nodes.)
-//! - *A death does not decide the answer.* A dead node may have executed the request, and its
-//!   keepers may have the result. So after the second death the actor still gets the request, but
-//!   [quarantined](Request::quarantine), and the handler does not run. If the dedup window has a
-//!   reply, the actor sends it. Otherwise the actor reports a crash, and remembers this report like
-//!   any failure.
+//! - *Most requests on probation are harmless.* They are executed once, like any retransmitted
+//!   request: the actor deduplicates them by their ids.
 //!
-//! We cannot determine whether a node was working on a request when it died, nor whether an evicted
-//! node is dead. So some requests on probation are harmless. They are executed once, like any
-//! retransmitted request: the actor deduplicates them by their ids.
+//! An actor on release 0.2.17 collects no evidence. While such a node is a member, the client's node
+//! itself [quarantines](Request::quarantine) a request after its second death, and so does the home
+//! of a timer. The actor still gets that request, since its dedup window may have the reply.
 //!
-//! Rule: **Poison messages** (retries).
+//! Rule: **Probation of requests** (retries).
 //!
 //! [`Probation`] owns the requests that wait on probation, the current trial, and the latest member
 //! losses. [`TrialRunner`] sends those requests through the [`Router`].
@@ -49,7 +45,7 @@ use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId, NodeName};
 
-/// A request is quarantined when this many nodes have died while they had it.
+/// Beside release 0.2.17, a request is quarantined when this many nodes have died while they had it.
 const DEATHS_MAX: usize = 2;
 
 /// The timeout of a trial, in ticks. The next request then follows, or all others would wait for a
@@ -305,6 +301,9 @@ impl TrialRunner<'_> {
         let is_harmless = !forwarded.has_left || request.pending.request().is_quarantined();
         if self.probation.has_died(&cx.layout, &to) && !is_harmless {
             request.dead.push(to.name.clone());
+            if !counts_deaths(cx) {
+                request.pending.put_on_probation();
+            }
         }
         if request.dead.is_empty() {
             return self
@@ -323,6 +322,7 @@ impl TrialRunner<'_> {
     /// Whether a request has crashed so many nodes that no handler may get it any more.
     fn is_poison(&self, outbound: &Outbound) -> bool {
         outbound.dead.len() >= DEATHS_MAX
+            && counts_deaths(self.router.cx)
             && !self.router.cx.planted.has(Defect::PoisonRetriedForever)
     }
 
@@ -350,6 +350,11 @@ impl TrialRunner<'_> {
             .send(cx, router.pending_requests, to, outbound, out);
         self.probation.trial = Some(Trial { key, token, since });
     }
+}
+
+/// Whether deaths alone quarantine a request or a timer, since not all actors collect evidence.
+pub(super) fn counts_deaths(cx: &StepContext) -> bool {
+    !cx.layout.view().is_upgraded() || cx.planted.has(Defect::BlamedWithoutAttempt)
 }
 
 /// The answer to a quarantined request if this node is the last one. It serves nobody, so the actor
@@ -386,11 +391,12 @@ mod tests {
 
     use std::collections::BTreeSet;
 
+    use crate::protocol::defect::Planted;
     use crate::protocol::engine::tests::*;
     use crate::protocol::engine::{
         BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Report, Request, Room,
     };
-    use crate::protocol::types::{Epoch, NodeName, RequestId};
+    use crate::protocol::types::{Epoch, NodeName, PROTOCOL_LEVEL, RequestId};
 
     const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 
@@ -543,6 +549,35 @@ mod tests {
             sent_to("c@h", &effects)[..],
             [Msg::Claim { .. }, ..]
         ));
+    }
+
+    #[test]
+    fn among_upgraded_members_a_request_is_marked_and_no_death_quarantines_it() {
+        let after_two_deaths = |planted: Planted| {
+            let upgraded = |epoch, names: &[&str]| {
+                let mut view = view(epoch, names);
+                view.members
+                    .iter_mut()
+                    .for_each(|it| it.level = PROTOCOL_LEVEL);
+                Input::Install(view)
+            };
+            let mut shard = with_requests_at_b(&[7]);
+            shard.engine.plant(planted);
+            shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
+            sync(&mut shard, &["a@h", "c@h", "d@h"]);
+            shard.step(upgraded(3, &["c@h", "d@h", "e@h"]));
+            let effects = sync(&mut shard, &["c@h", "d@h"]);
+            let marked = forwards(&effects).into_iter().map(|it| it.2);
+            marked
+                .filter(|it| it.is_on_probation && !it.is_quarantined())
+                .count()
+        };
+        assert_eq!(after_two_deaths(Planted::NONE), 1);
+        #[cfg(debug_assertions)]
+        assert_eq!(
+            after_two_deaths(crate::protocol::defect::Defect::BlamedWithoutAttempt.into()),
+            0
+        );
     }
 
     #[test]

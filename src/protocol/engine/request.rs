@@ -43,6 +43,10 @@ pub struct Request {
     /// The fingerprint of the call, if its client wants to know whether it has reused its id.
     #[serde(default, skip_serializing_if = "is_default")]
     pub fingerprint: Fingerprint,
+    /// Whether a node was lost while it had the request. All copies have been in place since: see
+    /// `poison.rs`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_on_probation: bool,
 }
 
 impl Request {

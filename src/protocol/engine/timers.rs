@@ -11,11 +11,9 @@
 //! further away than its requested delay. If it appears to be, the clock that set it was ahead, or
 //! ours was behind. The timer then fires once we have waited for the requested delay.
 //!
-//! A call that crashes its node must not crash the next home, too. If the timer was due before a
-//! member was lost, that member may have had the call, and the home may have been lost with it. So
-//! such a call is a possible poison message: see `poison.rs`. If a second member was lost after the
-//! next barrier, and the timer still exists, the actor gets the call quarantined, and the timer
-//! ends.
+//! A call that crashes its node must not crash one node after another. The actor sees to that: see
+//! `attempts.rs`. An actor on release 0.2.17 does not, so beside such a node the home counts the
+//! members that were lost since the timer was due: see `poison.rs`.
 //!
 //! Rule: **Timers** (casts, timers, sends and jobs).
 //!
@@ -25,7 +23,7 @@
 
 use super::context::StepContext;
 use super::forwards::Forwards;
-use super::poison::Probation;
+use super::poison::{Probation, counts_deaths};
 use super::slots::Slots;
 use crate::protocol::snapshot;
 use crate::protocol::types::{Key, NodeName};
@@ -79,7 +77,10 @@ pub(super) fn due(
     due.retain(|key| !slots.is_unavailable(cx, key));
     let due = due.into_iter().map(|key| Due {
         // The call may have crashed any member that was lost since the timer could first fire.
-        dead: probation.lost_since(fires_since(slots, &key, now)),
+        dead: match counts_deaths(cx) {
+            true => probation.lost_since(fires_since(slots, &key, now)),
+            false => Vec::new(),
+        },
         key,
     });
     due.collect()

@@ -21,6 +21,9 @@ pub(super) const TIMEOUT_HEARTBEATS: u64 = 25;
 /// last newcomer takes as many copies as it can.
 const DEGRADED_HEARTBEATS: u64 = 15;
 
+/// For how long after a hang an eviction may be its consequence.
+const HANG_MEMORY: Millis = Millis(10_000);
+
 /// See [`Facts::has_large_view`].
 const SMALL_VIEW_MAX: usize = 16;
 
@@ -40,6 +43,8 @@ pub(super) struct Facts {
     pub(super) is_degraded: bool,
     /// When this node started, or became a member of this cluster.
     pub(super) joined: Millis,
+    /// When this process last stalled for a whole lease, or a handler blocked its thread.
+    pub(super) hung_at: Option<Millis>,
     pub(super) config: EffectiveConfig,
     pub(super) links: LinkedPeers,
     pub(super) dead: Dead,
@@ -60,6 +65,7 @@ impl Facts {
             synced: false,
             is_degraded: false,
             joined: Millis(0),
+            hung_at: None,
             config: EffectiveConfig::new(timings, me.cluster_config),
             links: LinkedPeers::default(),
             dead: Dead::default(),
@@ -77,7 +83,20 @@ impl Facts {
         }
         let step = now - self.now;
         self.now = self.now.max(now);
+        if step >= self.timings().lease && self.joined < now {
+            self.record_hang();
+        }
         (step > self.heartbeats(2)).then_some(step)
+    }
+
+    /// Records that this process, or one of its handlers, has just hung.
+    pub(super) fn record_hang(&mut self) {
+        self.hung_at = self.me.is_upgraded().then_some(self.now);
+    }
+
+    /// Whether a hang may be the cause of an eviction that this node learns of now.
+    pub(super) fn has_hung(&self) -> bool {
+        self.hung_at.is_some_and(|at| self.now - at < HANG_MEMORY)
     }
 
     /// Makes this node a member of `view`. `same_cluster`: whether `view` belongs to the same

@@ -90,6 +90,8 @@ pub enum Input {
     /// A shard of this node wants a view after this epoch, with the same members: see
     /// `engine/slots/tombstones.rs`.
     Renew(Epoch),
+    /// The attempt of a possible poison message blocks a thread of this node: see `attempts.rs`.
+    Hung,
     /// A node has proven its identity at the address of an [`Effect::Identify`], or at one that an
     /// operator has listed.
     Answered {

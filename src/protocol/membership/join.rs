@@ -191,6 +191,8 @@ pub(super) fn is_stale(facts: &Facts, known: u64) -> bool {
 /// This node's next incarnation, which is also greater than `known`.
 pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
     let mut me = facts.me.clone();
+    let since = me.responsive_since.unwrap_or(me.id.incarnation);
+    me.responsive_since = (me.is_upgraded() && !facts.has_hung()).then_some(since);
     if !facts.planted.has(Defect::Readmit) {
         me.id.incarnation = me.id.incarnation.max(known) + 1;
     }
@@ -254,6 +256,34 @@ mod tests {
             net.sims[3].node.view().cluster,
             net.sims[0].installed[0].cluster
         );
+    }
+
+    #[test]
+    fn an_evicted_node_reports_that_it_has_lived_unless_it_has_hung() {
+        let mut net = Net::new(3);
+        net.sims[2] = Net::boot(Member {
+            level: crate::protocol::types::PROTOCOL_LEVEL,
+            ..member(2, 1)
+        });
+        for place in 1..3 {
+            net.connect(place, 0, place as u64);
+            net.until(4_000, "it joins", |net| net.serving(&[0, 1, 2][..=place]));
+        }
+        let mut after_eviction = |fault: fn(&mut Net)| {
+            net.run(20_000);
+            fault(&mut net);
+            net.isolate(&[2], &[0, 1]);
+            net.until(5_000, "an eviction", |net| net.serving(&[0, 1]));
+            net.partitions.clear();
+            net.sims[2].stopped = false;
+            net.until(20_000, "three again", |net| net.serving(&[0, 1, 2]));
+            net.sims[0].node.view().members[2].responsive_since
+        };
+        assert_eq!(after_eviction(|_| ()), Some(1));
+        assert_eq!(after_eviction(|_| ()), Some(1));
+        assert_eq!(after_eviction(|net| net.sims[2].stopped = true), None);
+        assert!(after_eviction(|_| ()) > Some(3));
+        assert_eq!(after_eviction(|net| net.input(2, Input::Hung)), None);
     }
 
     #[test]

@@ -277,8 +277,8 @@ impl Courier {
         }
     }
 
-    /// Begins the next deliveries of a batch. One on probation goes alone, so that a crash can be
-    /// blamed on it.
+    /// Begins the next deliveries of a batch. One on probation goes alone, since its receiver may
+    /// not take it yet.
     fn deliver(&mut self, from: &Key, to: &Key) {
         let Some(pair) = pair_of(&mut self.actors, from, to) else {
             return;

@@ -13,8 +13,7 @@
 //! - *Refusals.* The version that settles a refused send also queues its `or_else` call, as a send
 //!   of the actor to itself.
 //! - *Poison messages.* A send may have crashed the sender's previous node, if the receiver ran
-//!   there too. The receiver then waits for all copies, and backs up that it will try the send. If
-//!   it finds that announcement after its own node has died, it refuses the send. A page of a
+//!   there too. Its delivery then says that it is on probation: see `attempts.rs`. A page of a
 //!   history runs no code of the application, so its sends are exempt.
 //!
 //! This file touches no other state.
@@ -32,6 +31,9 @@ use crate::protocol::codec::UnknownFields;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::types::{Epoch, Key, is_page};
+
+/// How many numbers of sends fit into a millisecond.
+pub const NUMBERS_PER_MS: u64 = 1_000;
 
 /// The most sends in an outbox.
 const OUTBOX_SENDS_MAX: usize = 10_000;
@@ -120,9 +122,9 @@ pub enum MarkOutcome {
     Accepted,
     /// Its handler has refused or failed.
     Refused,
-    /// Its handler is about to run, on probation.
+    /// Its handler has not decided it. Only release 0.2.17 and earlier write this.
     Announced,
-    /// The announced try has ended with a temporary error, so it has crashed no node.
+    /// Like `Announced`.
     Postponed,
 }
 
@@ -133,10 +135,6 @@ pub enum Screening {
     Handle,
     /// The receiver gives this reply, and changes nothing.
     Reply(MailReply),
-    /// The receiver commits an announcement, and replies [`MailReply::Announced`].
-    Announce,
-    /// The receiver refuses the send as a poison message.
-    Quarantine,
     /// The receiver cannot take the send now.
     Later,
 }
@@ -284,14 +282,8 @@ impl Mailbox {
             && loads.into_values().all(fits)
     }
 
-    /// Decides what the receiver, whose owner has the generation `gen_`, does with a delivery.
-    pub fn screen(
-        &self,
-        delivery: &Delivery,
-        gen_: Epoch,
-        conditions: &ClusterConditions,
-        planted: Planted,
-    ) -> Screening {
+    /// Decides what the receiver does with a delivery.
+    pub fn screen(&self, delivery: &Delivery, planted: Planted) -> Screening {
         let decided = |outcome| Screening::Reply(MailReply::Decided(outcome));
         let Delivery { number, after, .. } = delivery;
         let mark = self.mark_of(delivery);
@@ -302,12 +294,7 @@ impl Mailbox {
                 MarkOutcome::Refused => {
                     return decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()));
                 }
-                MarkOutcome::Announced if mark.epoch < gen_.min(conditions.died_at) => {
-                    return Screening::Quarantine;
-                }
-                MarkOutcome::Announced if conditions.is_repairing => return Screening::Later,
-                MarkOutcome::Announced => return Screening::Handle,
-                MarkOutcome::Postponed => {}
+                MarkOutcome::Announced | MarkOutcome::Postponed => {}
             },
             Some(_) | None => {
                 let accepted = mark.filter(|it| it.outcome == MarkOutcome::Accepted);
@@ -321,17 +308,13 @@ impl Mailbox {
             decided(ReceiptOutcome::BelowFloor(self.floor))
         } else if mark.is_none() && self.marks.len() >= MARKS_MAX {
             Screening::Later
-        } else if !delivery.is_on_probation {
-            Screening::Handle
-        } else if conditions.is_repairing {
-            Screening::Later
         } else {
-            Screening::Announce
+            Screening::Handle
         }
     }
 
     /// The mark of a delivery's stream.
-    pub fn mark_of(&self, delivery: &Delivery) -> Option<&SenderMark> {
+    fn mark_of(&self, delivery: &Delivery) -> Option<&SenderMark> {
         let mut marks = self.marks.iter();
         marks.find(|it| it.is_of(&delivery.from, delivery.stream))
     }

@@ -115,7 +115,7 @@ pub enum MailReply {
     Decided(ReceiptOutcome),
     /// The send was not handled, since the previous one has not been accepted.
     OutOfOrder,
-    /// The receiver has recorded that it will try the send. Deliver it again.
+    /// A receiver on release 0.2.17 has recorded that it will try the send. Deliver it again.
     Announced,
     /// The outbox still has the send.
     Unsettled,

@@ -46,8 +46,8 @@ mod window;
 
 pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
 pub use mailbox::{
-    Committed, MailChange, Mailbox, MarkOutcome, QueuedSend, RECEIVER_BYTES_MAX, Screening,
-    SenderMark, Settlement,
+    Committed, MailChange, Mailbox, MarkOutcome, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX,
+    Screening, SenderMark, Settlement,
 };
 pub use messages::{
     Collect, Collected, Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome,

@@ -80,32 +80,25 @@ fn a_full_outbox_takes_sends_to_others_and_those_of_a_sends_handler() {
 }
 
 #[test]
-fn a_send_is_quarantined_only_if_the_receivers_node_died_after_it_was_announced() {
+fn a_send_is_on_probation_if_its_sender_has_had_another_owner() {
     let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
     assert!(!batch(&sender, 1, &calm).deliveries[0].is_on_probation);
+    assert!(batch(&sender, 2, &calm).deliveries[0].is_on_probation);
+}
+
+#[test]
+fn a_send_that_release_0_2_17_has_announced_is_handled() {
+    let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
     let delivery = &batch(&sender, 2, &calm).deliveries[0];
-    let screen = |receiver: &Mailbox, gen_, conditions: &ClusterConditions| {
-        receiver.screen(delivery, Epoch(gen_), conditions, Planted::NONE)
-    };
-    let (mut receiver, before) = (Mailbox::default(), calm.next(&me(), &view(), &[]));
-    assert_eq!(screen(&receiver, 1, &before), Screening::Later);
-    assert_eq!(screen(&receiver, 1, &calm), Screening::Announce);
-    let announced = SenderMark::of(delivery, MarkOutcome::Announced, Epoch(1));
-    commit(&mut receiver, Some(announced), Vec::new());
-
-    let gone = [NodeId::new("c@h", 1)];
-    let [died, left] = [&[][..], &gone].map(|left| {
-        let mut after = before.next(&me(), &view().next(&gone, None, &[]), left);
-        after.is_repairing = false;
-        after
-    });
-    assert_eq!(screen(&receiver, 2, &died), Screening::Quarantine);
-    assert_eq!(screen(&receiver, 1, &died), Screening::Handle);
-    assert_eq!(screen(&receiver, 2, &left), Screening::Handle);
-
-    let postponed = SenderMark::of(delivery, MarkOutcome::Postponed, Epoch(1));
-    commit(&mut receiver, Some(postponed), Vec::new());
-    assert_eq!(screen(&receiver, 2, &died), Screening::Announce);
+    for outcome in [MarkOutcome::Announced, MarkOutcome::Postponed] {
+        let mut receiver = Mailbox::default();
+        commit(
+            &mut receiver,
+            Some(SenderMark::of(delivery, outcome, Epoch(1))),
+            Vec::new(),
+        );
+        assert_eq!(receiver.screen(delivery, Planted::NONE), Screening::Handle);
+    }
 }
 
 #[test]
@@ -120,14 +113,14 @@ fn only_the_sends_from_before_a_loss_are_in_doubt() {
     );
     let mut lossy = view().next(&[], None, &[]);
     assert_eq!(
-        batch(&sender, 2, &calm.next(&me(), &lossy, &[])).in_doubt,
+        batch(&sender, 2, &calm.next(&me(), &lossy, &[], 0)).in_doubt,
         0
     );
     lossy.recovery = Some(Box::new(Recovery {
         lost_at: Epoch(2),
         ..Recovery::default()
     }));
-    let batch = batch(&sender, 2, &calm.next(&me(), &lossy, &[]));
+    let batch = batch(&sender, 2, &calm.next(&me(), &lossy, &[], 0));
     assert_eq!(batch.in_doubt, batch.deliveries[0].number);
 }
 
@@ -136,7 +129,7 @@ fn the_members_without_sends_are_named() {
     let mut view = view();
     view.members[0].knows_sends = true;
     let older = ClusterConditions::default()
-        .next(&me(), &view, &[])
+        .next(&me(), &view, &[], 0)
         .without_sends;
     assert!(older.iter().map(|it| it.as_str()).eq(["b@h", "c@h"]));
 }

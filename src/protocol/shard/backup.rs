@@ -20,6 +20,7 @@ use std::sync::LazyLock;
 
 use smol_str::SmolStr;
 
+use super::super::attempts::{AttemptLog, Evidence, MessageId};
 use super::super::blob::{self, Blob, Raw};
 use super::super::codec::UnknownFields;
 use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
@@ -67,6 +68,9 @@ struct RareFields {
     jobs: JobTable,
     /// None if the actor has never emitted an event. Only an actor with a state has a history.
     history: Option<Box<StoredHistory>>,
+    attempts: AttemptLog,
+    /// Whether the attempts have changed since the last version.
+    has_unversioned_attempts: bool,
     /// Whether the tasks of the actor's node may differ from the jobs.
     are_tasks_outdated: bool,
     /// Unknown fields that a node of a later release has written beside the state.
@@ -160,6 +164,7 @@ impl Backup {
             mailbox,
             jobs,
             history,
+            attempts,
             later,
         } = match data {
             [] => Snapshot::default(),
@@ -175,6 +180,8 @@ impl Backup {
             are_tasks_outdated: !jobs.0.is_empty(),
             jobs,
             history,
+            attempts,
+            has_unversioned_attempts: false,
             later,
         };
         Ok(Self {
@@ -270,6 +277,36 @@ impl Backup {
         self.rare.as_ref()?.history.as_deref()
     }
 
+    /// The attempts that have not ended.
+    #[inline]
+    pub fn attempts(&self) -> &AttemptLog {
+        static NONE: AttemptLog = AttemptLog(Vec::new());
+        self.rare.as_ref().map_or(&NONE, |it| &it.attempts)
+    }
+
+    /// Replaces the evidence against a message. The outcome of the current request makes a version.
+    pub fn set_evidence(&mut self, id: &MessageId, evidence: Evidence, now_ms: u64) {
+        let rare = self.rare.get_or_insert_default();
+        rare.attempts.set(id, evidence, now_ms);
+        rare.has_unversioned_attempts = true;
+    }
+
+    /// Makes a version with this evidence, which includes the attempt that is about to begin.
+    ///
+    /// # Errors
+    /// The backup would be too large. No version is made.
+    pub fn announce(
+        &mut self,
+        id: &MessageId,
+        evidence: Evidence,
+        now_ms: u64,
+    ) -> Result<Blob, String> {
+        self.set_evidence(id, evidence, now_ms);
+        let data = self.encode(&self.dedup)?;
+        self.ver += 1;
+        Ok(data)
+    }
+
     /// The jobs, if the node's tasks for them may be outdated. The caller updates those.
     #[inline]
     pub fn take_jobs_for_tasks(&mut self) -> Option<&JobTable> {
@@ -316,9 +353,19 @@ impl Backup {
         }
     }
 
-    /// Ends the timer that a quarantined request would fire. Its call never reaches a handler
-    /// again.
-    pub fn skip_timer(&mut self, request: &Request) {
+    /// Leaves the due timer as it is. Its home fires it again.
+    pub fn defer_timer(&mut self) {
+        self.fired = None;
+    }
+
+    /// Ends the due timer, even a repeating one, since its call is a poison message.
+    pub fn quarantine_timer(&mut self) {
+        self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
+    }
+
+    /// Ends and returns the timer that a quarantined request would fire. Its call never reaches a
+    /// handler again.
+    pub fn skip_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
         let blamed = request
             .quarantined()
             .and_then(|(_, call)| requests::time_of(call));
@@ -329,6 +376,7 @@ impl Backup {
             .due_timer(request)
             .filter(is_blamed)
             .map(|_| TimerOutcome::Quarantined);
+        self.fired.and(self.timers().first())
     }
 
     /// The cast with which the actor fires its next named timer, after `request` has fired one and
@@ -411,10 +459,10 @@ impl Backup {
             request.once = false;
             self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
         } else if let FailureKind::NoRoom = failure {
-            // No version is made, since a keeper may have no room even for that.
+            // Only an attempt makes a version, since a keeper may have no room even for that.
             (request.once, self.fired) = (false, None);
         } else if self.planted.has(Defect::FailureEndsRepeats) {
-            self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
+            self.quarantine_timer();
         }
         let nothing = BackupChange::default();
         let written = self.record(&request, reply, nothing, ends, now_ms);
@@ -479,6 +527,11 @@ impl Backup {
         let is_changed =
             schedule.is_some() || !mail.is_none() || jobs.is_some() || history.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
+        let ends_attempt = self
+            .rare
+            .as_ref()
+            .is_some_and(|it| it.has_unversioned_attempts);
+        let is_changed = is_changed || ends_attempt;
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
         let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
         let (state, makes_version) = match change {
@@ -495,7 +548,9 @@ impl Backup {
         let of_reply = if is_remembered { reply.len() } else { 0 };
         let of_dedup = self.dedup.weight_with(of_reply);
         let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
-        let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight() + self.later().len();
+        let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
+            + self.attempts().weight()
+            + self.later().len();
         let of_history = match &history {
             Some(change) => change.next.weight() + change.mail.growth(),
             None => self.history().map_or(0, StoredHistory::weight),
@@ -537,6 +592,9 @@ impl Backup {
         if !makes_version {
             return Ok(None);
         }
+        if let Some(rare) = &mut self.rare {
+            rare.has_unversioned_attempts = false;
+        }
         self.ver += 1;
         let data = self.encode(&self.dedup)?;
         self.share(&data);
@@ -571,6 +629,7 @@ impl Backup {
             mailbox: self.mailbox(),
             jobs: &self.jobs().0,
             history: self.history(),
+            attempts: &self.attempts().0,
             later: self.later(),
         }
         .encode()
@@ -702,7 +761,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         commit(&mut backup, 1, b"");
         let data = backup.encode(&backup.dedup).expect("it has room");
-        let added = [&data, &b"\0\0\0\0more fields"[..]].concat();
+        let added = [&data, &b"\0\0\0\0\0more fields"[..]].concat();
         let mut backup = Backup::read(&added, 1).expect("it is whole");
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");

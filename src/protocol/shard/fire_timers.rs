@@ -3,9 +3,9 @@
 //!
 //! Rule: **Timer firing** (casts, timers, sends and jobs).
 //!
-//! A timer fires as a cast. But if the call may have killed a lost node, the shard itself hands it
-//! to the engine as a possible poison message, and times it out as any client would. This file asks
-//! the engine for due timers, and gives it those requests.
+//! A timer fires as a cast. But if the engine suspects the call, as it does beside release 0.2.17,
+//! the shard itself hands it to the engine as a possible poison message, and times it out as any
+//! client would. This file asks the engine for due timers, and gives it those requests.
 
 use std::collections::BTreeMap;
 

@@ -69,6 +69,8 @@ pub enum Input {
         ran: Ran,
         direct: Option<(u64, Request)>,
     },
+    /// An actor has made a version that announces an attempt. The outcome of its request follows.
+    Announce { key: Key, gen_: Epoch, data: Blob },
     /// An actor has answered a request out of turn, and has changed nothing.
     AnsweredEarly {
         key: Key,

@@ -159,6 +159,9 @@ impl Shard {
                 ran,
                 direct,
             } => self.ran(leased, key, gen_, ran, direct),
+            Input::Announce { key, gen_, data } => {
+                self.engine.announce((&key, gen_), data, &mut self.out);
+            }
             Input::AnsweredEarly {
                 key,
                 gen_,

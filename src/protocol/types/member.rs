@@ -108,6 +108,10 @@ pub struct Member {
     /// The [`PROTOCOL_LEVEL`] of its release.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub level: u8,
+    /// The first of the earlier incarnations of its process that have ended without a hang. All
+    /// later ones have too. Their evictions are no evidence against a possible poison message.
+    #[serde(default, skip_serializing_if = "codec::is_default")]
+    pub responsive_since: Option<u64>,
     /// Fields that later releases add.
     #[serde(default, deserialize_with = "codec::short")]
     pub later: UnknownFields,
@@ -133,6 +137,7 @@ impl Member {
             knows_delegation: false,
             joins_in_groups: false,
             level: 0,
+            responsive_since: None,
             later: UnknownFields::default(),
         }
     }

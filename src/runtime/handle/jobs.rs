@@ -15,6 +15,8 @@ use crate::protocol::jobs::{JobId, JobTable, StoredJob};
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
+use super::attempts::Isolation;
+
 /// The default limit of the jobs that run on a node.
 const RUNNING_MAX: usize = 10_000;
 
@@ -33,6 +35,8 @@ pub(crate) struct NodeJobs {
     /// Notified for each new task.
     pub(crate) added: Notify,
     turns: Semaphore,
+    /// Many long jobs can keep this busy, so the handlers have another.
+    pub(crate) isolation: Isolation,
     running_max: AtomicUsize,
     next_restart_ms: Mutex<u64>,
     pub(crate) counts: JobCounts,
@@ -91,6 +95,7 @@ impl Default for NodeJobs {
             count: AtomicUsize::new(0),
             added: Notify::new(),
             turns: Semaphore::new(RUNNING_MAX),
+            isolation: Isolation::default(),
             running_max: AtomicUsize::new(RUNNING_MAX),
             next_restart_ms: Mutex::new(0),
             counts: JobCounts::default(),

@@ -47,6 +47,8 @@ pub(crate) enum ToShard {
     Passivate(Key),
     /// An actor has handled the oldest call in its queue.
     Ran { server: Arc<Instance>, ran: Ran },
+    /// An actor has made a version that announces an attempt.
+    Announce { server: Arc<Instance>, data: Blob },
     /// An actor has answered a queued call out of order.
     AnsweredEarly {
         server: Arc<Instance>,

@@ -16,6 +16,7 @@
 //! | `lease.rs` | the node's lease, readable without a lock |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
 //! | `suspensions.rs` | the handlers that are suspended, and since when |
+//! | `attempts.rs` | isolates the attempts of possible poison messages |
 //! | `casts.rs` | sends the casts of actors |
 //! | `sends.rs` | what a node shares with its courier |
 //! | `jobs.rs` | the tasks of a node's jobs, and their limits |
@@ -24,6 +25,7 @@
 //! | `listing.rs`, `checkpoint_job.rs` | incremental jobs of a shard: a listing, and a checkpoint |
 
 pub(crate) mod activation;
+pub(crate) mod attempts;
 pub(crate) mod backpressure;
 mod batch;
 pub(crate) mod casts;
@@ -62,6 +64,7 @@ use crate::protocol::engine::{
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, KeyRef, NodeName};
 
+use self::attempts::NodeAttempts;
 use self::backpressure::ShardLoad;
 use self::deadlock::OpenCalls;
 use self::idle::WheelTime;
@@ -93,6 +96,7 @@ pub(crate) struct ThisNode {
     /// The calls that its handlers wait for.
     pub(crate) open_calls: OpenCalls,
     pub(crate) suspensions: Suspensions,
+    pub(crate) attempts: Arc<NodeAttempts>,
     pub(crate) throttles: Throttles,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,

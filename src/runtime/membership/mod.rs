@@ -173,6 +173,9 @@ impl MembersActor {
                 if self.shared.memory().is_refused_anywhere() {
                     self.step(s, Input::OutOfMemory(s.epoch));
                 }
+                if self.shared.attempts().is_any_blocked() {
+                    self.step(s, Input::Hung);
+                }
                 self.step(s, Input::Tick);
                 let status = self.status(s);
                 if self.refuses(s, status) {

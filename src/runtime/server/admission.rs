@@ -98,9 +98,8 @@ impl WriteAdmission<'_> {
             }
         };
         let reply = call::failed(&CallFailure::Transient(failure));
-        let version = backup.fail(self.request, &reply, FailureKind::NoRoom, now_ms);
-        debug_assert!(version.is_none(), "a refusal makes no version");
+        let data = backup.fail(self.request, &reply, FailureKind::NoRoom, now_ms);
         // Like a read, a refusal does not wait for a keeper that refuses copies.
-        Ran::Unchanged { reply, data: None }
+        Ran::Unchanged { reply, data }
     }
 }

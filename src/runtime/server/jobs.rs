@@ -18,6 +18,7 @@ use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::done::Done;
 use super::job_list::type_of;
+use super::probation::AttemptContext;
 use super::{HandlerInput, Hosting, Live};
 
 /// The answer to the call of an attempt that is not the latest.
@@ -29,7 +30,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         &mut self,
         hosting: &Hosting<G>,
         (instance, this_node): (&Instance, &ThisNode),
-        request: &Request,
+        (request, cx): (&Request, &mut AttemptContext<'_>),
         asked: &[u8],
     ) -> (Ran, Vec<Cast>) {
         let (counts, table) = (&this_node.jobs.counts, self.backup.jobs());
@@ -41,12 +42,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
             delivery: None,
             jobs,
         };
-        let mut counter = None;
+        let (at, mut counter) = ((instance, this_node), None);
         let asked = call::job_request(asked);
         let done = match &asked {
             Some(JobRequest::Call(attempt, call)) => match table.current(attempt, Planted::NONE) {
                 Some(_) => {
-                    self.handle(hosting, instance, this_node, input(call, Vec::new()))
+                    self.try_request(hosting, at, (request, cx), input(call, Vec::new()))
                         .await
                 }
                 None => Err(CallFailure::Failed(SUPERSEDED.to_owned())),
@@ -60,7 +61,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                         &counts.completed
                     });
                     let input = input(call, Vec::from_iter(job.end(Planted::NONE)));
-                    match ended(self.handle(hosting, instance, this_node, input).await) {
+                    match ended(self.try_request(hosting, at, (request, cx), input).await) {
                         Err(CallFailure::Codec(reason)) if self.can_read::<G>(call) => {
                             Err(CallFailure::Failed(reason))
                         }
@@ -70,7 +71,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 None => replying(superseded()),
             },
             // The actor has moved away from that task, so this node needs one.
-            Some(JobRequest::Begin(_) | JobRequest::Release(_)) if request.is_forwarded() => {
+            Some(JobRequest::Begin(_) | JobRequest::BeginIsolated(_) | JobRequest::Release(_))
+                if request.is_forwarded() =>
+            {
                 self.backup.set_tasks_outdated();
                 replying((JobReply::Gone, None))
             }
@@ -110,7 +113,9 @@ fn decide<'a, G: GenServer>(
 ) -> Result<(JobDecision, Option<&'a AtomicU64>), String> {
     let (conditions, jobs) = (this_node.transport.conditions(), &this_node.jobs);
     let job = match asked {
-        JobRequest::Begin(id) | JobRequest::Release(id) => table.get(*id),
+        JobRequest::Begin(id) | JobRequest::BeginIsolated(id) | JobRequest::Release(id) => {
+            table.get(*id)
+        }
         JobRequest::Fail(attempt, _) => table.current(attempt, Planted::NONE),
         JobRequest::Call(..) | JobRequest::End(..) => None,
     };
@@ -124,7 +129,8 @@ fn decide<'a, G: GenServer>(
         (Some(job), _) => match type_of::<G>(job) {
             Ok(found) => {
                 let owner = (instance.gen_, &*conditions);
-                (job, job.begin(found.policy(), owner, now_ms, Planted::NONE))
+                let when = (now_ms, matches!(asked, JobRequest::BeginIsolated(_)));
+                (job, job.begin(found.policy(), owner, when, Planted::NONE))
             }
             Err(reason) => (job, (JobReply::Wait(BLOCKED_POLL_MS, reason), None)),
         },
@@ -146,7 +152,7 @@ fn decide<'a, G: GenServer>(
         }
         (JobReply::Report(job), _) if job.has_lost_nodes() => {
             if let Some(suppressed) = jobs.throttle.pass() {
-                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: two nodes were lost while they ran it");
+                warn!(target: "statekeeper::crash", %node, suppressed, "the job '{name}' of {actor} '{key}' has failed: three nodes were lost while they ran it");
             }
             None
         }

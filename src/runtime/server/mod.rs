@@ -16,12 +16,16 @@
 //! | `import.rs` | applies an imported state |
 //! | `outbox.rs` | prepares a handler's sends for the commit |
 //! | `sends.rs` | handles the sends that arrive, and answers the courier |
+//! | `timers.rs` | fires a due timer |
 //! | `job_list.rs` | checks a handler's jobs, and tells the node about them |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
+//! | `probation.rs` | runs a possible poison message as an attempt |
+//! | `crash_files.rs` | saves the call of a panic, or of a dropped poison message |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
+mod crash_files;
 mod done;
 mod history;
 pub(crate) mod hosted;
@@ -31,20 +35,20 @@ mod job_list;
 mod jobs;
 mod outbox;
 pub(crate) mod poison_report;
+mod probation;
 mod sends;
 mod slot;
+mod timers;
 mod turns;
 
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use serde::Serialize;
 
 use crate::call::{
     self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX, Version,
 };
-use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::error::Crash;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
@@ -52,7 +56,7 @@ use crate::log::{blocked, one_line, warn};
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::{Ran, Request};
-use crate::protocol::history::{EXPIRY_TIMER, HistoryEdit};
+use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::jobs::JobChange;
 use crate::protocol::sends::{Delivery, MailChange};
 use crate::protocol::shard::{
@@ -60,13 +64,14 @@ use crate::protocol::shard::{
 };
 use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
-use crate::util::clock;
 
 use self::admission::WriteAdmission;
 use self::done::Done;
 use self::history::HistoryEditor;
 use self::hosting::DecodedState;
 pub(crate) use self::hosting::Hosting;
+pub(crate) use self::probation::Announce;
+use self::probation::AttemptContext;
 use super::handle::ThisNode;
 use super::handle::activation::Instance;
 use super::handle::contain::{contained, discard};
@@ -151,11 +156,12 @@ impl<G: GenServer> ActiveServer<G> {
         instance: &Instance,
         this_node: &ThisNode,
         request: &Request,
+        announce: Announce<'_>,
     ) -> Served {
-        let name = instance.key.name();
+        let (name, mut attempt) = (instance.key.name(), AttemptContext::new(announce));
         let span = CallSpan::open::<G::Call>(G::NAME, name, request);
         let ran = {
-            let run = pin!(self.run(instance, this_node, request));
+            let run = pin!(self.run(instance, this_node, request, &mut attempt));
             let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
             span.around(pin!(contained(Some(instance.key.hash()), timed)))
                 .await
@@ -163,7 +169,7 @@ impl<G: GenServer> ActiveServer<G> {
         let ((ran, casts), health) = match ran {
             Ok(done) => (done, ServerHealth::Healthy),
             Err(reason) => {
-                self.write_crash_file(instance, this_node, request, &reason);
+                self.save_panic(instance, this_node, request, &reason);
                 let (ran, health) =
                     span.in_scope(|| self.crash(instance, this_node, request, reason));
                 ((ran, Vec::new()), health)
@@ -178,6 +184,9 @@ impl<G: GenServer> ActiveServer<G> {
             }
             ServerContent::Encoded(_, ver) => *ver,
         };
+        if let Some(dropped) = attempt.end(instance, this_node, ver) {
+            self.save_dropped(instance, this_node, *dropped);
+        }
         Served {
             ran,
             ver,
@@ -193,6 +202,7 @@ impl<G: GenServer> ActiveServer<G> {
         instance: &Instance,
         this_node: &ThisNode,
         request: &Request,
+        attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
         let name = instance.key.name();
         if let ServerContent::Encoded(data, ver) = &self.content {
@@ -232,14 +242,20 @@ impl<G: GenServer> ActiveServer<G> {
                     delivery: None,
                     jobs: Vec::new(),
                 };
-                live.handle(&self.hosting, instance, this_node, call).await
+                if request.is_on_probation || !live.backup.attempts().0.is_empty() {
+                    let (at, asked) = ((instance, this_node), (request, attempt));
+                    Box::pin(live.try_request(&self.hosting, at, asked, call)).await
+                } else {
+                    live.handle(&self.hosting, instance, this_node, call).await
+                }
             }
             Some(Operation::Mail) => {
-                return Box::pin(live.mail(&self.hosting, instance, this_node, request)).await;
+                let at = (instance, this_node);
+                return Box::pin(live.mail(&self.hosting, at, request, attempt)).await;
             }
             Some(Operation::Job(asked)) => {
-                return Box::pin(live.job(&self.hosting, (instance, this_node), request, asked))
-                    .await;
+                let at = (instance, this_node);
+                return Box::pin(live.job(&self.hosting, at, (request, attempt), asked)).await;
             }
             Some(Operation::History(query)) => history::answer(&live.backup, query),
             Some(Operation::Delete) => live.delete::<G>(instance, this_node),
@@ -250,35 +266,19 @@ impl<G: GenServer> ActiveServer<G> {
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance.gen_),
-            Some(Operation::Timer) => match live.backup.due_timer(request) {
-                Some(timer) if timer.name == EXPIRY_TIMER => live.expire::<G>(instance, this_node),
-                Some(timer) => {
-                    instance.record_call(None);
-                    let call = HandlerInput {
-                        encoded: &timer.call.clone(),
-                        waiting: CallChain::new(),
-                        now_ms: timer.time(),
-                        delivery: None,
-                        jobs: Vec::new(),
-                    };
-                    let durable = match G::SURE {
-                        true => Box::pin(timer_durable(&live.backup, instance, this_node)).await,
-                        false => Ok(()),
-                    };
-                    match durable {
-                        Ok(()) => live.handle(&self.hosting, instance, this_node, call).await,
-                        Err(failure) => Err(failure),
-                    }
-                }
-                None => Ok(Done::plain(Answer::NONE.outcome, StateChange::None)),
-            },
+            Some(Operation::Timer) => {
+                let at = (instance, this_node);
+                Box::pin(live.fire_timer(&self.hosting, at, request, attempt)).await
+            }
             None => Err(match request.quarantined() {
                 Some((nodes, asked)) => {
-                    live.backup.skip_timer(request);
                     let crash =
                         poison_report::report(&this_node.name, G::NAME, name, (nodes, asked));
-                    let reason = crash.to_string();
-                    if let Some(ran) = live.refuse_send(instance, this_node, request, &reason) {
+                    if let Some(timer) = live.backup.skip_timer(request) {
+                        attempt.drop_call(&timer.call, timer.time(), &crash);
+                    }
+                    let at = (instance, this_node);
+                    if let Some(ran) = live.quarantine_send(at, (request, attempt), &crash) {
                         return (ran, Vec::new());
                     }
                     CallFailure::Crashed(crash)
@@ -287,53 +287,6 @@ impl<G: GenServer> ActiveServer<G> {
             }),
         };
         live.commit(instance, this_node, request, done)
-    }
-
-    /// Writes a crash file with which the panic can be replayed, at most one per second.
-    fn write_crash_file(
-        &self,
-        instance: &Instance,
-        this_node: &ThisNode,
-        request: &Request,
-        reason: &str,
-    ) {
-        let (Some(dir), ServerContent::Live(Live { backup, .. })) =
-            (&this_node.crashes, &self.content)
-        else {
-            return;
-        };
-        // The panic of a timer, a send or a job's call leaves no file.
-        let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
-            return;
-        };
-        if this_node.throttles.files.pass().is_none() {
-            return;
-        }
-        // User code redacts what the file must not contain.
-        let redact = async { self.hosting.redacted(backup.state(), call) };
-        let Some(Ok(Ok((state, call)))) = contained(None, pin!(redact)).now_or_never() else {
-            return;
-        };
-        let file = CrashFile {
-            release: this_node.release.clone(),
-            server: G::NAME.to_owned(),
-            key: instance.key.name().to_owned(),
-            version: next_version(backup, instance.gen_),
-            reason: reason.to_owned(),
-            state,
-            call,
-            now_ms: made_ms(request),
-            due: backup.overdue(request.made_ms),
-        };
-        let dir = dir.clone();
-        tokio::task::spawn_blocking(move || match file.write(&dir, clock::now_ms()) {
-            Ok(path) => {
-                warn!(target: "statekeeper::crash", file = %path.display(), "'replay' makes this crash happen again")
-            }
-            Err(error) => {
-                warn!(target: "statekeeper::crash", dir = %dir.display(), "a crash left no file: {error}")
-            }
-        });
     }
 
     /// Builds the outcome of a request that panicked. The report enters the dedup window like a
@@ -665,19 +618,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
             .delete_with_actor::<G>(&mut done)?;
         Ok(done)
     }
-
-    /// Drops the events that are too old. No handler runs.
-    fn expire<G: GenServer>(
-        &mut self,
-        instance: &Instance,
-        this_node: &ThisNode,
-    ) -> Result<Done, CallFailure> {
-        self.backup.end_timer();
-        let mut done = Done::plain(Answer::NONE.outcome, StateChange::None);
-        self.editor(instance, this_node)
-            .edit::<G>(&mut done, HistoryEdit::Expire)?;
-        Ok(done)
-    }
 }
 
 impl<S> Live<S> {
@@ -687,24 +627,6 @@ impl<S> Live<S> {
             instance,
             this_node,
         }
-    }
-}
-
-/// Waits until the change that has set a timer is durable. After a failure the timer stays due.
-fn timer_durable<'a>(
-    backup: &Backup,
-    instance: &'a Instance,
-    this_node: &'a ThisNode,
-) -> impl Future<Output = Result<(), CallFailure>> + use<'a> {
-    let (generation, number) = (instance.gen_.0, backup.ver());
-    let (transport, version) = (&this_node.transport, Version { generation, number });
-    async move {
-        if !transport.conditions().has_stores {
-            return Ok(());
-        }
-        let durable = transport.durable(instance.key.borrowed(), version, None);
-        let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
-        durable.await.map_err(waits)
     }
 }
 

@@ -5,15 +5,14 @@ use std::sync::LazyLock;
 
 use crate::call::{CallFailure, Transient};
 use crate::log::{one_line, warn};
-use crate::protocol::sends::{Committed, Delivery, MailChange, Mailbox, MarkOutcome, QueuedSend};
+use crate::protocol::sends::{
+    Committed, Delivery, MailChange, Mailbox, MarkOutcome, NUMBERS_PER_MS, QueuedSend,
+};
 use crate::protocol::shard::Backup;
 use crate::protocol::types::Key;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
-
-/// How many numbers of sends fit into a millisecond.
-const NUMBERS_PER_MS: u64 = 1_000;
 
 /// For how long a mark is left to the courier that has delivered its send.
 const RECENT_MS: u64 = 10_000;

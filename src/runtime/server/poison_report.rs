@@ -1,5 +1,5 @@
 //! The crash report for a quarantined poison message, a call that crashed its nodes. The rule is in
-//! `protocol/engine/poison.rs`.
+//! `protocol/attempts.rs`.
 
 use crate::call::Operation;
 use crate::encoding;
@@ -8,7 +8,7 @@ use crate::log::{one_line, warn};
 use crate::protocol::types::NodeName;
 
 /// Logs and returns the crash report of the actor `key`: all `nodes` died while they held the
-/// request `asked`. The log line is not rate-limited, since few calls crash two nodes.
+/// request `asked`. The log line is not rate-limited, since few calls crash their nodes.
 pub(crate) fn report(
     node: &NodeName,
     kind: &str,

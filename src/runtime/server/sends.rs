@@ -4,7 +4,9 @@
 use serde::Serialize;
 
 use crate::call::{self, CallChain, CallFailure, Transient};
+use crate::error::Crash;
 use crate::gen_server::GenServer;
+use crate::protocol::attempts::Candidate;
 use crate::protocol::balance::Caller;
 use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
@@ -14,29 +16,35 @@ use crate::protocol::sends::{
     ReceiptOutcome, Screening, Settlement,
 };
 use crate::protocol::shard::{BackupChange, Cast, StateChange, requests};
-use crate::protocol::types::{Epoch, is_page};
+use crate::protocol::types::is_page;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
 use super::done::Done;
 use super::outbox::{mailbox_of, number_at, recent_numbers};
-use super::{HandlerInput, Hosting, Live, poison_report};
+use super::probation::{AttemptContext, NotRun};
+use super::{HandlerInput, Hosting, Live};
 
 impl<S: Serialize + Send + 'static> Live<S> {
     /// Handles a request about sends.
     pub(super) async fn mail<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
-        instance: &Instance,
-        this_node: &ThisNode,
+        (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
+        attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
         let mailbox = mailbox_of(&self.backup);
         let done = match requests::mail_of(request.call()) {
             Some(MailRequest::Deliver(delivery)) => {
                 return self
-                    .receive(hosting, (instance, this_node), request, &delivery)
+                    .receive(
+                        hosting,
+                        (instance, this_node),
+                        (request, attempt),
+                        &delivery,
+                    )
                     .await;
             }
             Some(MailRequest::Collect(asked)) => {
@@ -91,11 +99,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         request: &Request,
         reason: &str,
     ) -> Option<Ran> {
-        let call = request.quarantined().map_or(request.call(), |it| it.1);
-        let MailRequest::Deliver(delivery) = requests::mail_of(call)? else {
-            return None;
-        };
-        let (screening, epoch) = self.screen(instance, this_node, &delivery);
+        let delivery = delivery_in(request)?;
+        let screening = mailbox_of(&self.backup).screen(&delivery, Planted::NONE);
         // The send to a page may be the only copy of its events, so it is tried again.
         if matches!(screening, Screening::Reply(_)) || is_page(instance.key.kind()) {
             return None;
@@ -103,33 +108,36 @@ impl<S: Serialize + Send + 'static> Live<S> {
         // The handler may have changed the state. The next call reloads it from the backup.
         discard(self.state.take());
         let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
-        let mail = marking(&delivery, MarkOutcome::Refused, epoch);
+        let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
+        let mail = Committed::of(&delivery, MarkOutcome::Refused, epoch);
+        let mail = MailChange::Commit(Box::new(mail));
         let (changes, now_ms) = (changing(mail), || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, changes, now_ms);
         data.ok().map(|data| Ran::Done { reply, data })
     }
 
-    /// Decides how to treat a delivery. Also returns the epoch for its mark.
-    fn screen(
-        &self,
-        instance: &Instance,
-        this_node: &ThisNode,
-        delivery: &Delivery,
-    ) -> (Screening, Epoch) {
-        let (conditions, gen_) = (this_node.transport.conditions(), instance.gen_);
-        let screening = mailbox_of(&self.backup).screen(delivery, gen_, &conditions, Planted::NONE);
-        (screening, conditions.epoch_of(gen_))
+    /// Like [`refuse_send`](Self::refuse_send), for a poison message.
+    pub(super) fn quarantine_send(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, attempt): (&Request, &mut AttemptContext<'_>),
+        crash: &Crash,
+    ) -> Option<Ran> {
+        let ran = self.refuse_send(instance, this_node, request, &crash.to_string())?;
+        if let Some(delivery) = delivery_in(request).filter(|it| !it.has_or_else) {
+            attempt.drop_call(&delivery.call, delivery.made_ms, crash);
+        }
+        Some(ran)
     }
 
     async fn receive<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
         (instance, this_node): (&Instance, &ThisNode),
-        request: &Request,
+        (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
-        let (screening, epoch) = self.screen(instance, this_node, delivery);
-        let done = match screening {
+        let done = match mailbox_of(&self.backup).screen(delivery, Planted::NONE) {
             // The floor of a busy receiver keeps rising, so ask for a number of the present.
             Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
                 let present = number_at(this_node.transport.now_ms());
@@ -138,15 +146,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             Screening::Reply(reply) => Ok(replying(&reply)),
             Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
-            Screening::Announce => {
-                let mail = marking(delivery, MarkOutcome::Announced, epoch);
-                Ok(replying(&MailReply::Announced).with_mail(mail))
-            }
-            Screening::Quarantine => {
-                let (name, asked) = (instance.key.name(), ("two nodes", request.call()));
-                let crash = poison_report::report(&this_node.name, G::NAME, name, asked);
-                Err(CallFailure::Failed(crash.to_string()))
-            }
             Screening::Handle => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let input = HandlerInput {
@@ -156,7 +155,21 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     delivery: Some(delivery),
                     jobs: Vec::new(),
                 };
-                match self.handle(hosting, instance, this_node, input).await {
+                let (at, conditions) = ((instance, this_node), this_node.transport.conditions());
+                let message = Candidate::send(delivery, request, (instance.gen_, &conditions));
+                let handled = match is_page(instance.key.kind()) {
+                    true => Ok(self.handle(hosting, instance, this_node, input).await),
+                    false => {
+                        self.try_handle(hosting, at, (request, attempt), &message, input)
+                            .await
+                    }
+                };
+                if let Err(NotRun::Quarantined(crash)) = &handled
+                    && let Some(ran) = self.quarantine_send(at, (request, attempt), crash)
+                {
+                    return (ran, Vec::new());
+                }
+                match handled.unwrap_or_else(|why| Err(why.into())) {
                     Ok(done) if call::is_refusal(&done.reply) => {
                         Err(CallFailure::Failed("refused".to_owned()))
                     }
@@ -167,8 +180,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     Err(CallFailure::Codec(reason)) if self.can_read::<G>(&delivery.call) => {
                         Err(CallFailure::Failed(reason))
                     }
-                    Err(failure @ CallFailure::Failed(_)) => Err(failure),
-                    Err(failure) => self.postpone(delivery, failure, epoch),
+                    Err(failure) => Err(failure),
                 }
             }
         };
@@ -178,23 +190,6 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return (ran, Vec::new());
         }
         self.commit(instance, this_node, request, done)
-    }
-
-    /// Withdraws the announcement of a try that has failed temporarily. Otherwise any later loss of
-    /// the receiver's node would be blamed on the send.
-    fn postpone(
-        &mut self,
-        delivery: &Delivery,
-        failure: CallFailure,
-        epoch: Epoch,
-    ) -> Result<Done, CallFailure> {
-        let mark = mailbox_of(&self.backup).mark_of(delivery);
-        if !mark.is_some_and(|it| it.outcome == MarkOutcome::Announced) {
-            return Err(failure);
-        }
-        discard(self.state.take());
-        let mail = marking(delivery, MarkOutcome::Postponed, epoch);
-        Ok(Done::plain(call::failed(&failure), StateChange::None).with_mail(mail))
     }
 
     /// Settles, and answers with what is left to do. A courier of another node gets no work, since
@@ -248,6 +243,11 @@ fn changing(mail: MailChange) -> BackupChange {
     }
 }
 
-fn marking(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> MailChange {
-    MailChange::Commit(Box::new(Committed::of(delivery, outcome, epoch)))
+/// The send in a request, which may be quarantined.
+fn delivery_in(request: &Request) -> Option<Delivery> {
+    let call = request.quarantined().map_or(request.call(), |it| it.1);
+    match requests::mail_of(call)? {
+        MailRequest::Deliver(delivery) => Some(delivery),
+        _ => None,
+    }
 }

@@ -16,6 +16,7 @@ use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName, RequestId};
+use crate::util::clock;
 use crate::util::sync::{Mutex, lock};
 
 /// Calls another actor the first time, and counts how often it is called.
@@ -86,6 +87,7 @@ fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
         open_calls: Default::default(),
         jobs: Arc::default(),
         suspensions: Default::default(),
+        attempts: Default::default(),
         throttles: Default::default(),
     }
 }
@@ -108,7 +110,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     // The node sends the first try twice. Then the client retries, through another node.
     let mut heard = Vec::new();
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
-        let served = server.serve(&instance, &this_node, &request).await;
+        let served = server.serve(&instance, &this_node, &request, &drop).await;
         let Ran::Done { reply, .. } = served.ran else {
             panic!("the actor knows the outcome");
         };
@@ -128,10 +130,10 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let this_node = this_node(Arc::clone(&transport));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
-        server.serve(&instance, &this_node, &call).await;
+        server.serve(&instance, &this_node, &call, &drop).await;
         assert_eq!(*lock(&transport.backed_up), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
-        server.serve(&instance, &this_node, &call).await;
+        server.serve(&instance, &this_node, &call, &drop).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
         assert_eq!(lock(&transport.backed_up).take(), seen);
@@ -149,6 +151,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let dedup = &DedupWindow::default();
         let backup = SnapshotRef {
             history: None,
+            attempts: &[],
             content,
             dedup,
             named: &[],
@@ -163,7 +166,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(Arc::default());
         let served = server
-            .serve(&instance, &this_node, &requests::timer(now, now))
+            .serve(&instance, &this_node, &requests::timer(now, now), &drop)
             .await;
         let Ran::Done { data, .. } = served.ran else {
             panic!("it is no retry");
@@ -202,6 +205,7 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     });
     let backup = SnapshotRef {
         history: None,
+        attempts: &[],
         content: SnapshotContent::State(Raw(&state)),
         dedup: &DedupWindow::default(),
         named: &timers.each_ref(),
@@ -215,8 +219,8 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     let this_node = this_node(Arc::default());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
     while let Some(request) = next {
-        let mut served = server.serve(&instance, &this_node, &request).await;
-        let again = server.serve(&instance, &this_node, &request).await;
+        let mut served = server.serve(&instance, &this_node, &request, &drop).await;
+        let again = server.serve(&instance, &this_node, &request, &drop).await;
         assert!(again.casts.is_empty(), "the home has fired it, too");
         versions.push(again.ver);
         next = served.casts.pop().map(|cast| cast.request);

@@ -140,12 +140,6 @@ impl World {
         result.unwrap_or_else(|| Err("the panic above has ended the run".to_owned()))
     }
 
-    /// Whether the run ended before its test because of a quarantined request, which is not the
-    /// application's fault.
-    pub(super) fn ended_early(&self) -> bool {
-        matches!(self.driver.stop, Some(RunAbort::Quarantined))
-    }
-
     /// The message for a failed run: its seed, the reason, and the full or the short trace.
     pub(super) fn report(&self, reason: &str, is_whole: bool) -> String {
         self.driver.trace.report(reason, is_whole)
@@ -169,7 +163,7 @@ impl World {
                     let result = tasks.poll(task);
                     self.take_commands();
                     if let Some(result) = result.filter(|it| task == test || it.is_err()) {
-                        return self.verdict().unwrap_or(result);
+                        return self.abort_reason().map_or(result, Err);
                     }
                 }
                 self.spawned
@@ -177,8 +171,8 @@ impl World {
                     .into_iter()
                     .for_each(|job| _ = tasks.spawn(job));
             }
-            if let Some(verdict) = self.verdict() {
-                return verdict;
+            if let Some(reason) = self.abort_reason() {
+                return Err(reason);
             }
             yields = if self.advance(tasks.has_woken() || self.driver.servers.job_tasks.has_woken())
             {
@@ -197,11 +191,10 @@ impl World {
         ))
     }
 
-    /// The result of a run that cannot continue.
-    fn verdict(&self) -> Option<Result<(), String>> {
+    /// Why the run cannot continue, if it cannot.
+    fn abort_reason(&self) -> Option<String> {
         let name = |key| self.driver.trace.name(key);
-        Some(Err(match self.driver.stop.as_ref()? {
-            RunAbort::Quarantined => return Some(Ok(())),
+        Some(match self.driver.stop.as_ref()? {
             RunAbort::Waits(key) => format!(
                 "the handler waits for something other than an actor, in {}.\n{NO_RUNTIME}",
                 name(key)
@@ -216,7 +209,7 @@ impl World {
             RunAbort::Broken(reason) => {
                 format!("a defect of statekeeper, not of your actor: {reason}")
             }
-        }))
+        })
     }
 
     /// Polls the handlers until they have finished or wait for the simulation.
@@ -274,6 +267,7 @@ impl World {
                     timeout_ms,
                     reply,
                 } => driver.await_backup(from, version, timeout_ms, reply),
+                WorldCommand::Announce(place, gen_, data) => driver.announce(place, gen_, data),
                 WorldCommand::WakeCourier(place, has_marks) => {
                     driver.wake_courier(place, has_marks)
                 }

@@ -15,7 +15,7 @@ use crate::protocol::engine::BarrierProgress;
 use crate::protocol::shard::{
     Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard, ShardFrame, TICK_MS,
 };
-use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId};
+use crate::protocol::types::{ClusterId, Epoch, Key, Member, NodeId, PROTOCOL_LEVEL};
 use crate::protocol::view::View;
 use crate::wire::{self, FrameBuffer};
 
@@ -339,5 +339,8 @@ fn subject(effect: &Effect) -> (Option<u64>, Option<&Key>) {
 }
 
 fn member(name: &str, incarnation: u64) -> Member {
-    Member::new(NodeId::new(name, incarnation), name)
+    Member {
+        level: PROTOCOL_LEVEL,
+        ..Member::new(NodeId::new(name, incarnation), name)
+    }
 }

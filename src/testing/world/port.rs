@@ -18,7 +18,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{Key, KeyRef, NodeId};
+use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::runtime::handle::deadlock::{self, OpenCalls};
 use crate::util::clock;
@@ -55,6 +55,8 @@ pub(crate) enum WorldCommand {
         timeout_ms: u64,
         reply: SimReplySender,
     },
+    /// An actor with this generation announces an attempt in this version.
+    Announce(ServerOnNode, Epoch, Blob),
     /// An actor wakes the courier of its node, perhaps for its marks.
     WakeCourier(ServerOnNode, bool),
     /// The task of a job or a feed begins.

@@ -18,12 +18,12 @@ use crate::runtime::handle::ThisNode;
 use crate::runtime::handle::activation::Instance;
 use crate::runtime::handle::jobs::NodeJobs;
 use crate::runtime::memory::NodeMemory;
-use crate::runtime::server::{ActiveServer, Hosting, Served};
+use crate::runtime::server::{ActiveServer, Announce, Hosting, Served};
 
 use super::super::no_others::NoOthers;
 use super::super::sleep::ClockGuard;
 use super::event_queue::BEGIN_MS;
-use super::port::{ServerOnNode, SimCalls, WorldPort};
+use super::port::{ServerOnNode, SimCalls, WorldCommand, WorldPort};
 use super::tasks::{TaskId, Tasks};
 
 /// The actor types of a run.
@@ -63,6 +63,7 @@ trait AnyServer {
         instance: &'a Instance,
         node: &'a ThisNode,
         request: &'a Request,
+        announce: Announce<'a>,
     ) -> LocalBoxFuture<'a, Served>;
 
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot>;
@@ -74,8 +75,9 @@ impl<G: GenServer> AnyServer for ActiveServer<G> {
         instance: &'a Instance,
         node: &'a ThisNode,
         request: &'a Request,
+        announce: Announce<'a>,
     ) -> LocalBoxFuture<'a, Served> {
-        Box::pin(self.serve(instance, node, request))
+        Box::pin(self.serve(instance, node, request, announce))
     }
 
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot> {
@@ -94,6 +96,7 @@ pub(crate) fn this_node(name: NodeName, transport: Arc<dyn CallTransport>) -> Th
         open_calls: Default::default(),
         jobs: Arc::default(),
         suspensions: Default::default(),
+        attempts: Arc::default(),
         throttles: Default::default(),
     }
 }
@@ -280,9 +283,12 @@ impl SimServers {
             request.clone(),
         );
         let clock: Arc<dyn CallTransport> = Arc::new(slot.sim_calls.clone());
+        let port = Arc::clone(&self.port);
         slot.task = Some(self.handlers.spawn(Box::pin(async move {
             let instance = Instance::new(place.1.clone(), gen_, 0);
-            let mut handling = server.handle(&instance, &node, &request);
+            let at = place.clone();
+            let announce = move |data| port.command(WorldCommand::Announce(at.clone(), gen_, data));
+            let mut handling = server.handle(&instance, &node, &request, &announce);
             // A sleep on the actor's own clock shows that its handler waits for the simulation.
             let served = poll_fn(move |cx| {
                 let _clock = ClockGuard::enter(Arc::clone(&clock));

@@ -306,7 +306,7 @@ fn timer_label(timer: &StoredTimer) -> String {
 /// Describes a request of a job, unless the job has ended.
 fn of_job(request: &JobRequest, jobs: &JobTable) -> Option<String> {
     let (attempt, what) = match request {
-        JobRequest::Begin(id) => {
+        JobRequest::Begin(id) | JobRequest::BeginIsolated(id) => {
             return Some(format!("its job '{}' asks to run", jobs.get(*id)?.name));
         }
         JobRequest::Call(attempt, call) => (attempt, format!("calls {}", value(call))),

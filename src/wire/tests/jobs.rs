@@ -91,6 +91,7 @@ fn requests_and_replies_about_jobs_are_read_and_written_as_recorded() {
         ("End", JobRequest::End(attempt.clone(), a_call)),
         ("Fail", JobRequest::Fail(attempt, why())),
         ("Release", JobRequest::Release(id)),
+        ("BeginIsolated", JobRequest::BeginIsolated(id)),
     ];
     let write = |request: &JobRequest| call::of_job(request).call().to_vec();
     check(
@@ -110,6 +111,7 @@ fn requests_and_replies_about_jobs_are_read_and_written_as_recorded() {
         ("Wait", JobReply::Wait(200, why())),
         ("Gone", JobReply::Gone),
         ("Dropped", JobReply::Dropped(why())),
+        ("Isolate", JobReply::Isolate),
     ];
     let write = |reply: &JobReply| call::answered(reply).expect("it is written").to_vec();
     check("job_replies", &replies, write, |bytes| {

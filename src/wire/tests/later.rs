@@ -72,6 +72,8 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     level: u8,
     #[serde(default, skip_serializing_if = "is_default")]
+    responsive_since: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
     more_addrs: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     zone: Option<String>,
@@ -94,6 +96,7 @@ fn zoned(name: &str) -> ZonedMember {
         knows_delegation: true,
         joins_in_groups: true,
         level: 1,
+        responsive_since: None,
         more_addrs: vec!["192.168.0.1:4000".to_owned()],
         zone: Some("east".to_owned()),
     }
@@ -299,6 +302,8 @@ struct DurableRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     fingerprint: u64,
     #[serde(default, skip_serializing_if = "is_default")]
+    is_on_probation: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
     waits_for_disks: bool,
 }
 
@@ -344,6 +349,7 @@ fn a_call_may_wait_for_the_disks() {
             made_ms: 0,
             trace: None,
             fingerprint: 0,
+            is_on_probation: false,
             waits_for_disks,
         },
     };

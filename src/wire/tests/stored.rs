@@ -1,14 +1,17 @@
 //! A sample of each kind of backup, and of what views and stores record about losses, for
 //! `recorded.rs`.
 
-use super::recorded::check_codec;
+use super::recorded::{check_all_variants, check_codec};
 use super::samples::{id, restored_view, store_info};
+use crate::protocol::attempts::{AttemptLog, Evidence, MessageId};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
+use crate::protocol::engine::Request;
+use crate::protocol::jobs::{JobTable, StoredJob};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
-use crate::protocol::types::{Epoch, RequestId, StoreId};
+use crate::protocol::types::{Epoch, Member, RequestId, StoreId};
 
 #[test]
 fn the_backups_of_servers_are_read_and_written_as_recorded() {
@@ -68,6 +71,51 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
         ("a fingerprint", backup(SnapshotContent::Nothing, &compared)),
     ];
     check_codec("backups", &samples);
+}
+
+#[test]
+fn the_evidence_against_poison_messages_is_read_and_written_as_recorded() {
+    let evidence = || Evidence(vec![(id("a@h"), Epoch(300))]);
+    let messages = [
+        ("a request", MessageId::Request(RequestId(1 << 100))),
+        ("a send", MessageId::Send(7, 1_700_000_000_000_000)),
+        (
+            "a timer",
+            MessageId::Timer("rounds".into(), 1_700_000_000_000),
+        ),
+    ];
+    check_all_variants(&messages);
+    let backup = Snapshot {
+        content: SnapshotContent::State(Blob::from(b"state")),
+        jobs: JobTable(vec![StoredJob {
+            evidence: evidence(),
+            ..StoredJob::default()
+        }]),
+        attempts: AttemptLog(
+            messages
+                .map(|it| (it.1, evidence(), 1_700_000_000_000))
+                .into(),
+        ),
+        ..Snapshot::default()
+    };
+    check_codec(
+        "attempt_backups",
+        &[("a job, a request, a send and a timer", backup)],
+    );
+    let request = Request {
+        is_on_probation: true,
+        ..Request::default()
+    };
+    check_codec("attempt_requests", &[("a request on probation", request)]);
+    let member = Member {
+        level: 1,
+        responsive_since: Some(5),
+        ..Member::new(id("a@h"), "10.0.0.1:4000")
+    };
+    check_codec(
+        "attempt_members",
+        &[("a member that has outlived an eviction", member)],
+    );
 }
 
 #[test]

@@ -18,7 +18,10 @@ fn a_long_job_resumes_from_its_progress_and_ends_once_under_simulated_faults() {
         let count = match &*last {
             "end" => 6,
             other => {
-                assert_eq!(other, "failed: two nodes were lost while they ran the job");
+                assert_eq!(
+                    other,
+                    "failed: three nodes were lost while they ran the job"
+                );
                 lines.len()
             }
         };

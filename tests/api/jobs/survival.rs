@@ -27,10 +27,10 @@ async fn a_job_starts_again_without_a_call_after_a_kill_and_after_each_graceful_
 }
 
 #[tokio::test]
-async fn an_innocent_job_that_loses_two_nodes_is_reported_to_its_actor() -> Res {
+async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Res {
     let (cluster, outside) = cluster(Node::builder).await?;
     start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
-    for begun in 1..=2 {
+    for begun in 1..=3 {
         outside.has(begun, 1).await;
         cluster.restart(runner(&cluster)?).await?;
         cluster.ready().await?;
@@ -38,7 +38,7 @@ async fn an_innocent_job_that_loses_two_nodes_is_reported_to_its_actor() -> Res 
     let lines = lines_at_end(&nodes(&cluster), "ann").await?;
     assert_eq!(
         lines,
-        ["failed: two nodes were lost while they ran the job"]
+        ["failed: three nodes were lost while they ran the job"]
     );
     Ok(())
 }

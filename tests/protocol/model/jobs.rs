@@ -1,5 +1,5 @@
 //! Jobs, model-checked: a job's end counts once, no call of a cancelled or superseded attempt is
-//! handled, a job that crashes its nodes costs two, and no job vanishes without a call.
+//! handled, a job that crashes its nodes costs three, and no job vanishes without a call.
 //!
 //! The [`JobTable`] is the shipped code. One actor has one job name. Each request takes effect
 //! when it is backed up, and an attempt runs when its beginning is durable. An attempt outlives its
@@ -19,9 +19,12 @@ const ONCE: &str = "the end of a job counts once";
 const FENCED: &str = "only the latest attempt of the current job is handled";
 const UNIQUE: &str = "no two attempts that ran share a number";
 const TOLD: &str = "a job ends only with a call, a cancellation or a failed report";
-const POISON: &str = "no job runs after it has lost two nodes";
+const POISON: &str = "no job runs after it has lost three nodes, or four with a power loss";
 const ENDS: &str = "without further faults, the job ends";
 const REPORTS: &str = "the actor is told that a job has lost its nodes";
+
+/// A time long after the last view.
+const NOW_MS: u64 = 10_000;
 
 const POLICY: RetryPolicy = RetryPolicy {
     failures_max: 2,
@@ -136,19 +139,20 @@ impl State {
 impl Jobs {
     fn begin(&self, s: &mut State) -> Option<()> {
         let (owner, before) = ((s.epoch, &s.conditions()), s.actor.table.0.first()?.clone());
-        let (reply, change) = before.begin(POLICY, owner, 0, self.planted);
+        let (reply, change) = before.begin(POLICY, owner, (NOW_MS, true), self.planted);
         s.apply(change);
         let (job, is_report) = match reply {
             JobReply::Run(job) => (job, false),
             JobReply::Report(job) => (job, true),
             JobReply::Dropped(_) => {
-                s.require(s.actor.deaths[1] > 0, TOLD);
+                s.require(s.actor.deaths[1] >= 3, TOLD);
                 s.actor.wanted = None;
                 return Some(());
             }
-            JobReply::Wait(..) | JobReply::Gone => return None,
+            JobReply::Wait(..) | JobReply::Gone | JobReply::Isolate => return None,
         };
-        s.require(is_report || s.actor.deaths[0] < 2, POISON);
+        let deaths_max = 3 + u8::from(s.restored_at > Epoch(0));
+        s.require(is_report || s.actor.deaths[0] < deaths_max, POISON);
         let (id, node) = (job.attempt_id(), s.members[0]);
         s.actor.latest = Some(id.clone());
         s.begun = Some(Attempt {
@@ -206,7 +210,7 @@ impl Jobs {
             Action::Leave => {
                 let job = s.actor.table.0.first();
                 let released = job.and_then(|it| it.release(&s.conditions()));
-                if released.is_some() && s.actor.deaths[0] < 2 {
+                if released.is_some() && !job.is_some_and(StoredJob::has_lost_nodes) {
                     s.actor.deaths = [0; 2];
                 }
                 s.actor.open.take_if(|_| released.is_some());
@@ -319,7 +323,9 @@ impl Model for Jobs {
             Property::always(TOLD, |_, s: &State| s.violated != Some(TOLD)),
             Property::always(POISON, |_, s: &State| s.violated != Some(POISON)),
             Property::always(ENDS, Self::ends),
-            Property::sometimes(REPORTS, |_, s: &State| s.is_told_of_loss),
+            Property::sometimes(REPORTS, |model: &Self, s: &State| {
+                s.is_told_of_loss || model.faults < 3
+            }),
         ]
     }
 }
@@ -343,11 +349,9 @@ fn check(starts: u8, faults: u8, states: usize) {
 
 #[test]
 fn a_job_ends_once_through_crashes_moves_and_power_losses() {
-    check(1, 2, 25_215);
-    if at_depth(false, false, true) {
-        check(1, 3, 320_646);
-    }
+    check(1, 2, 25_568);
     if at_depth(false, true, true) {
+        check(1, 3, 320_646);
         check(2, 2, 460_948);
     }
 }
@@ -361,8 +365,8 @@ fn each_planted_defect_of_jobs_is_found() {
         (Defect::StaleAttemptAccepted, 1, 1, FENCED),
         (Defect::ReplacedJobAccepted, 2, 0, FENCED),
         (Defect::JobKeptAfterEnd, 1, 0, ONCE),
-        (Defect::JobLossUncounted, 1, 2, POISON),
-        (Defect::LostJobDropped, 1, 2, TOLD),
+        (Defect::JobLossUncounted, 1, 3, POISON),
+        (Defect::LostJobDropped, 1, 3, TOLD),
     ] {
         let (planted, until) = (defect.into(), HasDiscoveries::AnyOf([property].into()));
         let checker = Jobs {

@@ -1,6 +1,7 @@
 //! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of
 //! states.
 
+mod attempts;
 mod data;
 mod drain;
 mod durability;

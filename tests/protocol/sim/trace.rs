@@ -29,6 +29,7 @@ pub fn input(input: &Input) -> Option<String> {
                 describe_outcome(ran)
             ),
         },
+        Input::Announce { key, .. } => format!("actor {key:?} announces an attempt"),
         Input::Casts { key, ver, .. } => format!("actor {key:?} casts after version {ver}"),
         Input::FinalSnapshot { key, .. } => format!("actor {key:?} hands over its final snapshot"),
         Input::Passivate { key, .. } => format!("actor {key:?} may be passivated"),

@@ -171,6 +171,15 @@ impl Engine {
         self.follow_up(out);
     }
 
+    /// Handles a version with which an actor announces an attempt: see `attempts.rs`.
+    pub fn announce(&mut self, (key, gen_): (&Key, Epoch), data: Blob, out: &mut dyn Effects) {
+        let key = self.touch(key, out);
+        if let Some(mut owner) = self.owner(key, gen_) {
+            owner.announce(data, out);
+        }
+        self.follow_up(out);
+    }
+
     /// Handles a reply that an actor gave before the request's turn. The actor had not begun to
     /// handle the request, and changed nothing.
     pub fn answered_early(

@@ -107,6 +107,7 @@ impl Members {
                 }
             }
             Input::Stale { known } => self.on_stale(known, out),
+            Input::Hung => self.facts.record_hang(),
             Input::Renew(epoch) => self.planner.renew(facts, epoch),
             Input::Answered { called, peer } => {
                 if called != peer.id.name {

@@ -104,7 +104,11 @@ impl<G: GenServer> ServerSlot<G> {
     ) -> Result<(ActiveServer<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
-            let served = server.serve(&slot.instance, &slot.shard.this_node, &request);
+            let announce = |data| {
+                let server = Arc::clone(&slot.instance);
+                slot.shard.inbox.push(ToShard::Announce { server, data });
+            };
+            let served = server.serve(&slot.instance, &slot.shard.this_node, &request, &announce);
             let served = served.await;
             (server, served)
         });

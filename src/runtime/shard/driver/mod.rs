@@ -253,9 +253,14 @@ impl Driver {
                 self.ran(&server, ran, Some((reply_tx, request)));
             }
             ToShard::AnsweredEarly { server, .. }
+            | ToShard::Announce { server, .. }
             | ToShard::Casts { server, .. }
             | ToShard::AwaitBackup { server, .. }
                 if server.has_ended() => {}
+            ToShard::Announce { server, data } => {
+                let (key, gen_) = server.name();
+                self.step(Input::Announce { key, gen_, data });
+            }
             ToShard::AnsweredEarly {
                 server,
                 request,

@@ -33,9 +33,6 @@ use super::trace::{RunTrace, shown};
 
 /// Why a run cannot continue.
 pub(super) enum RunAbort {
-    /// Two nodes were lost with one request, so the cluster quarantines it as a poison message.
-    /// What follows is not the application's fault.
-    Quarantined,
     /// The handler of this actor needs a runtime.
     Waits(Key),
     /// A job of this actor needs a runtime.
@@ -200,7 +197,10 @@ impl SimDriver {
         if matches!(&of_job, Some(JobRequest::Fail(_, reason)) if needs_runtime(reason)) {
             self.stop = Some(RunAbort::JobWaits(key.clone()));
         }
-        let is_internal = matches!(of_job, Some(JobRequest::Begin(_) | JobRequest::Fail(..)));
+        let is_internal = matches!(
+            of_job,
+            Some(JobRequest::Begin(_) | JobRequest::BeginIsolated(_) | JobRequest::Fail(..))
+        );
         let client = if is_internal || DeadlockProbe::read(&request).is_some() {
             SimClient::Silent(reply)
         } else if from.is_none() && reply.is_closed() {
@@ -245,6 +245,10 @@ impl SimDriver {
                 ver,
             },
         );
+    }
+
+    pub(super) fn announce(&mut self, (node, key): ServerOnNode, gen_: Epoch, data: Blob) {
+        self.step(&node, Input::Announce { key, gen_, data });
     }
 
     /// Queries the version of an actor, and subscribes to its next change.
@@ -468,9 +472,6 @@ impl SimDriver {
                 data,
             } => self.servers.start((node, key), gen_, data, ver),
             Effect::Run { key, request, .. } => {
-                if request.quarantined().is_some() {
-                    self.stop = Some(RunAbort::Quarantined);
-                }
                 let place = (node, key);
                 self.servers.queue(&place, request);
                 self.events

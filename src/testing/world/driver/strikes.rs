@@ -50,7 +50,7 @@ impl SimDriver {
     }
 
     /// Whether all copies are in place, and no call or timer remains from the time of the last
-    /// loss. A second loss would quarantine it as a poison message.
+    /// loss. Further losses would quarantine it as a poison message.
     fn may_lose(&self, node: &NodeId) -> bool {
         let is_new = |since_ms: Option<u64>| since_ms.is_none_or(|it| it > self.returned_ms);
         self.nodes.runs(node)

@@ -108,7 +108,6 @@ struct State {
     /// The requests that no courier awaits. Each may arrive at any time, repeatedly, or never.
     late: Vec<(usize, MailRequest)>,
     epoch: Epoch,
-    died_at: Epoch,
     phase: Phase,
     sends: u8,
     faults: u8,
@@ -179,7 +178,7 @@ impl State {
 
     fn conditions(&self) -> ClusterConditions {
         let mut conditions = ClusterConditions::default();
-        (conditions.epoch, conditions.died_at) = (self.epoch, self.died_at);
+        conditions.epoch = self.epoch;
         conditions
     }
 
@@ -363,26 +362,22 @@ impl Sends {
     }
 
     fn receive(&self, s: &mut State, to: usize, it: &Delivery, accepts: bool) -> Option<MailReply> {
-        let (conditions, planted) = (s.conditions(), self.config.planted);
         let Actor {
             mailbox, handled, ..
         } = &mut s.actors[to];
-        let (outcome, reply) = match mailbox.screen(it, s.owners[to].1, &conditions, planted) {
+        let (outcome, reply) = match mailbox.screen(it, self.config.planted) {
             Screening::Reply(reply) => return Some(reply),
             Screening::Later => return None,
-            Screening::Announce => (MarkOutcome::Announced, MailReply::Announced),
             Screening::Handle if accepts => {
                 let accepted = MailReply::Decided(ReceiptOutcome::Accepted);
                 (MarkOutcome::Accepted, accepted)
             }
-            Screening::Handle | Screening::Quarantine => {
+            Screening::Handle => {
                 let refused = MailReply::Decided(ReceiptOutcome::Refused(String::new()));
                 (MarkOutcome::Refused, refused)
             }
         };
-        if outcome != MarkOutcome::Announced {
-            handled.push((it.call[0], outcome == MarkOutcome::Accepted));
-        }
+        handled.push((it.call[0], outcome == MarkOutcome::Accepted));
         let committed = Committed::of(it, outcome, s.epoch);
         mailbox.apply(MailChange::Commit(committed.into()));
         Some(reply)
@@ -403,7 +398,7 @@ impl Sends {
                     s.abandon(to, request);
                 }
                 s.nodes[at] = Node::new(self.config.planted);
-                s.died_at = s.next_epoch();
+                s.next_epoch();
                 for owner in s.owners.iter_mut().filter(|it| it.0 == at) {
                     owner.1 = s.epoch;
                 }
@@ -474,7 +469,6 @@ impl Model for Sends {
             nodes: BOTH.map(|_| Node::new(self.config.planted)),
             late: Vec::new(),
             epoch: Epoch(1),
-            died_at: Epoch(0),
             phase: Phase::Before,
             sends: 0,
             faults: 0,

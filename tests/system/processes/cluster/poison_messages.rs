@@ -14,14 +14,14 @@ use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
-    ReplyTo, Status,
+    AlarmKind, Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure,
+    JobType, Node, ReplyTo, Status,
 };
 
 use crate::support::depth::at_depth;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, reexec, wait_for, wait_until};
+use crate::support::{WAIT_TIMEOUT, reexec, until, wait_for, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The node of the clients. It hosts no actors.
@@ -29,10 +29,8 @@ const FRONT: &str = "front";
 const ALL: [&str; 5] = ["a", "b", "c", "d", FRONT];
 /// How many other actors are called meanwhile.
 const OTHERS: u64 = 40;
-/// How many calls to the other actors may be quarantined by mistake. A node retries one possible
-/// poison message at a time, but sends the next if that takes long. So on a busy machine, a
-/// harmless call may be in flight with the poison message.
-const BLAMED_MAX: u64 = 3;
+/// How many nodes a poison message crashes.
+const DEATHS: usize = 3;
 
 #[derive(Serialize, Deserialize)]
 enum Call {
@@ -41,9 +39,13 @@ enum Call {
     Abort(ReplyTo<u64>),
     /// Recurses a moment later, in a timer, when no caller waits for a reply.
     SetTimer(ReplyTo<u64>),
+    /// The same, after so long that the timer is durable.
+    SetLateTimer(ReplyTo<u64>),
     Fire,
     /// Sends the actor itself an `Abort`, or else an `Add` of 100.
     SendAbort(ReplyTo<u64>),
+    /// Sends the actor itself an `Abort`, without an `or_else` call.
+    SendAbortOnly(ReplyTo<u64>),
     /// Starts a job that aborts. Its failure adds 100.
     StartAbort(ReplyTo<u64>),
     /// Returns the process id.
@@ -97,6 +99,10 @@ impl GenServer for Sum {
                 cx.send_after(Duration::from_millis(1), Call::Fire)?;
                 to.reply(sum)
             }
+            Call::SetLateTimer(to) => {
+                cx.send_after(Duration::from_secs(2), Call::Fire)?;
+                to.reply(sum)
+            }
             Call::Fire => {
                 endless(*sum);
                 Ok(Answer::NONE)
@@ -104,6 +110,10 @@ impl GenServer for Sum {
             Call::SendAbort(to) => {
                 cx.send::<Self>(cx.key(), Call::Abort(ReplyTo::NOBODY))?
                     .or_else(Call::Add(100, ReplyTo::NOBODY))?;
+                to.reply(sum)
+            }
+            Call::SendAbortOnly(to) => {
+                cx.send::<Self>(cx.key(), Call::Abort(ReplyTo::NOBODY))?;
                 to.reply(sum)
             }
             Call::StartAbort(to) => {
@@ -148,7 +158,7 @@ fn run_scenario(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
     })
 }
 
-/// Starts the nodes, and checks how many crash. If two do, a log must name the call.
+/// Starts the nodes, and checks how many crash. If several do, a log must name the call.
 fn drive(test: &str, deaths: usize) {
     let sandbox = Sandbox::new();
     let test = format!("{}::{test}", module_path!());
@@ -165,7 +175,7 @@ fn drive(test: &str, deaths: usize) {
             .filter(|line| line.contains("statekeeper::crash"));
         let reports = [
             "crashed: each of these processes ended while it had the call",
-            "two nodes were lost while they ran it",
+            "three nodes were lost while they ran it",
         ];
         crashes.any(|line| {
             line.contains("sum ")
@@ -188,19 +198,12 @@ async fn add(node: &Node, key: &str, number: u64) -> Result<u64, CallError> {
 /// Keeps calling all other actors until `deadly` completes, and then checks all states.
 async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
     assert_eq!(add(node, key, 5).await, Ok(5));
-    let (is_over, answered, blamed) =
-        (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+    let (is_over, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let call = async |number: u64| {
         let (key, mut sum) = (format!("other{number}"), 0);
         while !is_over.load(SeqCst) {
-            match add(node, &key, number).await {
-                // This call was on the same crashed nodes, and was not executed.
-                Err(CallError::Crashed(_)) => drop(blamed.fetch_add(1, SeqCst)),
-                answer => {
-                    sum += number;
-                    assert_eq!(answer, Ok(sum), "{key}");
-                }
-            }
+            sum += number;
+            assert_eq!(add(node, &key, number).await, Ok(sum), "{key}");
             answered.fetch_add(1, SeqCst);
         }
         (key, sum)
@@ -210,9 +213,9 @@ async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
         deadly.await;
         is_over.store(true, SeqCst);
     };
-    // While one node is missing, calls are answered, and again while two are.
+    // Calls are answered after each death.
     let progress = async {
-        for missing in 1..=2 {
+        for missing in 1..=DEATHS {
             let left = ALL.len() - missing;
             node.wait_for(|view| view.members.len() <= left).await;
             let before = answered.load(SeqCst);
@@ -226,8 +229,6 @@ async fn meanwhile(node: &Node, key: &str, deadly: impl Future<Output = ()>) {
         assert_eq!(add(node, &key, 0).await, Ok(sum), "{key}");
     }
     assert_eq!(add(node, key, 1).await, Ok(6));
-    let blamed = blamed.into_inner();
-    assert!(blamed <= BLAMED_MAX, "{blamed}");
 }
 
 /// Asserts that the error names the nodes that crashed with the call.
@@ -241,10 +242,10 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 }
 
 #[test]
-fn endless_recursion_ends_two_nodes_and_no_third() {
+fn endless_recursion_ends_three_nodes_and_no_fourth() {
     run_scenario(
-        "endless_recursion_ends_two_nodes_and_no_third",
-        2,
+        "endless_recursion_ends_three_nodes_and_no_fourth",
+        DEATHS,
         async |node| {
             let deadly = async {
                 let server = node.server::<Sum>("deadly");
@@ -256,10 +257,10 @@ fn endless_recursion_ends_two_nodes_and_no_third() {
 }
 
 #[test]
-fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
+fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
     run_scenario(
-        "a_handler_that_aborts_ends_two_nodes_and_no_third",
-        2,
+        "a_handler_that_aborts_ends_three_nodes_and_no_fourth",
+        DEATHS,
         async |node| {
             let deadly = async {
                 let server = node.server::<Sum>("deadly");
@@ -272,29 +273,30 @@ fn a_handler_that_aborts_ends_two_nodes_and_no_third() {
 
 /// An actor's home fires its timers. Here the actor lives on its home, which crashes with the call.
 #[test]
-fn a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third() {
-    let test = "a_timer_whose_call_ends_its_node_ends_two_nodes_and_no_third";
-    run_scenario(test, 2, async |node| {
+fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
+    let test = "a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth";
+    run_scenario(test, DEATHS, async |node| {
         let key = with_its_home(node).await;
         let deadly = async {
             let server = node.server::<Sum>(&key);
             assert_eq!(server.call(Call::SetTimer).await, Ok(5));
-            let left = HOSTS.len() - 1;
+            let left = ALL.len() - DEATHS;
             node.wait_for(|view| view.members.len() <= left).await;
         };
         meanwhile(node, &key, deadly).await;
+        is_saved_with_an_alarm(node).await;
     });
 }
 
 /// The courier of the send dies with it, so no node remembers the request.
 #[test]
-fn a_send_that_ends_its_node_ends_two_nodes_and_is_refused() {
-    let test = "a_send_that_ends_its_node_ends_two_nodes_and_is_refused";
-    run_scenario(test, 2, async |node| {
+fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
+    let test = "a_send_that_ends_its_node_ends_three_nodes_and_is_refused";
+    run_scenario(test, DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
         let _ = node.server::<Sum>("deadly").call(Call::SendAbort).await;
-        let left = HOSTS.len() - 1;
+        let left = ALL.len() - DEATHS;
         node.wait_for(|view| view.members.len() <= left).await;
         let mut sum = Ok(5);
         while sum == Ok(5) {
@@ -302,6 +304,70 @@ fn a_send_that_ends_its_node_ends_two_nodes_and_is_refused() {
         }
         assert_eq!(sum, Ok(105));
     });
+}
+
+#[test]
+fn a_poison_send_without_or_else_is_saved_and_raises_an_alarm() {
+    let test = "a_poison_send_without_or_else_is_saved_and_raises_an_alarm";
+    run_scenario(test, DEATHS, async |node| {
+        assert_eq!(add(node, "deadly", 5).await, Ok(5));
+        // The node may end before its answer has left.
+        let _ = node.server::<Sum>("deadly").call(Call::SendAbortOnly).await;
+        is_saved_with_an_alarm(node).await;
+        assert_eq!(add(node, "deadly", 0).await, Ok(5));
+    });
+}
+
+/// Waits until a member has the alarm, and checks that the file which it names has the call.
+async fn is_saved_with_an_alarm(node: &Node) {
+    let mut path = None;
+    until("an alarm names the crash file", async || {
+        let members = node.view().members;
+        let members = join_all(members.iter().map(|it| node.vitals_of(it))).await;
+        let alarms = members.into_iter().flatten().flat_map(|it| it.alarms);
+        path = alarms
+            .filter(|it| it.kind == AlarmKind::PoisonMessage)
+            .find_map(|it| {
+                let (_, saved) = it.text.split_once("its call is saved in ")?;
+                Some(saved.split_once(';')?.0.to_owned())
+            });
+        path.is_some()
+    })
+    .await;
+    let file = std::fs::read(path.expect("it is named")).expect("it exists");
+    let file = String::from_utf8_lossy(&file);
+    assert!(
+        file.contains("deadly") && (file.contains("Abort") || file.contains("Fire")),
+        "{file}"
+    );
+}
+
+/// Each crash of a solo node is a cold start, and no keeper has the attempt.
+#[test]
+fn a_poison_timer_crashes_a_solo_node_four_times() {
+    if reexec::name().is_some() {
+        reexec::run(async {
+            let builder = Node::builder(Config::new("solo")).register(Sum).disk();
+            let node = builder.solo().start().await.expect("the node starts");
+            let server = node.server::<Sum>("deadly").sure();
+            if server.state().await == Ok(None) {
+                assert_eq!(server.call(Call::SetLateTimer).await, Ok(0));
+            }
+            let is_dropped = async || server.timers().await.is_ok_and(|it| it.is_empty());
+            until("the timer is dropped", is_dropped).await;
+            is_saved_with_an_alarm(&node).await;
+        });
+    }
+    let sandbox = Sandbox::new();
+    let test = format!(
+        "{}::a_poison_timer_crashes_a_solo_node_four_times",
+        module_path!()
+    );
+    let crashes = (0..10).position(|_| {
+        let mut solo = reexec::start(&sandbox, &test, "solo");
+        wait_for("the node ends", || solo.0.try_wait().expect("its status")).success()
+    });
+    assert_eq!(crashes, Some(DEATHS + 1), "{}", sandbox.log("solo"));
 }
 
 /// A node is killed while it has both slow and quick calls. The retries of the quick calls need not
@@ -358,17 +424,17 @@ async fn with_its_home(node: &Node) -> String {
 }
 
 #[test]
-fn a_job_that_aborts_ends_two_nodes_and_its_actor_is_told() {
+fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
     run_scenario(
-        "a_job_that_aborts_ends_two_nodes_and_its_actor_is_told",
-        2,
+        "a_job_that_aborts_ends_three_nodes_and_its_actor_is_told",
+        DEATHS,
         async |node| {
             let server = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
             // The job may end the node before the reply has left it.
             let _ = server.call(Call::StartAbort).await;
-            node.wait_for(|view| view.members.len() == ALL.len() - 2)
+            node.wait_for(|view| view.members.len() == ALL.len() - DEATHS)
                 .await;
-            crate::support::until("the actor is told", async || {
+            until("the actor is told", async || {
                 server.state().await == Ok(Some(100))
             })
             .await;

@@ -183,6 +183,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&[7]));
         SnapshotRef {
             history: None,
+            attempts: &[],
             content,
             dedup,
             named: &[],
@@ -202,7 +203,7 @@ async fn a_timer_that_cannot_be_read_here_stays() {
         let mut server = ActiveServer::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now, now);
-            let served = server.serve(&instance, &bench.shard.this_node, &request);
+            let served = server.serve(&instance, &bench.shard.this_node, &request, &drop);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Unchanged { .. } | Ran::Unknown => unreachable!("it is no retry"),

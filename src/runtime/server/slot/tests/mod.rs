@@ -213,6 +213,7 @@ impl Bench {
             open_calls: Default::default(),
             jobs: Arc::default(),
             suspensions: Default::default(),
+            attempts: Default::default(),
             throttles: Default::default(),
             name: NodeName::new("a@h"),
             transport: Arc::new(NoTransport),

@@ -1,0 +1,113 @@
+//! What the attempts of a node share: their isolation, whether one blocks its thread, and the last
+//! quarantine. The rule is in `protocol/attempts.rs`.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either, select};
+use slab::Slab;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+
+use crate::call::CallTransport;
+use crate::util::sync::lock;
+
+/// The most attempts that begin side by side.
+const CONCURRENT_MAX: u32 = 1 << 20;
+
+/// How long an attempt waits for its turn.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long a running attempt holds up the others. Most code that crashes a process does so at once.
+const HOLD_MAX: Duration = Duration::from_millis(300);
+
+/// An attempt that keeps its thread for this long hangs.
+const BLOCKED_AFTER: Duration = Duration::from_millis(500);
+
+/// The attempts of the handlers of one node.
+#[derive(Default)]
+pub(crate) struct NodeAttempts {
+    pub(crate) isolation: Isolation,
+    /// Since when each attempt that is being polled has had its thread.
+    polled: Mutex<Slab<Instant>>,
+    /// When a send or a timer was last dropped as a poison message, and the text for the alarm.
+    pub(crate) last_dropped: Mutex<Option<(Instant, String)>>,
+}
+
+/// A fair readers-writer lock for attempts. An isolated attempt is a writer.
+pub(crate) struct Isolation(Arc<Semaphore>);
+
+/// The turn of an attempt that has not begun yet.
+pub(crate) struct AttemptTurn(OwnedSemaphorePermit);
+
+/// Ends the turn of a running attempt: when this is dropped, or when the future that it is given
+/// completes.
+pub(crate) type TurnEnd = oneshot::Sender<BoxFuture<'static, ()>>;
+
+/// Keeps an attempt among the polled ones until this is dropped.
+struct PollGuard<'a>(&'a NodeAttempts, usize);
+
+impl NodeAttempts {
+    /// Runs an attempt, and records while it has a thread.
+    pub(crate) fn watch<F: Future>(
+        &self,
+        mut attempt: Pin<&mut F>,
+    ) -> impl Future<Output = F::Output> {
+        poll_fn(move |cx| {
+            let _guard = PollGuard(self, lock(&self.polled).insert(Instant::now()));
+            attempt.as_mut().poll(cx)
+        })
+    }
+
+    /// Whether an attempt blocks its thread. That can get a node evicted whose other threads run.
+    pub(crate) fn is_any_blocked(&self) -> bool {
+        let polled = lock(&self.polled);
+        polled.iter().any(|it| it.1.elapsed() >= BLOCKED_AFTER)
+    }
+}
+
+impl Default for Isolation {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(CONCURRENT_MAX as usize)))
+    }
+}
+
+impl Isolation {
+    /// Waits for the turn of an attempt. None after [`WAIT_MAX`].
+    pub(crate) async fn turn(
+        &self,
+        is_isolated: bool,
+        transport: &dyn CallTransport,
+    ) -> Option<AttemptTurn> {
+        let permits = if is_isolated { CONCURRENT_MAX } else { 1 };
+        let acquired = pin!(Arc::clone(&self.0).acquire_many_owned(permits));
+        match select(acquired, transport.sleep(WAIT_MAX)).await {
+            Either::Left((permit, _)) => permit.ok().map(AttemptTurn),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+impl AttemptTurn {
+    /// Begins the attempt. Its turn ends after [`HOLD_MAX`] at the latest.
+    pub(crate) fn begin(self, transport: &dyn CallTransport) -> TurnEnd {
+        let (end_tx, end) = oneshot::channel::<BoxFuture<'static, ()>>();
+        let timeout = transport.sleep(HOLD_MAX);
+        let hold = async move {
+            if let Either::Left((Ok(backed_up), _)) = select(end, timeout).await {
+                backed_up.await;
+            }
+            drop(self.0);
+        };
+        transport.spawn(hold.boxed());
+        end_tx
+    }
+}
+
+impl Drop for PollGuard<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.polled).remove(self.1);
+    }
+}

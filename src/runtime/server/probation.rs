@@ -1,0 +1,197 @@
+//! Runs the handler of a possible poison message as an attempt, or quarantines the message. The
+//! rule is in `protocol/attempts.rs`.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use serde::Serialize;
+
+use crate::call::{CallFailure, Transient, Version};
+use crate::error::Crash;
+use crate::gen_server::GenServer;
+use crate::protocol::attempts::{Candidate, Evidence, Ruling};
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::Request;
+use crate::util::clock;
+
+use super::super::handle::ThisNode;
+use super::super::handle::activation::Instance;
+use super::super::handle::attempts::{AttemptTurn, TurnEnd, WAIT_MAX};
+use super::crash_files::DroppedCall;
+use super::done::Done;
+use super::{HandlerInput, Hosting, Live, poison_report};
+
+/// The interval at which a message that waits is judged again.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Gives the shard a version that an actor makes before its handler runs.
+pub(crate) type Announce<'a> = &'a (dyn Fn(Blob) + Sync);
+
+/// What one request needs for an attempt, and what the attempt leaves behind.
+pub(super) struct AttemptContext<'a> {
+    announce: Announce<'a>,
+    turn: Option<TurnEnd>,
+    dropped: Option<Box<DroppedCall>>,
+}
+
+/// Why the handler of a message has not run.
+pub(super) enum NotRun {
+    /// The message cannot have an attempt now.
+    Later,
+    /// The message is quarantined, as this report says.
+    Quarantined(Crash),
+}
+
+impl<'a> AttemptContext<'a> {
+    pub(super) fn new(announce: Announce<'a>) -> Self {
+        Self {
+            announce,
+            turn: None,
+            dropped: None,
+        }
+    }
+
+    /// Records that a send or a timer is quarantined, and that no other call takes its place.
+    pub(super) fn drop_call(&mut self, call: &Blob, now_ms: u64, crash: &Crash) {
+        self.dropped = Some(Box::new(DroppedCall {
+            call: call.clone(),
+            now_ms,
+            reason: crash.to_string(),
+        }));
+    }
+
+    /// Ends the turn of the attempt, if there was one, once its outcome in version `ver` is backed
+    /// up. Until then a crash would count against it. Returns the call that was dropped.
+    #[inline]
+    pub(super) fn end(
+        self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        ver: u64,
+    ) -> Option<Box<DroppedCall>> {
+        if let Some(turn) = self.turn {
+            let (key, version) = (instance.key.borrowed(), version(instance, ver));
+            let backed_up = this_node.transport.backed_up(key, version, Some(WAIT_MAX));
+            // The turn of a slow handler has ended already.
+            drop(turn.send(backed_up.map(drop).boxed()));
+        }
+        self.dropped
+    }
+}
+
+impl From<NotRun> for CallFailure {
+    fn from(why: NotRun) -> Self {
+        match why {
+            NotRun::Later => Self::Transient(Transient::Overloaded),
+            NotRun::Quarantined(crash) => Self::Crashed(crash),
+        }
+    }
+}
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Runs the handler of a request that may be on probation.
+    pub(super) async fn try_request<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        at: (&Instance, &ThisNode),
+        (request, cx): (&Request, &mut AttemptContext<'_>),
+        input: HandlerInput<'_>,
+    ) -> Result<Done, CallFailure> {
+        let Some(message) = Candidate::request(request) else {
+            return self.handle(hosting, at.0, at.1, input).await;
+        };
+        self.try_handle(hosting, at, (request, cx), &message, input)
+            .await?
+    }
+
+    /// Runs the handler of the message in a request: as an attempt, if it is on probation.
+    pub(super) async fn try_handle<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, cx): (&Request, &mut AttemptContext<'_>),
+        message: &Candidate,
+        input: HandlerInput<'_>,
+    ) -> Result<Result<Done, CallFailure>, NotRun> {
+        let report = |nodes: &str| {
+            let (key, asked) = (instance.key.name(), (nodes, request.call()));
+            poison_report::report(&this_node.name, G::NAME, key, asked)
+        };
+        let Some((turn, evidence)) = self.await_turn(this_node, message, report).await? else {
+            return Ok(self.handle(hosting, instance, this_node, input).await);
+        };
+        let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
+        let (attempted, now_ms) = (evidence.with_attempt(&conditions), transport.now_ms());
+        let announced = self.backup.announce(&message.id, attempted, now_ms);
+        let is_announced = announced.map(cx.announce).is_ok();
+        // The request's own version withdraws the attempt, unless the handler runs.
+        self.backup.set_evidence(&message.id, evidence, now_ms);
+        if !is_announced {
+            return Err(NotRun::Later);
+        }
+        let (key, version) = (
+            instance.key.borrowed(),
+            version(instance, self.backup.ver()),
+        );
+        // A failed disk stops no timer, so the attempt then goes without it.
+        let backed_up = match message.needs_fsync(&conditions) && transport.begin_durable().is_ok()
+        {
+            true => transport.durable(key, version, None).await,
+            false => transport.backed_up(key, version, None).await,
+        };
+        backed_up.map_err(|_| NotRun::Later)?;
+        // Any outcome, even a panic, shows that the message crashes no node.
+        self.backup
+            .set_evidence(&message.id, Evidence::default(), now_ms);
+        cx.turn = Some(turn.begin(&**transport));
+        let handler = pin!(self.handle(hosting, instance, this_node, input));
+        Ok(this_node.attempts.watch(handler).await)
+    }
+
+    /// Waits until a message may have its attempt, and returns the evidence against it. None if it
+    /// is not on probation.
+    ///
+    /// Only a message with evidence against it waits here, for at most twice [`WAIT_MAX`], since its
+    /// actor waits with it. Such messages are rare.
+    async fn await_turn(
+        &mut self,
+        this_node: &ThisNode,
+        message: &Candidate,
+        report: impl FnOnce(&str) -> Crash,
+    ) -> Result<Option<(AttemptTurn, Evidence)>, NotRun> {
+        let (transport, mut turn) = (&this_node.transport, None);
+        for _ in 0..clock::ms_of(WAIT_MAX) / clock::ms_of(POLL_INTERVAL) {
+            let (conditions, now_ms) = (transport.conditions(), transport.now_ms());
+            let log = self.backup.attempts();
+            let Some((ruling, evidence)) = log.judge(message, &conditions, now_ms, Planted::NONE)
+            else {
+                return Ok(None);
+            };
+            let is_isolated = ruling == Ruling::Isolate;
+            match (ruling, turn.take()) {
+                (Ruling::Quarantine, _) => {
+                    self.backup
+                        .set_evidence(&message.id, Evidence::default(), now_ms);
+                    return Err(NotRun::Quarantined(report(&evidence.names())));
+                }
+                (Ruling::Wait, None) => transport.sleep(POLL_INTERVAL).await,
+                (Ruling::Wait | Ruling::Later, _) => break,
+                (_, Some(turn)) => return Ok(Some((turn, evidence))),
+                // The view may change during this wait, so the message is judged again.
+                (_, None) => {
+                    let isolation = &this_node.attempts.isolation;
+                    let granted = isolation.turn(is_isolated, &**transport).await;
+                    turn = Some(granted.ok_or(NotRun::Later)?);
+                }
+            }
+        }
+        Err(NotRun::Later)
+    }
+}
+
+fn version(instance: &Instance, number: u64) -> Version {
+    let generation = instance.gen_.0;
+    Version { generation, number }
+}
