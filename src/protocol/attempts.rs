@@ -37,9 +37,6 @@ use smol_str::SmolStr;
 
 use super::conditions::ClusterConditions;
 use super::defect::{Defect, Planted};
-use super::engine::Request;
-use super::sends::{Delivery, NUMBERS_PER_MS};
-use super::snapshot::StoredTimer;
 use super::types::{Epoch, NodeId, RequestId};
 
 /// How many nodes a poison message crashes before it is quarantined.
@@ -90,17 +87,18 @@ pub enum MessageId {
     Timer(SmolStr, u64),
 }
 
-/// A request, a send or a timer that is about to reach its handler.
+/// A request, a send or a timer that is about to reach its handler. `shard/suspicion.rs` builds
+/// it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Candidate {
     /// Its id.
     pub id: MessageId,
     /// Whether it may have been on a lost node.
-    is_suspected: bool,
+    pub(super) is_suspected: bool,
     /// Whether the node that has sent it has waited for all copies.
-    has_waited: bool,
+    pub(super) has_waited: bool,
     /// The Unix time at which it could first reach a handler.
-    since_ms: u64,
+    pub(super) since_ms: u64,
 }
 
 /// The evidence against the requests, sends and timers of one actor. It is stored in the actor's
@@ -167,50 +165,12 @@ impl Evidence {
 }
 
 impl Candidate {
-    /// A request. None if it has no id: then it was never forwarded, and nobody repeats it.
-    pub fn request(request: &Request) -> Option<Self> {
-        let id = request.ids().once.or(request.id)?;
-        Some(Self::new(MessageId::Request(id), request, false, u64::MAX))
-    }
-
-    /// The send in a request, at an owner with the generation `gen_`.
-    ///
-    /// If the sender's node was lost too, the delivery says so. Otherwise the request does, unless
-    /// it has timed out meanwhile. So a receiver that was activated after a loss also suspects all
-    /// sends from before.
-    pub fn send(
-        delivery: &Delivery,
-        request: &Request,
-        (gen_, conditions): (Epoch, &ClusterConditions),
-    ) -> Self {
-        let since_ms = delivery.number / NUMBERS_PER_MS;
-        let is_older = gen_ >= conditions.last_loss.0 && since_ms <= conditions.last_loss.1;
-        let id = MessageId::Send(delivery.stream, delivery.number);
-        Self::new(id, request, delivery.is_on_probation || is_older, since_ms)
-    }
-
-    /// The timer that a request fires. It may have been on any node that was lost since it was due.
-    pub fn timer(timer: &StoredTimer, request: &Request, conditions: &ClusterConditions) -> Self {
-        let id = MessageId::Timer(timer.name.clone(), timer.time());
-        let is_older = timer.time() <= conditions.last_loss.1;
-        Self::new(id, request, is_older, timer.time())
-    }
-
     /// Whether its attempt must be durable before the handler runs. A message from before a cold
     /// start may have caused that, and the next one would roll the attempt back.
     pub fn needs_fsync(&self, conditions: &ClusterConditions) -> bool {
         let (epoch, loss_ms) = conditions.last_loss;
         let is_cold = conditions.rolled_back_at() >= epoch || conditions.members.len() == 1;
         conditions.has_stores && is_cold && self.since_ms <= loss_ms
-    }
-
-    fn new(id: MessageId, request: &Request, is_suspected: bool, since_ms: u64) -> Self {
-        Self {
-            id,
-            is_suspected: is_suspected || request.is_on_probation,
-            has_waited: request.is_on_probation,
-            since_ms,
-        }
     }
 }
 

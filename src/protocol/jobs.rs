@@ -19,8 +19,8 @@
 //! - *The end counts once.* The last call and the removal of the job are one version.
 //! - *Poison jobs.* An attempt that has not ended may be evidence against the job: see
 //!   `attempts.rs`. A job fails where a message would be quarantined. Only the witnesses of a leave
-//!   and the node's next process know of it, so a node that stops also *releases* its attempts, if it
-//!   still can.
+//!   and the node's next process know of it, so a node that stops also *releases* its attempts, if
+//!   it still can.
 //! - *Failures.* The further attempts of a failed job only report the failure to the actor. If that
 //!   call fails for good, or is poison as well, the job is dropped and logged.
 //!

@@ -8,9 +8,10 @@
 //!                       ▲                                      └─ dies as well ─┐
 //!                       └───────────────────────────────────────────────────────┘
 //! ```
-//! Requests on probation are sent one at a time, so that two of them do not crash two nodes at once.
-//! The next one follows when the previous one is answered, or after 0.3 seconds. One second after
-//! the first request, all remaining ones are sent together, since their clients would time out.
+//! Requests on probation are sent one at a time, so that two of them do not crash two nodes at
+//! once. The next one follows when the previous one is answered, or after 0.3 seconds. One second
+//! after the first request, all remaining ones are sent together, since their clients would time
+//! out.
 //!
 //! - *We know which node had it.* Only the client's node forwards a request. A node that does not
 //!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
@@ -20,9 +21,9 @@
 //! - *Most requests on probation are harmless.* They are executed once, like any retransmitted
 //!   request: the actor deduplicates them by their ids.
 //!
-//! An actor on release 0.2.17 collects no evidence. While such a node is a member, the client's node
-//! itself [quarantines](Request::quarantine) a request after its second death, and so does the home
-//! of a timer. The actor still gets that request, since its dedup window may have the reply.
+//! An actor on release 0.2.17 collects no evidence. While such a node is a member, the client's
+//! node itself [quarantines](Request::quarantine) a request after its second death, and so does the
+//! home of a timer. The actor still gets that request, since its dedup window may have the reply.
 //!
 //! Rule: **Probation of requests** (retries).
 //!
@@ -45,7 +46,8 @@ use crate::protocol::defect::Defect;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{Epoch, Key, NodeId, NodeName};
 
-/// Beside release 0.2.17, a request is quarantined when this many nodes have died while they had it.
+/// Beside release 0.2.17, a request is quarantined when this many nodes have died while they had
+/// it.
 const DEATHS_MAX: usize = 2;
 
 /// The timeout of a trial, in ticks. The next request then follows, or all others would wait for a

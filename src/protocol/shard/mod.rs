@@ -23,6 +23,7 @@
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
 //! | what an actor commits | `backup.rs`, `schedule.rs` |
+//! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
 //! | types and containers, without rules | `frame.rs`, `requests.rs`, `keys.rs` |
 //!
@@ -50,6 +51,7 @@ mod repair_pacing;
 pub mod requests;
 mod schedule;
 mod settings;
+mod suspicion;
 #[cfg(test)]
 mod tests;
 mod watchers;

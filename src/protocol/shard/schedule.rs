@@ -13,9 +13,9 @@
 //! rounds starve no other timer. A new timer is never due in the past, since it would overtake the
 //! others.
 //!
-//! Beside release 0.2.17, the home treats the first timer as a possible cause of each node loss since
-//! it became due. A timer that has waited behind others records when it became the first, and so is
-//! not blamed for earlier losses.
+//! Beside release 0.2.17, the home treats the first timer as a possible cause of each node loss
+//! since it became due. A timer that has waited behind others records when it became the first, and
+//! so is not blamed for earlier losses.
 //!
 //! This file touches no other state. All times are Unix time in milliseconds.
 

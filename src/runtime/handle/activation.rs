@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 
+use crate::call::Version;
 use crate::protocol::balance::{CallHistory, Caller, Callers};
 use crate::protocol::types::{ClusterId, Epoch, Key};
 use crate::protocol::view::View;
@@ -93,6 +94,12 @@ impl Instance {
     /// The key and the generation, by which the shard identifies the actor.
     pub(crate) fn name(&self) -> (Key, Epoch) {
         (self.key.clone(), self.gen_)
+    }
+
+    /// The version with this number.
+    pub(crate) fn version(&self, number: u64) -> Version {
+        let generation = self.gen_.0;
+        Version { generation, number }
     }
 
     /// Records that the actor is used now.

@@ -20,7 +20,8 @@ const CONCURRENT_MAX: u32 = 1 << 20;
 /// How long an attempt waits for its turn.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long a running attempt holds up the others. Most code that crashes a process does so at once.
+/// How long a running attempt holds up the others. Most code that crashes a process does so at
+/// once.
 const HOLD_MAX: Duration = Duration::from_millis(300);
 
 /// An attempt that keeps its thread for this long hangs.

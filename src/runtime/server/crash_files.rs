@@ -9,7 +9,7 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
 
-use crate::call::{Operation, Version};
+use crate::call::Operation;
 use crate::crash_file::CrashFile;
 use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
@@ -21,15 +21,8 @@ use crate::util::sync::lock;
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::contained;
+use super::attempt_context::DroppedCall;
 use super::{ActiveServer, Hosting, ServerContent, made_ms, next_version};
-
-/// The call of a quarantined send or timer.
-pub(super) struct DroppedCall {
-    pub(super) call: Blob,
-    /// The time that its handler saw.
-    pub(super) now_ms: u64,
-    pub(super) reason: String,
-}
 
 impl<G: GenServer> ActiveServer<G> {
     /// Writes a crash file with which a panic can be replayed, at most one per second.
@@ -61,11 +54,10 @@ impl<G: GenServer> ActiveServer<G> {
         let Some(file) = self.crash_file(instance, this_node, call, &it.reason) else {
             return;
         };
-        let quarantine = Version {
-            number: file.version.number - 1,
-            ..file.version
-        };
-        let transport = &this_node.transport;
+        let (transport, quarantine) = (
+            &this_node.transport,
+            instance.version(file.version.number - 1),
+        );
         let backed_up = transport.backed_up(instance.key.borrowed(), quarantine, None);
         let (hosting, dir) = (Arc::clone(&self.hosting), this_node.crashes.clone());
         let attempts = Arc::clone(&this_node.attempts);

@@ -16,9 +16,9 @@ use crate::protocol::shard::{Cast, StateChange};
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
+use super::attempt_context::AttemptContext;
 use super::done::Done;
 use super::job_list::type_of;
-use super::probation::AttemptContext;
 use super::{HandlerInput, Hosting, Live};
 
 /// The answer to the call of an attempt that is not the latest.

@@ -20,11 +20,12 @@
 //! | `job_list.rs` | checks a handler's jobs, and tells the node about them |
 //! | `jobs.rs` | answers the tasks of the actor's jobs |
 //! | `history.rs` | prepares the changes of the history, and answers its readers |
-//! | `probation.rs` | runs a possible poison message as an attempt |
+//! | `probation.rs`, `attempt_context.rs` | runs a possible poison message as an attempt |
 //! | `crash_files.rs` | saves the call of a panic, or of a dropped poison message |
 //! | `poison_report.rs` | the crash report for a poison message |
 
 mod admission;
+mod attempt_context;
 mod crash_files;
 mod done;
 mod history;
@@ -66,12 +67,12 @@ use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 
 use self::admission::WriteAdmission;
+pub(crate) use self::attempt_context::Announce;
+use self::attempt_context::AttemptContext;
 use self::done::Done;
 use self::history::HistoryEditor;
 use self::hosting::DecodedState;
 pub(crate) use self::hosting::Hosting;
-pub(crate) use self::probation::Announce;
-use self::probation::AttemptContext;
 use super::handle::ThisNode;
 use super::handle::activation::Instance;
 use super::handle::contain::{contained, discard};

@@ -4,37 +4,25 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use serde::Serialize;
 
-use crate::call::{CallFailure, Transient, Version};
+use crate::call::{CallFailure, Transient};
 use crate::error::Crash;
 use crate::gen_server::GenServer;
 use crate::protocol::attempts::{Candidate, Evidence, Ruling};
-use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
 use crate::util::clock;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
-use super::super::handle::attempts::{AttemptTurn, TurnEnd, WAIT_MAX};
-use super::crash_files::DroppedCall;
+use super::super::handle::attempts::{AttemptTurn, WAIT_MAX};
+use super::attempt_context::AttemptContext;
 use super::done::Done;
 use super::{HandlerInput, Hosting, Live, poison_report};
 
 /// The interval at which a message that waits is judged again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Gives the shard a version that an actor makes before its handler runs.
-pub(crate) type Announce<'a> = &'a (dyn Fn(Blob) + Sync);
-
-/// What one request needs for an attempt, and what the attempt leaves behind.
-pub(super) struct AttemptContext<'a> {
-    announce: Announce<'a>,
-    turn: Option<TurnEnd>,
-    dropped: Option<Box<DroppedCall>>,
-}
 
 /// Why the handler of a message has not run.
 pub(super) enum NotRun {
@@ -42,43 +30,6 @@ pub(super) enum NotRun {
     Later,
     /// The message is quarantined, as this report says.
     Quarantined(Crash),
-}
-
-impl<'a> AttemptContext<'a> {
-    pub(super) fn new(announce: Announce<'a>) -> Self {
-        Self {
-            announce,
-            turn: None,
-            dropped: None,
-        }
-    }
-
-    /// Records that a send or a timer is quarantined, and that no other call takes its place.
-    pub(super) fn drop_call(&mut self, call: &Blob, now_ms: u64, crash: &Crash) {
-        self.dropped = Some(Box::new(DroppedCall {
-            call: call.clone(),
-            now_ms,
-            reason: crash.to_string(),
-        }));
-    }
-
-    /// Ends the turn of the attempt, if there was one, once its outcome in version `ver` is backed
-    /// up. Until then a crash would count against it. Returns the call that was dropped.
-    #[inline]
-    pub(super) fn end(
-        self,
-        instance: &Instance,
-        this_node: &ThisNode,
-        ver: u64,
-    ) -> Option<Box<DroppedCall>> {
-        if let Some(turn) = self.turn {
-            let (key, version) = (instance.key.borrowed(), version(instance, ver));
-            let backed_up = this_node.transport.backed_up(key, version, Some(WAIT_MAX));
-            // The turn of a slow handler has ended already.
-            drop(turn.send(backed_up.map(drop).boxed()));
-        }
-        self.dropped
-    }
 }
 
 impl From<NotRun> for CallFailure {
@@ -131,10 +82,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if !is_announced {
             return Err(NotRun::Later);
         }
-        let (key, version) = (
-            instance.key.borrowed(),
-            version(instance, self.backup.ver()),
-        );
+        let (key, version) = (instance.key.borrowed(), instance.version(self.backup.ver()));
         // A failed disk stops no timer, so the attempt then goes without it.
         let backed_up = match message.needs_fsync(&conditions) && transport.begin_durable().is_ok()
         {
@@ -153,8 +101,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// Waits until a message may have its attempt, and returns the evidence against it. None if it
     /// is not on probation.
     ///
-    /// Only a message with evidence against it waits here, for at most twice [`WAIT_MAX`], since its
-    /// actor waits with it. Such messages are rare.
+    /// Only a message with evidence against it waits here, for at most twice [`WAIT_MAX`], since
+    /// its actor waits with it. Such messages are rare.
     async fn await_turn(
         &mut self,
         this_node: &ThisNode,
@@ -189,9 +137,4 @@ impl<S: Serialize + Send + 'static> Live<S> {
         }
         Err(NotRun::Later)
     }
-}
-
-fn version(instance: &Instance, number: u64) -> Version {
-    let generation = instance.gen_.0;
-    Version { generation, number }
 }

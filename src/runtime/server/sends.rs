@@ -21,9 +21,10 @@ use crate::protocol::types::is_page;
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::discard;
+use super::attempt_context::AttemptContext;
 use super::done::Done;
 use super::outbox::{mailbox_of, number_at, recent_numbers};
-use super::probation::{AttemptContext, NotRun};
+use super::probation::NotRun;
 use super::{HandlerInput, Hosting, Live};
 
 impl<S: Serialize + Send + 'static> Live<S> {

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::call::{CallChain, CallFailure, Version};
+use crate::call::{CallChain, CallFailure};
 use crate::gen_server::{Answer, GenServer};
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
@@ -11,8 +11,9 @@ use crate::protocol::shard::StateChange;
 
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
+use super::attempt_context::AttemptContext;
 use super::done::Done;
-use super::probation::{AttemptContext, NotRun};
+use super::probation::NotRun;
 use super::{HandlerInput, Hosting, Live};
 
 impl<S: Serialize + Send + 'static> Live<S> {
@@ -40,8 +41,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
         // The change that has set the timer must be durable. After a failure the timer stays due.
         if G::SURE && conditions.has_stores {
-            let (generation, number) = (instance.gen_.0, self.backup.ver());
-            let version = Version { generation, number };
+            let version = instance.version(self.backup.ver());
             let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
             let durable = transport.durable(instance.key.borrowed(), version, None);
             durable.await.map_err(waits)?;

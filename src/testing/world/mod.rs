@@ -214,7 +214,9 @@ impl World {
 
     /// Polls the handlers until they have finished or wait for the simulation.
     fn poll_handlers(&mut self) {
-        if !self.driver.servers.handlers.has_woken() {
+        let servers = &self.driver.servers;
+        // A handler may be stuck although it has not run: another task of its actor was waiting.
+        if !servers.handlers.has_woken() && servers.stuck().is_none() {
             return;
         }
         for _ in 0..YIELDS_MAX {

@@ -17,6 +17,7 @@ const LIMITS: &str = "
 | Mailbox | protocol/engine/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
 | Named timers | protocol/shard/schedule.rs | TIMERS_MAX |
+| Possible poison messages | protocol/attempts.rs | MESSAGES_MAX |
 | Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
 | Text of a failure | call/outcome.rs | REASON_MAX |
 | Sends in an actor's outbox | protocol/sends/mailbox.rs | OUTBOX_SENDS_MAX |

@@ -22,7 +22,7 @@ use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
-use crate::call::{self, DeadlockProbe, Version};
+use crate::call::{self, DeadlockProbe};
 use crate::gen_server::GenServer;
 use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
 use crate::protocol::shard::{Cast, FinalSnapshot};
@@ -170,9 +170,7 @@ impl<G: GenServer> ServerSlot<G> {
         let transport = &self.shard.this_node.transport;
         if G::SURE && !casts.is_empty() && transport.conditions().has_stores {
             let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
-            let (key, gen_) = self.instance.name();
-            let (generation, number) = (gen_.0, ver);
-            let version = Version { generation, number };
+            let (key, version) = (self.instance.key.clone(), self.instance.version(ver));
             casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);
             return reported;
         }

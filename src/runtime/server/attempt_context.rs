@@ -1,0 +1,65 @@
+//! What the attempt of a possible poison message shares with the code around its request.
+
+use futures_util::FutureExt;
+
+use crate::error::Crash;
+use crate::protocol::blob::Blob;
+
+use super::super::handle::ThisNode;
+use super::super::handle::activation::Instance;
+use super::super::handle::attempts::{TurnEnd, WAIT_MAX};
+
+/// Gives the shard a version that an actor makes before its handler runs.
+pub(crate) type Announce<'a> = &'a (dyn Fn(Blob) + Sync);
+
+/// What one request needs for an attempt, and what the attempt leaves behind.
+pub(super) struct AttemptContext<'a> {
+    pub(super) announce: Announce<'a>,
+    pub(super) turn: Option<TurnEnd>,
+    dropped: Option<Box<DroppedCall>>,
+}
+
+/// The call of a quarantined send or timer.
+pub(super) struct DroppedCall {
+    pub(super) call: Blob,
+    /// The time that its handler saw.
+    pub(super) now_ms: u64,
+    pub(super) reason: String,
+}
+
+impl<'a> AttemptContext<'a> {
+    pub(super) fn new(announce: Announce<'a>) -> Self {
+        Self {
+            announce,
+            turn: None,
+            dropped: None,
+        }
+    }
+
+    /// Records that a send or a timer is quarantined, and that no other call takes its place.
+    pub(super) fn drop_call(&mut self, call: &Blob, now_ms: u64, crash: &Crash) {
+        self.dropped = Some(Box::new(DroppedCall {
+            call: call.clone(),
+            now_ms,
+            reason: crash.to_string(),
+        }));
+    }
+
+    /// Ends the turn of the attempt, if there was one, once its outcome in version `ver` is backed
+    /// up. Until then a crash would count against it. Returns the call that was dropped.
+    #[inline]
+    pub(super) fn end(
+        self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        ver: u64,
+    ) -> Option<Box<DroppedCall>> {
+        if let Some(turn) = self.turn {
+            let (key, version) = (instance.key.borrowed(), instance.version(ver));
+            let backed_up = this_node.transport.backed_up(key, version, Some(WAIT_MAX));
+            // The turn of a slow handler has ended already.
+            drop(turn.send(backed_up.map(drop).boxed()));
+        }
+        self.dropped
+    }
+}
