@@ -263,6 +263,8 @@ pub enum AlarmKind {
     /// Within the last hour, this node has dropped a send or a timer as a
     /// [poison message](crate::guide::errors#poison-messages).
     PoisonMessage,
+    /// This node has actors whose timers, sends and jobs a failed import has left paused.
+    ImportPaused,
     /// An alarm from a node of a later release.
     #[serde(other)]
     // Serde needs this variant last. Its discriminant is public, so it stays 7.
@@ -289,6 +291,7 @@ impl AlarmKind {
         Self::SendsStuck,
         Self::SlowHandler,
         Self::PoisonMessage,
+        Self::ImportPaused,
     ];
 
     /// Its name in the log, in metrics and in JSON.
@@ -311,6 +314,7 @@ impl AlarmKind {
             Self::SendsStuck => "sends_stuck",
             Self::SlowHandler => "slow_handler",
             Self::PoisonMessage => "poison_message",
+            Self::ImportPaused => "import_paused",
             Self::Other => "other",
         }
     }

@@ -74,7 +74,8 @@ impl Node {
     ///
     /// # Errors
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
-    /// incomplete: then all valid lines have been imported, but their sends and jobs stay paused.
+    /// incomplete: then all valid lines have been imported, but their timers, sends and jobs stay
+    /// [paused](statekeeper::guide::export#paused-actors).
     #[doc(alias = "restore")]
     pub async fn import(
         &self,

@@ -34,8 +34,8 @@ pub(crate) use outcome::{
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,
     asked_by, checked, committed_state, delete, import, is_arrival, job_request,
-    of_another_release, of_encoded, of_handler, of_job, request, resume_sends, running,
-    set_running, state, timers, without_id,
+    of_another_release, of_encoded, of_handler, of_job, request, resume, running, set_running,
+    state, timers, without_id,
 };
 pub(crate) use timers::ListedTimer;
 pub(crate) use transport::{CallTransport, StartedCall};

@@ -278,8 +278,8 @@ pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
     request_of([&[IMPORT, replaces.into()], content].concat().into(), false)
 }
 
-/// The request to end the pause of imported sends and jobs. Answers whether any were paused.
-pub(crate) fn resume_sends() -> Request {
+/// The request to end the pause of an imported actor. Answers whether it was paused.
+pub(crate) fn resume() -> Request {
     requests::mail(&MailRequest::Resume)
 }
 

@@ -23,7 +23,7 @@ use super::slow_handlers::SlowHandler;
 const SAFE_MAX: Duration = Duration::from_secs(60);
 
 /// The text of `help`: each command with its arguments, and what it does.
-const COMMANDS: [(&str, &str); 21] = [
+const COMMANDS: [(&str, &str); 22] = [
     ("help", "lists these commands"),
     (
         "view",
@@ -58,6 +58,10 @@ const COMMANDS: [(&str, &str); 21] = [
     (
         "import FILE [--replace]",
         "reads them; one that exists stays, unless it is replaced",
+    ),
+    (
+        "resume_imported",
+        "starts the timers, sends and jobs of a failed import",
     ),
     (
         "connect NAME[@HOST[:PORT]]",
@@ -193,6 +197,12 @@ impl Node {
                 let reply = Box::pin(self.transfer(order)).await.map_err(failed)?;
                 Ok(vec![transfer::encode(&reply)])
             }
+            ["resume_imported"] => match Box::pin(self.resume_imported()).await {
+                Ok(count) => Ok(vec![format!("resumed: {count}")]),
+                Err(error) => Err(failed(format!(
+                    "some actors may still be paused: {error}; fix that, and repeat this command"
+                ))),
+            },
             ["connect", peer] => done(self.connect(peer).await),
             ["forget", names @ ..] if !names.is_empty() => done(self.forget(names).await),
             ["accept_loss"] => done(self.accept_loss().await),

@@ -11,17 +11,21 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::history::pages::PageOwner;
 use crate::protocol::blob::Blob;
+use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
 use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
-use crate::protocol::types::{ActorKind, Key, KeyRef, Millis, NodeName, PAGE_TYPES, is_page};
+use crate::protocol::shard::{Backup, import_pause};
+use crate::protocol::types::{
+    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, PAGE_TYPES, is_page,
+};
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::handle::messages::ToShard;
 use crate::runtime::handle::shard_of;
 use crate::transfer::{
-    self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, TransferReply,
-    TransferRequest, kind_of,
+    self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, SavedContent,
+    TransferReply, TransferRequest, kind_of,
 };
 
 use super::Node;
@@ -37,6 +41,9 @@ const RETRY_WINDOW: Millis = Millis(1_000);
 impl Node {
     /// Executes a transfer request. An error is permanent: no retry will succeed.
     pub(super) async fn transfer(&self, request: TransferRequest) -> Result<TransferReply, String> {
+        if !matches!(request, TransferRequest::Export { .. }) {
+            self.shared.imports.record_request(self.shared.lease.now());
+        }
         match request {
             TransferRequest::Export {
                 from,
@@ -78,6 +85,11 @@ impl Node {
                     .map(|(server, key)| self.end_import(server, key));
                 Ok(TransferReply::Imported(join_all(resumes).await))
             }
+            TransferRequest::Begin => Ok(match self.shared.shard_that_serves(0) {
+                Ok(_) => TransferReply::Synced(self.shared.conditions().epoch.0),
+                Err(error) => TransferReply::Later(error.to_string()),
+            }),
+            TransferRequest::Sync(since) => self.sync_import(Epoch(since)).await,
         }
     }
 
@@ -210,32 +222,33 @@ impl Node {
     }
 
     async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
-        if saved.content.approx_bytes() > CONTENT_BYTES_MAX {
-            return Imported::Refused(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
-        }
-        let (conditions, content) = (self.shared.conditions(), &saved.content);
-        for (what, is_used, older) in [
-            ("sends", content.mail.is_some(), &conditions.without_sends),
-            ("jobs", !content.jobs.is_empty(), &conditions.without_jobs),
-            (
-                "events",
-                content.history.is_some(),
-                &conditions.without_events,
-            ),
-        ] {
-            if is_used && !older.is_empty() {
-                let older = listed(older);
-                return Imported::Refused(format!(
-                    "it has {what}, so upgrade these nodes first: {older}"
-                ));
-            }
+        if let Err(reason) = check_content(&saved.content, &self.shared.conditions()) {
+            return Imported::Refused(reason);
         }
         let request = call::import(replaces, &transfer::serialize(&saved.content));
         self.ask_imported(&saved.server, &saved.key, request).await
     }
 
-    /// Resumes the sends and jobs of an actor. Deletes a page that its history does not have: the
-    /// import has left that actor alone.
+    /// Waits until the lines of an import that began in the epoch `since` are durable.
+    async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
+        let (conditions, transport) = (self.shared.conditions(), &self.shared.transport);
+        if since < conditions.rolled_back_at() {
+            return Err("imported actors may be missing, since the cluster had a cold start or a possible loss meanwhile".to_owned());
+        }
+        let durable = async {
+            self.shared.shard_that_serves(0)?;
+            if conditions.has_stores {
+                transport.begin_durable()?;
+                transport.on_disk(since, None).await?;
+            }
+            Ok::<_, CallError>(TransferReply::Synced(since.0))
+        };
+        let later = |error| TransferReply::Later(format!("the actors are not durable: {error}"));
+        Ok(durable.await.unwrap_or_else(later))
+    }
+
+    /// Resumes an actor. Deletes a page that its history does not have: the import has left that
+    /// actor alone.
     async fn end_import(&self, server: &str, name: &str) -> Imported {
         let key = Key::new(kind_of(server), name);
         if is_page(key.kind()) && Key::check(name).is_ok() {
@@ -250,7 +263,34 @@ impl Node {
                 return Imported::Later(error.to_string());
             }
         }
-        self.ask_imported(server, name, call::resume_sends()).await
+        self.ask_imported(server, name, call::resume()).await
+    }
+
+    /// Resumes all actors that imports have left paused, and returns their number.
+    pub(super) async fn resume_imported(&self) -> Result<usize, CallError> {
+        let (mut shard, mut from, mut resumed, mut is_incomplete) = (0, 0, 0, false);
+        while shard < SHARDS {
+            let scan = self
+                .shared
+                .keys(shard, ActorKind(0), from, Selection::backups());
+            let page = scan.await?;
+            let paused = page.backups.iter().flatten().filter(|it| is_paused(it));
+            for batch in Vec::from_iter(paused).chunks(SERVERS_MAX) {
+                let resume = async |it: &&ListedBackup| {
+                    self.ask_and_passivate(it.key.borrowed(), call::resume())
+                        .await
+                };
+                for was_paused in join_all(batch.iter().map(resume)).await {
+                    resumed += usize::from(was_paused?);
+                }
+            }
+            is_incomplete |= page.is_incomplete;
+            (shard, from) = next_range(shard, page.to);
+        }
+        match is_incomplete {
+            true => Err(self.shared.unavailable()),
+            false => Ok(resumed),
+        }
     }
 
     /// Whether this page exists, and the history of its actor does not have it.
@@ -278,19 +318,9 @@ impl Node {
             return Imported::Refused(CallError::Key(reason).to_string());
         }
         let key = KeyRef::new(kind_of(server), key);
-        match self.ask(key, request).await {
-            Ok(existed) => {
-                // The import has activated the actor. Passivate it, because a million active actors
-                // would fill this node's memory.
-                self.shared.shards[shard_of(key)]
-                    .inbox
-                    .push(ToShard::Passivate(key.to_key()));
-                if existed {
-                    Imported::Existed
-                } else {
-                    Imported::New
-                }
-            }
+        match self.ask_and_passivate(key, request).await {
+            Ok(true) => Imported::Existed,
+            Ok(false) => Imported::New,
             Err(CallError::NotHosted) => {
                 let hosted = self.view().hosts.into_keys().collect::<Vec<_>>().join(", ");
                 Imported::Refused(format!("no node hosts the type '{server}', only: {hosted}"))
@@ -300,6 +330,47 @@ impl Node {
             Err(error) => Imported::Refused(error.to_string()),
         }
     }
+
+    /// Passivates the actor that the request has activated, because a million active actors would
+    /// fill this node's memory.
+    async fn ask_and_passivate(
+        &self,
+        key: KeyRef<'_>,
+        request: Request,
+    ) -> Result<bool, CallError> {
+        let reply = self.ask(key, request).await?;
+        let inbox = &self.shared.shards[shard_of(key)].inbox;
+        inbox.push(ToShard::Passivate(key.to_key()));
+        Ok(reply)
+    }
+}
+
+fn is_paused(listed: &ListedBackup) -> bool {
+    Backup::read(&listed.data, listed.ver).is_ok_and(|it| import_pause::resumption(&it).is_some())
+}
+
+/// Checks that the shell and all members can handle the content of an imported actor.
+fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Result<(), String> {
+    if content.approx_bytes() > CONTENT_BYTES_MAX {
+        return Err(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
+    } else if content.has_timers() && !content.is_paused {
+        return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
+    }
+    let has_events = content.history.is_some();
+    for (what, is_used, older) in [
+        ("timers", content.has_timers(), &conditions.not_upgraded),
+        ("sends", content.mail.is_some(), &conditions.without_sends),
+        ("jobs", !content.jobs.is_empty(), &conditions.without_jobs),
+        ("events", has_events, &conditions.without_events),
+    ] {
+        if is_used && !older.is_empty() {
+            let older = listed(older);
+            return Err(format!(
+                "it has {what}, so upgrade these nodes first: {older}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn check_batch(actors: usize) -> Result<(), String> {
@@ -343,6 +414,26 @@ fn saved(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timers_are_imported_only_if_the_shell_and_all_members_can_pause_them() {
+        let (mut content, mut conditions) = (SavedContent::default(), ClusterConditions::default());
+        conditions.not_upgraded.push(NodeName::new("old@h"));
+        assert_eq!(check_content(&content, &conditions), Ok(()));
+        content.timers.push(transfer::SavedTimer {
+            name: String::new(),
+            due_ms: 1,
+            every_ms: 0,
+            call: Blob::EMPTY,
+        });
+        let error = check_content(&content, &conditions).expect_err("the shell is old");
+        assert!(error.contains("the shell of a later release"), "{error}");
+        content.is_paused = true;
+        let error = check_content(&content, &conditions).expect_err("a member is old");
+        assert!(error.ends_with("these nodes first: old@h"), "{error}");
+        conditions.not_upgraded.clear();
+        assert_eq!(check_content(&content, &conditions), Ok(()));
+    }
 
     #[test]
     fn an_old_shell_gets_an_error_in_place_of_an_incomplete_page() {

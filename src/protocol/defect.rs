@@ -161,6 +161,8 @@ defects! {
     DeletionOvertakes,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
+    /// An imported actor fires a timer before its import has succeeded.
+    PausedTimerFires,
     /// A repeating timer ends when its handler fails once.
     FailureEndsRepeats,
     /// A home answers a key scan before its barrier is complete.
@@ -392,7 +394,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 130);
+        assert_eq!(Defect::ALL.len(), 131);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

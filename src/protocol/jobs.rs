@@ -201,7 +201,7 @@ impl StoredJob {
         if self.is_paused {
             return wait(
                 BLOCKED_POLL_MS,
-                "its import has not ended; repeat the import",
+                "its import has not ended; see 'alarms'",
             );
         }
         // A longer wait means that the clock was set back.

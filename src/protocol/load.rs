@@ -1,5 +1,5 @@
-//! The load that a member reports in each ping, for admission control, rebalancing and the export
-//! pause. No membership rule reads it. Releases up to 0.2.8 send none.
+//! The load that a member reports in each ping, for admission control, rebalancing, exports and
+//! imports. No membership rule reads it. Releases up to 0.2.8 send none.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,9 @@ pub struct NodeLoad {
     /// The exports that it runs or pauses for. None if it has nothing to report.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<PauseReport>,
+    /// For how many more milliseconds an import through it counts as running.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub import_ms: u64,
 }
 
 /// The inputs that one member gives to rebalancing.

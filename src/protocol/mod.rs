@@ -259,6 +259,8 @@
 //!   while it has sends, marks or jobs.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
+//! - **Import pause** (`shard/import_pause.rs`). The timers, sends and jobs of an imported actor
+//!   wait until all lines of the import are durable.
 //! - **Jobs** (`jobs.rs`). A job is stored with the change that starts it. Each attempt is backed
 //!   up before it runs, and only the latest may call the actor or end the job. A poison job
 //!   fails.

@@ -140,6 +140,17 @@ pub fn has_mail(snapshot: &[u8]) -> bool {
     peek_mail_and_jobs(snapshot).is_some_and(|(has_mail, _)| has_mail)
 }
 
+/// Whether an import has paused the actor of a serialized [`Snapshot`].
+pub fn is_paused(snapshot: &[u8]) -> bool {
+    let peek = || {
+        let mut mailbox = split_at_jobs(snapshot)?.0?;
+        (0..2).try_for_each(|_| skip_list(&mut mailbox))?;
+        (0..3).try_for_each(|_| codec::take_varint(&mut mailbox).map(drop))?;
+        mailbox.first()
+    };
+    peek() == Some(&1)
+}
+
 /// How many jobs a serialized [`Snapshot`] has.
 pub fn job_count(snapshot: &[u8]) -> u64 {
     peek_mail_and_jobs(snapshot).map_or(0, |(_, jobs)| jobs)

@@ -10,6 +10,7 @@
 //! | `shard/` | the event loop of a shard: feeds the protocol, and executes its effects |
 //! | `courier.rs` | drives the courier, which delivers sends |
 //! | `job_task.rs` | runs the attempts of a job |
+//! | `imports.rs` | tracks whether an import runs in the cluster |
 //! | `membership/` | drives the membership and the durability rules |
 //! | `disk_writer/` | the thread that reads, writes and fsyncs the store |
 //! | `events/` | the cluster log, and statistics |
@@ -24,6 +25,7 @@ pub(crate) mod courier;
 pub(crate) mod disk_writer;
 pub(crate) mod events;
 pub(crate) mod handle;
+pub(crate) mod imports;
 pub(crate) mod job_task;
 pub(crate) mod membership;
 pub(crate) mod memory;

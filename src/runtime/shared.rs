@@ -42,6 +42,7 @@ use super::handle::sends::NodeSends;
 use super::handle::subscriptions::Subscriptions;
 use super::handle::suspensions::Suspensions;
 use super::handle::{ShardHandle, ThisNode, Throttles};
+use super::imports::RunningImports;
 use super::memory::NodeMemory;
 use super::rebalancer::Rebalancer;
 use super::server::hosted::ServerType;
@@ -89,6 +90,7 @@ pub(crate) struct Shared {
     pub(crate) drains: AtomicBool,
     /// The exports that sends wait for. Only [`Self::change_pause`] changes this.
     pub(crate) export_pause: watch::Sender<ExportPause>,
+    pub(crate) imports: RunningImports,
     sends: NodeSends,
     conditions: Mutex<Arc<ClusterConditions>>,
     writer: OnceLock<DiskWriter>,
@@ -155,6 +157,7 @@ impl Shared {
             stats: NodeStats::default(),
             drains: AtomicBool::new(false),
             export_pause: watch::Sender::default(),
+            imports: RunningImports::default(),
             sends: NodeSends::default(),
             conditions: Mutex::default(),
             writer: OnceLock::new(),
@@ -210,6 +213,11 @@ impl Shared {
         let mut names = Vec::from_iter(refusing.map(|(name, _)| name.to_string()));
         names.sort_unstable();
         names
+    }
+
+    /// How many of the actors that this node owns or keeps are paused by an import.
+    pub(crate) fn paused_actors(&self) -> usize {
+        self.shards.iter().map(|it| lock(&it.actors).paused).sum()
     }
 
     /// The largest state of each actor type that this node hosts, sorted by type.

@@ -42,6 +42,10 @@ pub const REQUEST_PREFIX: &str = "statekeeper:transfer";
 /// an application that has its own commands of these names keeps them. This text must never change.
 pub const FOR_THE_SHELL: &str = "error: this command needs a shell that can read and write its file; install a later release of the program statekeeper";
 
+/// The error for a request or a reply of a later release. This text must never change.
+pub const NOT_UNDERSTOOD: &str =
+    "node and shell do not understand each other; run the same release on both sides";
+
 /// The maximum size of a state and the calls of its timers and sends together.
 pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 
@@ -84,8 +88,8 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Resumes the sends and jobs that an import has left paused, and deletes the imported pages
-    /// that no history has. The reply is [`TransferReply::Imported`].
+    /// Resumes the actors that an import has paused, and deletes the imported pages that no history
+    /// has. The reply is [`TransferReply::Imported`].
     Resume {
         /// The type and the key of at most [`SERVERS_MAX`] actors.
         servers: Vec<(String, String)>,
@@ -104,6 +108,11 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
+    /// Asks for the current epoch, before an import. The reply is [`TransferReply::Synced`].
+    Begin,
+    /// Waits until all changes are durable, if the members have disks. It fails if a change may
+    /// have been lost since this epoch. The reply is [`TransferReply::Synced`].
+    Sync(u64),
 }
 
 /// A node's reply to a [`TransferRequest`].
@@ -123,6 +132,8 @@ pub enum TransferReply {
     Imported(Vec<Imported>),
     /// The cluster cannot answer at the moment, for this reason. A retry may succeed.
     Later(String),
+    /// The epoch since which the cluster has lost nothing.
+    Synced(u64),
 }
 
 /// The pagination cursor of an export.
@@ -172,7 +183,5 @@ pub fn encode(message: &impl Serialize) -> String {
 pub fn decode<T: DeserializeOwned>(word: &str) -> Result<T, String> {
     let bytes = BASE64_STANDARD.decode(word).ok();
     let message = bytes.and_then(|bytes| codec::read(&bytes).ok());
-    message.ok_or_else(|| {
-        "node and shell do not understand each other; run the same release on both sides".to_owned()
-    })
+    message.ok_or_else(|| NOT_UNDERSTOOD.to_owned())
 }

@@ -47,6 +47,9 @@ pub struct SavedContent {
     /// None unless the actor has emitted events.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: Option<Box<SavedHistory>>,
+    /// Whether an import pauses the actor, and will resume it. An export never sets this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_paused: bool,
 }
 
 /// A timer of a [`SavedContent`].
@@ -139,7 +142,14 @@ impl SavedContent {
             history: history
                 .map(|it| SavedHistory::of(&it, key).map(Box::new))
                 .transpose()?,
+            is_paused: false,
         })
+    }
+
+    /// Whether an import sets a timer: one of the actor, or the one that drops its old events.
+    pub fn has_timers(&self) -> bool {
+        let expires = |it: &SavedHistory| it.retention.age_ms.is_some();
+        !self.timers.is_empty() || self.history.as_deref().is_some_and(expires)
     }
 
     /// The approximate size in bytes.

@@ -193,6 +193,14 @@ pub(crate) const BUILT_IN: &[Verb] = &[
         ..Verb::EMPTY
     },
     Verb {
+        name: "resume_imported",
+        erlang: "resume_imported().",
+        example: "resume_imported",
+        about: "starts the work of a failed import",
+        details: "Starts the timers, sends and jobs that failed imports have left paused, in the whole cluster. It needs no file. An actor that was not imported starts afresh when they reach it, so repeat the import if you can.",
+        ..Verb::EMPTY
+    },
+    Verb {
         name: "forget",
         arguments: "NAME...",
         erlang: "forget('app_node3@host').",

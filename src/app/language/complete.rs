@@ -132,7 +132,12 @@ mod tests {
         assert_eq!(offered("reb"), (0, vec!["rebalance".into()]));
         assert_eq!(
             offered("  re"),
-            (2, vec!["read".into(), "rebalance".into()])
+            (
+                2,
+                ["read", "rebalance", "resume_imported"]
+                    .map(Into::into)
+                    .into()
+            )
         );
         assert_eq!(offered("").1.len(), Vocabulary::new(&[]).listed().count());
         assert_eq!(offered("xyz "), (4, vec![]));

@@ -40,7 +40,7 @@ pub(crate) async fn write_all(
                 client.pause(reason).await?;
                 continue;
             }
-            TransferReply::Imported(_) => return Err(unexpected()),
+            TransferReply::Imported(_) | TransferReply::Synced(_) => return Err(unexpected()),
         };
         client.record_progress();
         output = run_blocking(move || {

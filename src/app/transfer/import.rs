@@ -2,13 +2,14 @@
 //! actors are left alone, so the import is idempotent, and an interrupted one can simply be
 //! repeated.
 //!
-//! Imported sends are paused until all lines have been imported. Otherwise a send could create its
-//! receiver before that receiver's line arrives.
+//! Imported timers, sends and jobs are paused until all lines are durable: see
+//! `protocol/shard/import_pause.rs`.
 
 use std::collections::VecDeque;
 
 use statekeeper::transfer::{
-    CONTENT_BYTES_MAX, Imported, PAGE_TYPES, SERVERS_MAX, Saved, TransferReply, TransferRequest,
+    CONTENT_BYTES_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, SERVERS_MAX, Saved, TransferReply,
+    TransferRequest,
 };
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
@@ -41,9 +42,11 @@ pub(crate) struct ImportTally {
     refused: u64,
     /// The first lines that were refused, each with the reason.
     named: Vec<(Number, String)>,
-    /// The type and the key of each actor whose sends or jobs are still to be resumed, and of each
-    /// page that is still to be checked.
-    paused: Vec<(String, String)>,
+    /// Whether an actor may have been paused, and is not resumed yet.
+    has_paused: bool,
+    /// The type and the key of each actor that this import or an earlier one may have paused, and
+    /// of each page that is still to be checked.
+    to_resume: Vec<(String, String)>,
     /// Whether the input was a complete export.
     pub(crate) check: CompletenessCheck,
 }
@@ -62,7 +65,7 @@ struct LineReader<'a> {
 }
 
 /// Imports all lines. An error means that the import was interrupted, and says how far it came.
-/// `allows_incomplete`: whether sends resume although the input is incomplete.
+/// `allows_incomplete`: whether the actors resume although the input is incomplete.
 pub(crate) async fn read_all(
     place: &ShellTarget,
     from: ExportReader<'_>,
@@ -71,23 +74,37 @@ pub(crate) async fn read_all(
 ) -> Result<ImportTally, String> {
     let (mut client, mut lines) = (TransferClient::new(place), LineReader::new(from));
     let mut tally = ImportTally::default();
-    if let Err(reason) = import_all(&mut client, &mut lines, replaces, &mut tally).await {
+    let import = async {
+        let since = match sync(&mut client, TransferRequest::Begin).await {
+            // A node of release 0.2.17 cannot wait for the disks.
+            Err(reason) if reason == NOT_UNDERSTOOD => None,
+            begun => Some(begun?),
+        };
+        import_all(&mut client, &mut lines, replaces, &mut tally).await?;
+        tally.check = std::mem::take(&mut lines.check);
+        let is_whole = tally.refused == 0 && (allows_incomplete || tally.check.gap().is_none());
+        if let Some(since) = since.filter(|_| is_whole && tally.has_paused) {
+            sync(&mut client, TransferRequest::Sync(since)).await?;
+        }
+        Ok::<_, String>(is_whole)
+    };
+    let is_whole = import.await.map_err(|reason| {
         let done = tally.done(replaces);
         let paused = tally.paused().map(|it| format!("; {it}"));
         let paused = paused.unwrap_or_default();
-        return Err(format!(
+        format!(
             "the import was interrupted: {reason}; so far {done}, and some more may have arrived{paused}; fix that, and the same command does the rest"
-        ));
-    }
-    tally.check = lines.check;
-    if tally.refused == 0
-        && (allows_incomplete || tally.check.gap().is_none())
-        && let Err(reason) = resume_all(&mut client, &mut tally.paused).await
-    {
-        let done = tally.done(replaces);
-        return Err(format!(
-            "{done}, but some jobs or sends stay paused: {reason}; fix that, and repeat the import without --replace"
-        ));
+        )
+    })?;
+    if is_whole {
+        let resumed = resume_all(&mut client, &mut tally.to_resume).await;
+        resumed.map_err(|reason| {
+            let done = tally.done(replaces);
+            format!(
+                "{done}, but some may stay paused: {reason}; fix that, and type 'resume_imported' on any node; do not repeat the import, since other actors already run"
+            )
+        })?;
+        tally.has_paused = false;
     }
     Ok(tally)
 }
@@ -98,6 +115,17 @@ pub(crate) async fn find_gap(from: ExportReader<'_>) -> Option<String> {
     // After an error, the import stops at the same line, and reports it.
     while lines.next_line().await.ok()?.is_some() {}
     lines.check.gap()
+}
+
+/// Repeats a request until its reply is [`TransferReply::Synced`], and returns that epoch.
+async fn sync(client: &mut TransferClient<'_>, request: TransferRequest) -> Result<u64, String> {
+    loop {
+        match client.send(&request).await? {
+            TransferReply::Synced(epoch) => return Ok(epoch),
+            TransferReply::Later(reason) => client.pause(reason).await?,
+            _ => return Err(unexpected()),
+        }
+    }
 }
 
 async fn import_all(
@@ -116,13 +144,13 @@ async fn import_all(
         let mut open = Vec::new();
         for (number, server) in read {
             match server {
-                Ok(server) => {
-                    let content = &server.content;
-                    let is_page = PAGE_TYPES.contains(&&*server.server);
-                    if is_page || content.mail.is_some() || !content.jobs.is_empty() {
-                        let actor = (server.server.clone(), server.key.clone());
-                        tally.paused.push(actor);
-                    }
+                Ok(mut server) => {
+                    let content = &mut server.content;
+                    let has_work =
+                        content.has_timers() || content.mail.is_some() || !content.jobs.is_empty();
+                    // An actor that is not replaced yet may send to any that is.
+                    content.is_paused = has_work || replaces;
+                    tally.has_paused |= content.is_paused;
                     open.push((number, server));
                 }
                 Err(reason) => tally.refuse(number, reason),
@@ -163,10 +191,15 @@ async fn send_batch(
     let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
         TransferReply::Later(reason) => return Ok(Some(reason)),
-        TransferReply::Imported(_) | TransferReply::Exported { .. } => return Err(unexpected()),
+        _ => return Err(unexpected()),
     };
     let mut later = None;
     for ((number, server), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
+        let is_checked = server.content.is_paused || PAGE_TYPES.contains(&&*server.server);
+        if outcome == Imported::Existed || outcome == Imported::New && is_checked {
+            let actor = (server.server.clone(), server.key.clone());
+            tally.to_resume.push(actor);
+        }
         match outcome {
             Imported::New => tally.new += 1,
             Imported::Existed => tally.existed += 1,
@@ -180,7 +213,7 @@ async fn send_batch(
     Ok(later)
 }
 
-/// Resumes the sends and jobs of these actors, and removes each actor for which that is done.
+/// Resumes these actors, and removes each one for which that is done.
 async fn resume_all(
     client: &mut TransferClient<'_>,
     paused: &mut Vec<(String, String)>,
@@ -297,11 +330,10 @@ impl ImportTally {
         }
     }
 
-    /// That imported sends have not been resumed, for a message. None if there are none.
+    /// That imported actors have not been resumed, for a message. None if there are none.
     pub(crate) fn paused(&self) -> Option<String> {
-        let text =
-            "the imported jobs and sends stay paused until the import is repeated and succeeds";
-        (!self.paused.is_empty()).then(|| text.to_owned())
+        let text = "the imported timers, jobs and sends stay paused until the import is repeated and succeeds, or until 'resume_imported'";
+        self.has_paused.then(|| text.to_owned())
     }
 
     /// The lines that were refused, for a message. None if there are none.

@@ -225,6 +225,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
             .into_iter()
             .map(timer)
             .collect::<Result<_, String>>()?,
+        is_paused: false,
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
     if content.approx_bytes() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {

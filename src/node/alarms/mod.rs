@@ -94,6 +94,7 @@ fn delay(kind: AlarmKind) -> Duration {
         | AlarmKind::DiskBehind
         | AlarmKind::TooMuchWaits
         | AlarmKind::DiskNearLimit
+        | AlarmKind::ImportPaused
         // After a cold start or an import, sends are old although they leave at once.
         | AlarmKind::SendsStuck => DEBOUNCE,
         AlarmKind::PossibleLoss
@@ -161,8 +162,18 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
             let (at, text) = lock(&shared.attempts().last_dropped).clone()?;
             (at.elapsed() < POISON_ALARM).then_some(text)
         }
+        AlarmKind::ImportPaused => import_paused(shared),
         AlarmKind::Other => None,
     }
+}
+
+fn import_paused(shared: &Shared) -> Option<String> {
+    let paused = shared.paused_actors();
+    (paused > 0 && !shared.imports.is_any_running(shared.lease.now())).then(|| {
+        format!(
+            "an import has not ended, so the timers, sends and jobs of {paused} actors and replicas on this node are paused; repeat the import, or type 'resume_imported' to go on with the actors that it has brought"
+        )
+    })
 }
 
 fn possible_loss(view: &ViewInfo) -> Option<String> {

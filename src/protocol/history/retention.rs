@@ -28,7 +28,7 @@ pub struct Retention {
     #[serde(default)]
     bytes: Option<u64>,
     #[serde(default)]
-    pub(super) age_ms: Option<u64>,
+    pub(crate) age_ms: Option<u64>,
 }
 
 impl Retention {

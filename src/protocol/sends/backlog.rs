@@ -144,7 +144,7 @@ impl Backlog {
                 ..PairProgress::default()
             };
             match pair.deliveries.is_empty() {
-                true => pair.back_off("its import has not ended; repeat the import".to_owned()),
+                true => pair.back_off("its import has not ended; see 'alarms'".to_owned()),
                 false => receivers.push(batch.to),
             }
         }

@@ -76,7 +76,8 @@ pub struct Mailbox {
     pub last: u64,
     /// The highest number of a forgotten mark.
     pub floor: u64,
-    /// Whether an import has not ended yet, so that other actors may still be missing.
+    /// Whether an import has paused the whole actor: see `shard/import_pause.rs`. This must be the
+    /// sixth field, for [`is_paused`](crate::protocol::snapshot::is_paused).
     pub is_paused: bool,
     /// Unknown fields of later releases.
     #[serde(default)]
@@ -498,7 +499,7 @@ impl Mailbox {
         *self = Self {
             last: numbers.fold(self.last.max(imported.last), u64::max),
             floor: replaced.fold(self.floor.max(imported.floor), u64::max),
-            is_paused: imported.is_pending(),
+            is_paused: imported.is_paused || imported.is_pending(),
             ..imported
         };
     }

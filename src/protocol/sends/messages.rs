@@ -28,7 +28,7 @@ pub enum MailRequest {
         /// The number of the mark.
         number: u64,
     },
-    /// End the pause of an imported mailbox, and of imported jobs.
+    /// End the pause of an imported actor.
     Resume,
     /// Forget these marks, since their sends are settled. The reply is empty.
     Forget(Vec<MarkId>),

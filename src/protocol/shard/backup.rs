@@ -265,6 +265,11 @@ impl Backup {
         self.rare.as_ref()?.mailbox.as_deref()
     }
 
+    /// Whether an import has paused the actor: see `import_pause.rs`.
+    pub fn is_paused(&self) -> bool {
+        self.mailbox().is_some_and(|it| it.is_paused)
+    }
+
     /// The jobs.
     pub fn jobs(&self) -> &JobTable {
         static NONE: JobTable = JobTable(Vec::new());
@@ -329,8 +334,11 @@ impl Backup {
         due.map(|it| it.name.clone()).collect()
     }
 
-    /// The timer that a request fires, unless it has already fired.
+    /// The timer that a request fires, unless it has already fired, or the actor is paused.
     pub fn due_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
+        if self.is_paused() && !self.planted.has(Defect::PausedTimerFires) {
+            return None;
+        }
         let call = request
             .quarantined()
             .map_or(request.call(), |(_, call)| call);
@@ -587,6 +595,10 @@ impl Backup {
             self.rare.get_or_insert_default().history = is_kept.then(|| Box::new(next));
             self.change_mailbox(mail);
         }
+        // No import would resume a tombstone, since no key scan lists it.
+        if state.is_none() && self.mailbox().is_some_and(|it| !it.is_pending()) {
+            self.change_mailbox(MailChange::Resume);
+        }
         self.state = state;
         self.has_unversioned_requests = !makes_version;
         if !makes_version {
@@ -605,7 +617,11 @@ impl Backup {
     fn change_mailbox(&mut self, change: MailChange) {
         if !change.is_none() {
             let rare = self.rare.get_or_insert_default();
+            let is_resume = matches!(change, MailChange::Resume);
             rare.mailbox.get_or_insert_default().apply(change);
+            // A mailbox that has only held the pause would slow down each later write.
+            rare.mailbox
+                .take_if(|it| is_resume && **it == Mailbox::default());
         }
     }
 

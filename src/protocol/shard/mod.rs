@@ -22,7 +22,7 @@
 //! | sending frames | `out.rs`, `exchange.rs`, `outbox.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
-//! | what an actor commits | `backup.rs`, `schedule.rs` |
+//! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs` |
 //! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
 //! | types and containers, without rules | `frame.rs`, `requests.rs`, `keys.rs` |
@@ -43,6 +43,7 @@ mod exchange;
 mod fire_timers;
 mod frame;
 mod hints;
+pub mod import_pause;
 mod input;
 mod keys;
 mod out;

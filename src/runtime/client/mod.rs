@@ -44,7 +44,7 @@ impl Shared {
     }
 
     /// The shard with that index, if this node is serving.
-    fn shard_that_serves(&self, shard: usize) -> Result<&ShardHandle, CallError> {
+    pub(crate) fn shard_that_serves(&self, shard: usize) -> Result<&ShardHandle, CallError> {
         if self.leaving.load(Ordering::Acquire) {
             return Err(CallError::Leaving);
         }

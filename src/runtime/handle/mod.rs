@@ -122,6 +122,8 @@ pub(crate) struct ActorCounts {
     /// See [`Mover`](super::shard::mover::Mover).
     pub(super) moves: u64,
     pub(super) scans: u64,
+    /// How many of the actors that the shard owns or keeps are paused by an import.
+    pub(super) paused: usize,
 }
 
 /// Rate limits for log lines that clients can trigger at will. Each is logged at most once a

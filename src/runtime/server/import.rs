@@ -73,11 +73,12 @@ fn changes<G: GenServer>(
     epoch: Epoch,
 ) -> Result<Done, CallFailure> {
     let is_deleted = content.mail.as_ref().is_some_and(|it| it.is_deleted);
-    let mail = match content.mail.take() {
-        Some(mail) => MailChange::Import(Box::new(mailbox::<G>(*mail, epoch)?)),
-        None if backup.mailbox().is_some() => MailChange::Import(Box::default()),
-        // An actor that has never used sends gets no mailbox.
-        None => MailChange::None,
+    let mut imported = mailbox::<G>(*content.mail.take().unwrap_or_default(), epoch)?;
+    imported.is_paused = content.is_paused;
+    // An actor that is not paused, and has never used sends, gets no mailbox.
+    let mail = match backup.mailbox().is_none() && imported == Mailbox::default() {
+        true => MailChange::None,
+        false => MailChange::Import(Box::new(imported)),
     };
     if is_deleted {
         let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);

@@ -1,5 +1,5 @@
 //! Handles the sends that arrive at an actor, and answers its courier. The rules are in
-//! `protocol/sends/`. A wake-up and the end of an import also concern the actor's jobs.
+//! `protocol/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers too.
 
 use serde::Serialize;
 
@@ -15,7 +15,7 @@ use crate::protocol::sends::{
     Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome,
     ReceiptOutcome, Screening, Settlement,
 };
-use crate::protocol::shard::{BackupChange, Cast, StateChange, requests};
+use crate::protocol::shard::{BackupChange, Cast, StateChange, import_pause, requests};
 use crate::protocol::types::is_page;
 
 use super::super::handle::ThisNode;
@@ -38,6 +38,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> (Ran, Vec<Cast>) {
         let mailbox = mailbox_of(&self.backup);
         let done = match requests::mail_of(request.call()) {
+            Some(MailRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
+                "the import of its receiver has not ended; see 'alarms'".to_owned(),
+            )),
             Some(MailRequest::Deliver(delivery)) => {
                 return self
                     .receive(
@@ -75,15 +78,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 })),
             Some(MailRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);
-                let jobs = self.backup.jobs().resumed();
-                let reply = call::answered(&(mailbox.is_paused || !jobs.is_empty()));
-                reply.map_err(CallFailure::Codec).map(|reply| {
-                    let mut done = Done::plain(reply, StateChange::None);
-                    done.change.jobs = jobs;
-                    match mailbox.is_paused {
-                        true => done.with_mail(MailChange::Resume),
-                        false => done,
-                    }
+                let change = import_pause::resumption(&self.backup);
+                let reply = call::answered(&change.is_some());
+                reply.map_err(CallFailure::Codec).map(|reply| Done {
+                    reply,
+                    change: change.unwrap_or_default(),
+                    casts: Vec::new(),
                 })
             }
             None => Err(call::of_another_release()),

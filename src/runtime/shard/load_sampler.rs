@@ -70,12 +70,14 @@ impl Shared {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
             pause: Some(self.export_pause.borrow().report()).filter(|it| !is_default(it)),
+            import_ms: self.imports.report_ms(self.lease.now()),
         }
     }
 
     /// Records the load that a peer has reported.
     pub(crate) fn record_peer_load(&self, from: &NodeId, load: NodeLoad) {
         self.memory().record_peer_usage(from, load.memory);
+        self.imports.record_peer(load.import_ms, self.lease.now());
         lock(&self.rebalancer).record_peer_activity(from, load.actors);
         self.change_pause(|pause| pause.record(from, &load.pause.unwrap_or_default()));
     }

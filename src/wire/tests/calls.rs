@@ -193,6 +193,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
     let words = [
         ("ORDER", transfer::REQUEST_PREFIX.to_owned()),
         ("FOR_THE_SHELL", transfer::FOR_THE_SHELL.to_owned()),
+        ("NOT_UNDERSTOOD", transfer::NOT_UNDERSTOOD.to_owned()),
     ];
     check_codec("transfer_orders", &orders);
     check_codec("transfer_replies", &replies);
@@ -253,4 +254,25 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         ("Resume", TransferRequest::Resume { servers }),
     ];
     check_codec("transfer_sends", &orders);
+}
+
+#[test]
+fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
+    let servers = vec![Saved {
+        server: "account".to_owned(),
+        key: "a".to_owned(),
+        version: call::Version::default(),
+        content: transfer::SavedContent {
+            is_paused: true,
+            ..transfer::SavedContent::default()
+        },
+    }];
+    let replaces = false;
+    let requests = [
+        ("Begin", TransferRequest::Begin),
+        ("Import", TransferRequest::Import { servers, replaces }),
+        ("Sync", TransferRequest::Sync(300)),
+    ];
+    check_codec("transfer_pause", &requests);
+    check_codec("transfer_synced", &[("Synced", TransferReply::Synced(300))]);
 }

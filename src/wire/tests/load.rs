@@ -44,6 +44,7 @@ fn load() -> NodeLoad {
             answers: 12,
         },
         pause: None,
+        import_ms: 0,
     }
 }
 
@@ -66,11 +67,16 @@ fn the_load_and_a_degraded_view_are_read_and_written_as_recorded() {
         }),
         ..load()
     };
+    let importing = NodeLoad {
+        import_ms: 9_000,
+        ..load()
+    };
     let (view, asked) = (degraded_view(), epoch);
     let samples = [
         ("Ping: load", ping(load())),
         ("Ping: export pause", ping(exporting)),
         ("ViewIs: degraded", membership::Msg::ViewIs { view, asked }),
+        ("Ping: import", ping(importing)),
     ];
     check("load", &samples, control, |bytes| read_control(bytes).ok());
 }

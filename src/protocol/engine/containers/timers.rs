@@ -1,8 +1,9 @@
-//! An index of the next timer of each actor in a shard, ordered by time.
+//! An index of the next timer of each actor in a shard, ordered by time. The actors that an import
+//! has paused are listed apart, and their timers are never due.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::protocol::snapshot::due;
+use crate::protocol::snapshot::{due, is_paused};
 use crate::protocol::types::Key;
 
 /// The timers of this shard's actors, owned or copied.
@@ -13,11 +14,23 @@ pub(crate) struct TimerIndex {
     by_key: BTreeMap<Key, (u64, Option<u64>)>,
     /// The cursor at which the next [`later`](Self::later) continues.
     cursor: Option<(u64, Key)>,
+    paused: BTreeSet<Key>,
 }
 
 impl TimerIndex {
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_key.is_empty()
+        self.by_key.is_empty() && self.paused.is_empty()
+    }
+
+    /// How many of the actors are paused.
+    pub(crate) fn paused(&self) -> usize {
+        self.paused.len()
+    }
+
+    /// Removes the actor of `key`.
+    pub(crate) fn remove(&mut self, key: &Key) {
+        self.set(key, None);
+        self.paused.remove(key);
     }
 
     /// Sets when to check the actor of `key`. None: never.
@@ -37,11 +50,18 @@ impl TimerIndex {
 
     /// Indexes the timer in a new state of `key`.
     pub(crate) fn update(&mut self, key: impl FnOnce() -> Key, snapshot: &[u8]) {
+        if is_paused(snapshot) {
+            let key = key();
+            self.set(&key, None);
+            self.paused.insert(key);
+            return;
+        }
         let due = due(snapshot);
         if due.is_none() && self.is_empty() {
             return;
         }
         let key = key();
+        self.paused.remove(&key);
         let before = self.by_key.get(&key).copied();
         // If the timer is unchanged, keep an earlier check time: a wrong clock has set the timer.
         let earlier = before

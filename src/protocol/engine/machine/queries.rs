@@ -180,6 +180,11 @@ impl Engine {
             .is_some_and(|own| own.may_lack_copies && own.acked().is_none())
     }
 
+    /// How many of the actors that this shard owns or keeps are paused by an import.
+    pub fn paused_actors(&self) -> usize {
+        self.slots.paused_actors()
+    }
+
     /// The number of buckets in the slot table.
     pub fn buckets(&self) -> usize {
         self.slots.unswept().buckets()

@@ -146,6 +146,10 @@ impl Inventory {
         &mut self.derived.wake_ups
     }
 
+    pub(super) fn paused_actors(&self) -> usize {
+        self.derived.timers.paused()
+    }
+
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
         &mut self.derived.timers
     }
@@ -172,7 +176,7 @@ impl Inventory {
     pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
         let slot = self.table.remove(key)?;
         if !self.derived.timers.is_empty() {
-            self.derived.timers.set(key, None);
+            self.derived.timers.remove(key);
         }
         self.derived.wake_ups.set(|| key.clone(), false);
         self.derived.leave(&slot);

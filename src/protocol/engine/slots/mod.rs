@@ -413,6 +413,11 @@ impl Slots {
         keys
     }
 
+    /// How many slots are of actors that an import has paused.
+    pub(super) fn paused_actors(&self) -> usize {
+        self.inventory.paused_actors()
+    }
+
     /// The index of the actors' timers.
     pub(super) fn timers(&mut self) -> &mut TimerIndex {
         self.inventory.timers()

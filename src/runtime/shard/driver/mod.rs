@@ -431,6 +431,7 @@ impl Driver {
             largest: self.sizes.largest().collect(),
             moves: self.mover.moves,
             scans: self.mover.scans,
+            paused: self.shard.engine().paused_actors(),
         };
     }
 

@@ -1,0 +1,282 @@
+//! A restore gives exactly the backup: nothing that an import brings runs before it has succeeded.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use statekeeper::door::Question;
+use statekeeper::testing::Cluster;
+use statekeeper::transfer::{self, TransferReply, TransferRequest};
+use statekeeper::{
+    AlarmKind, Answer, BoxError, Context, GenServer, History, Node, ReplyTo, Retention, Server,
+};
+use tokio::io::{AsyncWriteExt, duplex};
+
+use crate::support::{WAIT_TIMEOUT, until};
+
+type Res<T = ()> = Result<T, BoxError>;
+
+/// An account starts from `init` with nothing.
+struct Account;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    /// Pays one to this account, by a send, a cast or a call.
+    Send(String),
+    Cast(String),
+    Ask(String),
+    Add(i64, ReplyTo<i64>),
+    /// Adds one after this many milliseconds.
+    AddLater(u64, ReplyTo<i64>),
+    Emit(ReplyTo<()>),
+}
+
+impl History for Account {
+    type Event = ();
+    const RETENTION: Retention = Retention::UNLIMITED.age(Duration::from_secs(3_600));
+}
+
+impl GenServer for Account {
+    const NAME: &'static str = "account";
+    type State = i64;
+    type Call = Call;
+
+    async fn init(&self, _: &Context<Self>) -> Res<i64> {
+        Ok(0)
+    }
+
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, balance: &mut i64) -> Res<Answer> {
+        let credit = || Call::Add(1, ReplyTo::NOBODY);
+        match call {
+            Call::Send(to) => _ = cx.send::<Self>(&to, credit())?,
+            Call::Cast(to) => cx.server::<Self>(&to).cast(credit())?,
+            Call::Ask(to) => _ = cx.server::<Self>(&to).call(|to| Call::Add(1, to)).await?,
+            Call::Add(amount, to) => {
+                *balance += amount;
+                return to.reply(balance);
+            }
+            Call::AddLater(ms, to) => {
+                cx.send_after(Duration::from_millis(ms), credit())?;
+                return to.reply(balance);
+            }
+            Call::Emit(to) => {
+                cx.emit(&())?;
+                return to.reply(&());
+            }
+        }
+        *balance -= 1;
+        Ok(Answer::NONE)
+    }
+}
+
+async fn solo() -> Res<Node> {
+    let builder = Node::builder("solo").register(Account);
+    Ok(builder.solo().start().await?)
+}
+
+async fn three() -> Res<Cluster> {
+    Cluster::start(3, |config| Node::builder(config).register(Account).disk()).await
+}
+
+fn account(node: &Node, key: &str) -> Server<Account> {
+    node.server(key).retry_for(WAIT_TIMEOUT)
+}
+
+async fn balance(node: &Node, key: &str) -> i64 {
+    let balance = account(node, key).call(|to| Call::Add(0, to)).await;
+    balance.expect("a balance")
+}
+
+async fn has_balance(node: &Node, key: &str, wanted: i64) {
+    let what = format!("{key} has {wanted}");
+    until(&what, async || balance(node, key).await == wanted).await;
+}
+
+/// Waits for a timer that no import has brought. Any imported timer was due long before.
+async fn another_timer_fires(node: &Node, after_ms: u64) -> Res {
+    let clock = account(node, "clock");
+    let before = clock.call(|to| Call::AddLater(after_ms, to)).await?;
+    has_balance(node, "clock", before + 1).await;
+    Ok(())
+}
+
+/// The line of an account with a balance of 100, and with these timers.
+fn line(key: &str, timers: &[Value]) -> String {
+    let line = json!({"type": "account", "key": key, "state": 100, "timers": timers});
+    format!("{line}\n")
+}
+
+fn overdue(call: &str, to: &str) -> Value {
+    json!({"name": call, "due_ms": 1, "call": {call: to}})
+}
+
+async fn run(node: &Node, line: &str) -> Result<String, String> {
+    let (line, person) = (line.to_owned(), false);
+    Ok(node.answer(Question::Run { line, person }).await?.concat())
+}
+
+async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
+    let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
+    transfer::decode(&run(node, &line).await?)
+}
+
+/// How many nodes have the alarm for paused actors.
+fn alarms(cluster: &Cluster) -> usize {
+    let alarms = (0..3).flat_map(|it| cluster.node(it).alarms());
+    let paused = alarms.filter(|it| it.kind == AlarmKind::ImportPaused);
+    paused.count()
+}
+
+/// The importing node dies between the lines of the payers and that of their receiver.
+async fn restore_through_a_kill_and_a_power_loss(replaces: bool) -> Res {
+    let payers = ["Send", "Cast", "Ask"];
+    let mut first = String::from_iter(payers.map(|it| line(it, &[overdue(it, "heir")])));
+    // This line is so long that the import sends what it has read.
+    first += &line("long", &[]).replace("100", &format!("{}100", " ".repeat(500_000)));
+    let (cluster, (mut writer, reader)) = (three().await?, duplex(1 << 20));
+    let (importer, other) = (cluster.node(0), cluster.node(1));
+    let import = tokio::spawn(async move { importer.import(reader).await });
+    writer.write_all(first.as_bytes()).await?;
+    let accounts = other.names::<Account>("");
+    until("the first lines have arrived", async || {
+        assert!(!import.is_finished(), "the import has failed");
+        accounts.count().await == Ok(4)
+    })
+    .await;
+    another_timer_fires(&other, 300).await?;
+    cluster.kill(0).await;
+    import.abort();
+    cluster.restart(0).await?;
+    cluster.ready().await?;
+    another_timer_fires(&other, 300).await?;
+    other.wait_safe(WAIT_TIMEOUT).await?;
+    cluster.power_off().await;
+    cluster.power_on().await?;
+    until("the alarm is raised", async || alarms(&cluster) >= 2).await;
+
+    let (node, all) = (cluster.node(2), first + &line("heir", &[]));
+    for payer in payers {
+        assert_eq!(balance(&node, payer).await, 100, "{payer} has paid early");
+    }
+    match replaces {
+        true => node.import_replacing(all.as_bytes()).await?,
+        false => node.import(all.as_bytes()).await?,
+    };
+    for payer in payers {
+        has_balance(&node, payer, 99).await;
+    }
+    has_balance(&node, "heir", 103).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn due_timers_wait_for_the_repeated_import_of_a_node_that_died() -> Res {
+    restore_through_a_kill_and_a_power_loss(false).await
+}
+
+#[tokio::test]
+async fn due_timers_wait_for_a_repeated_import_that_replaces() -> Res {
+    restore_through_a_kill_and_a_power_loss(true).await
+}
+
+#[tokio::test]
+async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
+    let cluster = three().await?;
+    let (importer, other) = (cluster.node(0), cluster.node(1));
+    let round = json!({"name": "round", "due_ms": 1, "every_ms": 50, "call": {"Cast": "heir"}});
+    let lines = line("ann", &[round]) + "bad\n";
+    let error = importer.import(lines.as_bytes()).await.unwrap_err();
+    assert!(error.to_string().contains("'resume_imported'"), "{error}");
+
+    // As long as requests of an import arrive at one node, no node raises the alarm.
+    let goes_on = until("the other timer fires", async || {
+        let _ = ask(&importer, &TransferRequest::Begin).await;
+        assert_eq!(alarms(&cluster), 0);
+        false
+    });
+    tokio::select! {
+        () = goes_on => {}
+        fired = another_timer_fires(&other, 5_000) => fired?,
+    }
+    until("the two holders of the actor raise it", async || {
+        alarms(&cluster) >= 2
+    })
+    .await;
+    assert_eq!(balance(&other, "ann").await, 100);
+
+    assert_eq!(run(&other, "resume_imported").await?, "resumed: 1");
+    until("the timer repeats", async || {
+        balance(&other, "heir").await > 1
+    })
+    .await;
+    until("the alarm ends", async || alarms(&cluster) == 0).await;
+    assert_eq!(run(&other, "resume_imported").await?, "resumed: 0");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_its_timers() -> Res {
+    let (old, mut lines) = (solo().await?, Vec::new());
+    account(&old, "ann").call(Call::Emit).await?;
+    old.export(&mut lines).await?;
+    let mut ann: Value = serde_json::from_slice(&lines)?;
+    ann["history"]["events"][0]["time_ms"] = 1.into();
+
+    let node = solo().await?;
+    let lines = format!("{ann}\n{}bad\n", line("bob", &[overdue("Send", "ann")]));
+    node.import(lines.as_bytes()).await.unwrap_err();
+    let (ann, bob) = (account(&node, "ann"), account(&node, "bob"));
+    assert_eq!(bob.call(|to| Call::Add(5, to)).await?, 105);
+    another_timer_fires(&node, 300).await?;
+    assert_eq!(ann.events().last(9).await?.events.len(), 1);
+
+    let (next, mut lines) = (solo().await?, Vec::new());
+    node.export(&mut lines).await?;
+    next.import(&lines[..]).await?;
+    has_balance(&next, "ann", 1).await;
+    assert_eq!(balance(&next, "bob").await, 104);
+    until("the old event is dropped", async || {
+        let page = account(&next, "ann").events().last(9).await;
+        page.is_ok_and(|it| it.events.is_empty())
+    })
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res {
+    let (node, ann) = (solo().await?, line("ann", &[]));
+    let lines = format!("{ann}bad\n");
+    node.import_replacing(lines.as_bytes()).await.unwrap_err();
+    account(&node, "bob").cast(Call::Send("ann".to_owned()))?;
+    until("the send waits", async || {
+        let waiting = run(&node, "sends").await;
+        waiting.is_ok_and(|it| it.contains("the import of its receiver has not ended"))
+    })
+    .await;
+    assert_eq!(balance(&node, "ann").await, 100);
+    node.import(ann.as_bytes()).await?;
+    has_balance(&node, "ann", 101).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_actor_is_resumed_before_all_lines_are_durable_or_after_a_cold_start() -> Res {
+    let cluster = three().await?;
+    let node = cluster.node(0);
+    let TransferReply::Synced(since) = ask(&node, &TransferRequest::Begin).await? else {
+        return Err("the node serves".into());
+    };
+    let lines = line("ann", &[overdue("Send", "heir")]) + &line("heir", &[]);
+    node.import(lines.as_bytes()).await?;
+    cluster.power_off().await;
+    cluster.power_on().await?;
+
+    let node = cluster.node(0);
+    // The power loss may have taken the resumption back, but no line.
+    run(&node, "resume_imported").await?;
+    has_balance(&node, "heir", 101).await;
+    let error = ask(&node, &TransferRequest::Sync(since)).await.unwrap_err();
+    assert!(error.contains("actors may be missing"), "{error}");
+    Ok(())
+}
