@@ -11,6 +11,8 @@
 //! - *The members agree without a coordinator.* Each computes the same [`transfers`] from the
 //!   counts that all report, and performs its own. A band around the mean (hysteresis) keeps noise
 //!   from moving anything.
+//! - *A request ends.* It concerns only the actors that were active when it began. Actors that are
+//!   passivated and activated elsewhere would otherwise disturb the balance for ever.
 //!
 //! This file has no state beyond the values that it defines.
 
@@ -162,6 +164,8 @@ pub enum Affinity {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CallHistory {
     callers: Callers,
+    /// The tick of the activation.
+    activated_at: u32,
     /// The tick of the last sample that found new calls.
     called_at: u32,
     /// The tick of the first sample that found the current pattern.
@@ -175,6 +179,7 @@ impl CallHistory {
     pub fn new(tick: u32) -> Self {
         Self {
             callers: Callers::default(),
+            activated_at: tick,
             called_at: tick,
             since: tick,
             has_moved: false,
@@ -184,6 +189,12 @@ impl CallHistory {
     /// Records that the actor has moved here.
     pub fn arrive(&mut self) {
         self.has_moved = true;
+    }
+
+    /// Whether an operator's request that began at this tick concerns the actor. A move is no new
+    /// activation.
+    pub fn was_active_at(&self, tick: u32) -> bool {
+        self.has_moved || tick.wrapping_sub(self.activated_at) <= u32::MAX / 2
     }
 
     /// Samples the callers.

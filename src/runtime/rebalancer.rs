@@ -176,6 +176,11 @@ impl Rebalancer {
         self.plan.as_ref().map(|_| self.request.is_some())
     }
 
+    /// The number of the operator's request that this node is working on.
+    pub(super) fn request_number(&self) -> Option<u64> {
+        self.request.map(|it| it.number)
+    }
+
     /// Whether this node must still give actors to others, for balance.
     pub(super) fn has_quota(&self) -> bool {
         let mut quotas = self.plan.iter().flat_map(|it| &it.quotas);

@@ -179,6 +179,36 @@ async fn a_request_evens_the_load_and_no_call_or_cast_is_lost_or_handled_twice()
 }
 
 #[tokio::test]
+async fn a_request_ends_while_actors_are_passivated_and_activated_again() -> Res {
+    let builder = |config| {
+        let (idle, call_timeout) = (Duration::from_millis(300), WAIT_TIMEOUT);
+        let config = Config {
+            idle,
+            call_timeout,
+            ..config
+        };
+        Node::builder(config).register(Counter::default())
+    };
+    let cluster = Cluster::start(3, builder).await?;
+    // Each counter is activated on node 0, gets mixed callers, and then idles.
+    let load = async {
+        for key in (0..10 * COUNTERS).cycle() {
+            for node in 0..3 {
+                counter(&cluster, node, key).call(Call::Read).await?;
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        Res::Ok(())
+    };
+    let node = cluster.node(1);
+    tokio::select! {
+        ended = load => ended?,
+        rebalanced = timeout(WAIT_TIMEOUT, node.rebalance()) => { rebalanced??; }
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn actors_move_by_themselves_but_in_a_test_only_if_it_asks() -> Res {
     skip_at_quick_depth!();
     let asked = start(&Counter::default(), |it| {

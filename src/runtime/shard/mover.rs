@@ -34,6 +34,8 @@ pub(super) struct Mover {
     /// How many scans have covered all actors. A scan that had to skip an actor does not count.
     pub(crate) scans: u64,
     has_skipped: bool,
+    /// The number of the operator's request, and the tick at which it began here.
+    request: Option<(u64, u32)>,
     /// While actors must move: when an actor with jobs was first skipped since the last one without
     /// was picked. This is the node's count of those picks, and how many scans have ended since.
     jobs_skipped: Option<(u64, u8)>,
@@ -52,7 +54,12 @@ impl Mover {
         servers: &mut Servers,
     ) -> Vec<(Arc<Instance>, NodeId)> {
         self.debt = self.debt.saturating_sub(TICK_BYTES);
-        let urgency = lock(&shared.rebalancer).urgency();
+        let (urgency, number) = {
+            let rebalancer = lock(&shared.rebalancer);
+            (rebalancer.urgency(), rebalancer.request_number())
+        };
+        let known = self.request.filter(|it| Some(it.0) == number);
+        self.request = known.or(number.map(|it| (it, servers.ticks())));
         let (buckets, mut picked) = (servers.buckets(), Vec::new());
         let least = if urgency == Some(true) {
             URGENT_BUCKETS
@@ -61,7 +68,8 @@ impl Mover {
         };
         let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(least));
         let mut candidates = Vec::new();
-        servers.scan(self.next..end, urgency, |instance, affinity| {
+        let asked_at = self.request.map(|it| it.1);
+        servers.scan(self.next..end, urgency, asked_at, |instance, affinity| {
             // A closed actor is draining already.
             if affinity != Affinity::Here && instance.is_open() {
                 candidates.push((Arc::clone(instance), affinity));

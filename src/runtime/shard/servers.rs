@@ -217,12 +217,19 @@ impl Servers {
         self.shard.residents.buckets()
     }
 
-    /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each
-    /// actor's affinity to `found`.
+    /// The current tick.
+    pub(super) fn ticks(&self) -> u32 {
+        self.ticks
+    }
+
+    /// Samples the traffic of the actors in these buckets. With an `urgency`, also passes each busy
+    /// actor's affinity to `found`. During an operator's request, which began at the tick
+    /// `asked_at`, no actor is busy that was activated later.
     pub(super) fn scan(
         &mut self,
         buckets: Range<usize>,
         urgency: Option<bool>,
+        asked_at: Option<u32>,
         mut found: impl FnMut(&Arc<Instance>, Affinity),
     ) {
         let (tick, has_room) = (self.ticks, !self.exceed_memory_limit());
@@ -232,11 +239,12 @@ impl Servers {
             }
             let mut traffic = lock(&instance.traffic);
             traffic.history.sample(instance.callers(), tick);
-            let is_busy = traffic.history.has_recent_traffic(tick);
+            let is_busy = traffic.history.has_recent_traffic(tick)
+                && asked_at.is_none_or(|it| traffic.history.was_active_at(it));
             if is_busy != traffic.is_busy() {
                 traffic.set_busy(is_busy, self.busy.entry(instance.key.kind()).or_default());
             }
-            if let Some(is_urgent) = urgency {
+            if let Some(is_urgent) = urgency.filter(|_| is_busy) {
                 found(instance, traffic.history.affinity(tick, is_urgent));
             }
         });
