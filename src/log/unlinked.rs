@@ -156,7 +156,8 @@ impl Why {
                 "start the others, or start all with --begin-with and the number of all".to_owned()
             }
             Self::StoreNeeded => format!("start {it}"),
-            Self::OtherStore | Self::OldStore => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
+            Self::OtherStore => format!("start {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside"),
+            Self::OldStore => format!("restart {it} with the right data directory (a backup must replace the data directories of all nodes), or see in the log there whether records were set aside; if no newer store exists, as with copies from different moments, type 'accept_loss' in a node's shell (--remsh) once all nodes run, to go on with the newest copy of each actor"),
             Self::OtherCluster => "give each node its own directory, or type 'leave' on the one that is to change its cluster, and start it again".to_owned(),
             Self::ReadingStore => "wait a moment".to_owned(),
             Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
@@ -177,7 +178,6 @@ impl Why {
             | Self::AnotherNode(_)
             | Self::StoreNeeded
             | Self::OtherStore
-            | Self::OldStore
             | Self::OtherCluster => true,
             Self::Tls
             | Self::AnotherCookie
@@ -185,6 +185,7 @@ impl Why {
             | Self::SameName
             | Self::Clock
             | Self::TooFew { .. }
+            | Self::OldStore
             | Self::OutdatedStore
             | Self::DamagedStore
             | Self::ReadingStore
@@ -218,7 +219,7 @@ impl Why {
     pub(crate) fn is_mistake(&self) -> bool {
         match self {
             Self::NoHost(_) | Self::NoNode => true,
-            Self::TooFew { .. } => false,
+            Self::TooFew { .. } | Self::OldStore => false,
             other => !other.may_be_gone(),
         }
     }

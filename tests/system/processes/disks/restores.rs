@@ -115,6 +115,37 @@ fn snapshots_from_different_moments_have_all_players() {
 }
 
 #[test]
+fn snapshots_of_one_view_ask_for_accept_loss_and_not_for_forget() {
+    with_players(Stage::new(), |stage| {
+        for name in ABC {
+            // The next snapshot knows of changes that the earlier ones lack.
+            for player in players("later", 20) {
+                stage.cluster.node(name).reward(&player, 1);
+            }
+            stage.wait_on_disk();
+            stage.wait_on_disk();
+            stage.cluster.stop(name);
+            copy(&stage.data(name), &backup(stage, name));
+            stage.cluster.cont(name);
+        }
+        stage.kill(&ABC);
+        ABC.iter()
+            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
+        stage.start(&ABC);
+        for node in stage.cluster.nodes() {
+            wait_until("the error and the alarm give the advice", || {
+                let texts = [node.reward("kept1", 0), node.lines("alarms").concat()];
+                let is_right =
+                    |it: &String| it.contains("'accept_loss'") && !it.contains("'forget");
+                texts.iter().all(is_right)
+            });
+        }
+        accept(stage, "the store is an old copy");
+        assert_eq!(kept(stage), COUNT);
+    });
+}
+
+#[test]
 fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
     skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
