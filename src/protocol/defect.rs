@@ -155,6 +155,8 @@ defects! {
     PositionReused,
     /// A reader accepts events without checking that they follow its position.
     PositionUnchecked,
+    /// A reader takes a position of a deleted actor for one that retention has dropped.
+    TagUnchecked,
     /// A reader does not find the pages that wait in the outbox.
     OutboxUnread,
     /// The deletion of a page may overtake the send that stores it.
@@ -394,7 +396,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 131);
+        assert_eq!(Defect::ALL.len(), 132);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

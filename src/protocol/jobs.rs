@@ -199,10 +199,7 @@ impl StoredJob {
             return wait(REPAIR_POLL_MS, "its node is installing a view");
         };
         if self.is_paused {
-            return wait(
-                BLOCKED_POLL_MS,
-                "its import has not ended; see 'alarms'",
-            );
+            return wait(BLOCKED_POLL_MS, "its import has not ended; see 'alarms'");
         }
         // A longer wait means that the clock was set back.
         if let wait_ms @ 1..=BACKOFF_MS_MAX = self.retry_ms.saturating_sub(now_ms) {

@@ -110,6 +110,17 @@ impl SavedHistory {
             history.end = page.end();
             history.recent.push(page);
         }
+        // An export has no field for the tag, so that release 0.2.17 can read it. Only the events
+        // of a tagged history share their tags.
+        let (end, tag) = (history.end, history.end.tag());
+        let ends = history.segments.iter().map(|it| it.last);
+        let mut others = ends
+            .chain([self.floor])
+            .chain(self.events.iter().map(|it| it.position))
+            .filter(|it| ![Position::START, end].contains(it))
+            .peekable();
+        let is_shown = end.number == 1 || others.peek().is_some();
+        history.tag = (is_shown && others.all(|it| it.tag() == tag)).then_some(tag);
         Ok(history)
     }
 

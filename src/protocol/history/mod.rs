@@ -16,6 +16,9 @@
 //!   other. So two histories that share a position share all events before it. A reader accepts
 //!   events only if they follow its own position, as in Raft's consistency check. If a power loss,
 //!   a deletion or an import has taken that position back, the check fails.
+//! - *A position names its history.* The high bits of the first nonce are the *tag* of the history,
+//!   and each later nonce inherits them. So a position of a deleted actor is recognised even when
+//!   its successor has dropped the event with that number.
 //! - *No event is ever out of reach.* The version that removes a page from the recent ones puts it
 //!   into the outbox, where readers find it too. It leaves the outbox when its record is stable.
 //! - *No page is left behind.* The version that drops a segment has the sends that delete its

@@ -8,6 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::codec;
 
+/// How many low bits of a nonce are the event's own. The others are the tag of its history.
+const OWN_BITS: u32 = 40;
+
 /// Identifies one event of one actor, for ever. Keep it to resume after that event, on any node.
 ///
 /// Its text is opaque, and safe in a URL. It is also what serde's readable formats write.
@@ -38,6 +41,16 @@ impl Position {
     /// are used again, but their positions are not.
     pub const fn number(self) -> u64 {
         self.number
+    }
+
+    /// The high bits of the nonce, which the events of a tagged history share.
+    pub(crate) fn tag(self) -> u32 {
+        (self.nonce >> OWN_BITS) as u32
+    }
+
+    /// Replaces the high bits of the nonce.
+    pub(super) fn set_tag(&mut self, tag: u32) {
+        self.nonce = u64::from(tag) << OWN_BITS | self.nonce & ((1 << OWN_BITS) - 1);
     }
 }
 

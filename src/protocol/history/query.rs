@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::orders::SegmentId;
 use super::page::{HistoryPage, Position};
 use super::stored::StoredHistory;
+use crate::protocol::codec::is_default;
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::sends::QueuedSend;
 
@@ -34,6 +35,9 @@ pub struct HistorySlice {
     pub pages: Vec<HistoryPage>,
     /// Where the first wanted event is, if it is archived.
     pub archived: Option<ArchivedRun>,
+    /// The tag that all events of the history have, if there is one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tag: Option<u32>,
 }
 
 /// Consecutive pages of one segment that have left the outbox.
@@ -47,6 +51,13 @@ pub struct ArchivedRun {
     pub last: Position,
 }
 
+impl HistorySlice {
+    /// Whether the position is of another history, such as that of a deleted actor with this key.
+    pub fn is_foreign(&self, position: Position) -> bool {
+        position != Position::START && self.tag.is_some_and(|tag| tag != position.tag())
+    }
+}
+
 impl StoredHistory {
     /// Answers a query. `outbox` returns the unsettled sends of the same record.
     pub fn answer<O: AsRef<[QueuedSend]>>(
@@ -58,6 +69,7 @@ impl StoredHistory {
         let mut slice = HistorySlice {
             floor: self.floor,
             end: self.end,
+            tag: self.shared_tag(),
             ..HistorySlice::default()
         };
         let after = match query {

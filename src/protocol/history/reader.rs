@@ -6,6 +6,9 @@
 //! then returns to the actor. A page of such a run is missing only if it was deleted or lost since.
 //! The actor's next reply tells which, and the reader looks for the next page that exists. So a
 //! reader either gets the very next event, or is told why it cannot.
+//!
+//! A position that is no longer stored cannot be compared. Its tag still tells whether it is of
+//! this history, so the reader of a deleted actor does not continue with its successor's events.
 
 use super::page::{HistoryPage, Position};
 use super::query::{ArchivedRun, HistoryQuery, HistorySlice};
@@ -90,7 +93,12 @@ impl HistoryReader {
 
     fn of_actor(&mut self, reply: HistorySlice) -> Result<ReadProgress, HistoryGap> {
         let earlier = self.scan.take();
-        if self.position.number < reply.floor.number {
+        let checks_tag = [Defect::TagUnchecked, Defect::PositionUnchecked]
+            .iter()
+            .all(|it| !self.planted.has(*it));
+        if checks_tag && reply.is_foreign(self.position) {
+            return Err(HistoryGap::Diverged);
+        } else if self.position.number < reply.floor.number {
             return Err(HistoryGap::Dropped(reply.floor));
         }
         let Some(run) = reply.archived.filter(|_| reply.pages.is_empty()) else {

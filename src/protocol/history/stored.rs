@@ -15,7 +15,7 @@ use super::orders::{PageOrder, SegmentId};
 use super::page::{HistoryPage, Position, StoredEvent};
 use super::retention::{Retention, SEGMENTS_PER_LIMIT};
 use crate::protocol::blob::Blob;
-use crate::protocol::codec::UnknownFields;
+use crate::protocol::codec::{UnknownFields, is_default};
 use crate::protocol::defect::{Defect, Planted};
 use crate::protocol::sends::QueuedSend;
 
@@ -68,6 +68,10 @@ pub struct StoredHistory {
     pub segments: Vec<Segment>,
     /// The events after those.
     pub recent: Vec<HistoryPage>,
+    /// The tag of the first event, which each later one inherits. None if release 0.2.17 or an
+    /// earlier one began the history.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tag: Option<u32>,
     /// Unknown fields of later releases.
     #[serde(default)]
     pub later: UnknownFields,
@@ -153,6 +157,11 @@ impl StoredHistory {
         entries * ENTRY_BYTES + self.recent_bytes() + self.later.len()
     }
 
+    /// The tag that all events have. An event of release 0.2.17 has inherited none.
+    pub(super) fn shared_tag(&self) -> Option<u32> {
+        self.tag.filter(|tag| *tag == self.end.tag())
+    }
+
     fn recent_bytes(&self) -> usize {
         self.recent.iter().map(HistoryPage::bytes).sum()
     }
@@ -163,6 +172,7 @@ impl StoredHistory {
         let open = self.recent.last().filter(is_young);
         let mut room = open.map_or(0, |page| cx.page_bytes.saturating_sub(page.bytes()));
         let (mut before, mut appended) = (self.end, Vec::with_capacity(events.len()));
+        self.tag = self.shared_tag();
         for NewEvent { nonce, data } in events {
             if room == 0 {
                 (self.end.page, room) = (self.end.page + 1, cx.page_bytes);
@@ -172,6 +182,10 @@ impl StoredHistory {
                 true => 0,
                 false => nonce,
             };
+            match self.tag {
+                Some(tag) => self.end.set_tag(tag),
+                None => self.tag = (self.end.number == 1).then_some(self.end.tag()),
+            }
             let event = StoredEvent {
                 position: self.end,
                 time_ms: cx.now_ms,

@@ -98,6 +98,30 @@ fn a_backup_does_not_grow_with_its_history() {
 }
 
 #[test]
+fn a_history_with_an_event_of_release_0_2_17_takes_no_position_for_foreign() {
+    let retention = Retention::UNLIMITED.count(1);
+    let is_foreign = |history: &StoredHistory, position| {
+        let slice = history.answer(HistoryQuery::Recent, Vec::new, Planted::NONE);
+        slice.is_foreign(position)
+    };
+    let mut history = StoredHistory::default();
+    append(&mut history, retention, 0);
+    append(&mut history, retention, 0);
+    let tagged = history.end;
+    let untagged = Position {
+        nonce: !tagged.nonce,
+        ..tagged
+    };
+    assert!(is_foreign(&history, untagged) && !is_foreign(&history, tagged));
+    // That release preserves the tag as an unknown field, and draws whole nonces.
+    history.end = untagged;
+    for _ in 0..2 {
+        assert!(!is_foreign(&history, untagged) && !is_foreign(&history, tagged));
+        append(&mut history, retention, 0);
+    }
+}
+
+#[test]
 fn a_deletion_reaches_each_page_once() {
     let segment = SegmentId {
         nonce: 7,

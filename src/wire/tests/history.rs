@@ -58,18 +58,24 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         )),
         ..SavedContent::default()
     };
-    let backup = Snapshot {
+    let [backup, tagged] = [None, Some(history.end.tag())].map(|tag| Snapshot {
         content: SnapshotContent::State(Blob::from(b"state")),
-        history: Some(Box::new(history)),
+        history: Some(Box::new(StoredHistory {
+            tag,
+            ..history.clone()
+        })),
         ..Snapshot::default()
-    };
+    });
     let bytes = transfer::serialize(&backup);
-    check_codec("history_backups", &[("a history", backup)]);
+    let of_tagged = snapshot::read_history(&transfer::serialize(&tagged), HistoryQuery::Recent);
+    let backups = [("a history", backup), ("a tagged history", tagged)];
+    check_codec("history_backups", &backups);
 
     let answer = |query| snapshot::read_history(&bytes, query).expect("it is whole");
     let slices = [
         ("recent events", answer(HistoryQuery::After(200))),
         ("archived events", answer(HistoryQuery::After(100))),
+        ("tagged events", of_tagged.expect("it is whole")),
     ];
     assert_eq!(slices[0].1.pages, [page()]);
     check_codec("history_slices", &slices);

@@ -134,6 +134,30 @@ async fn a_deletion_removes_all_pages_and_no_position_means_a_later_event() -> R
 }
 
 #[tokio::test]
+async fn a_position_of_a_deleted_actor_has_diverged_whatever_its_successor_has_dropped() -> Res {
+    let (node, room) = solo::<THOUSAND>().await?;
+    let mut positions = Vec::new();
+    for _ in 0..2 {
+        room.delete().await?;
+        say(&room, 5).await?;
+        positions.push(room.events().last(1).await?.end);
+    }
+    say(&room, 2_000).await?;
+    let (restored, there) = solo::<THOUSAND>().await?;
+    restored.import(export(&node).await?.as_bytes()).await?;
+    let (deleted, dropped) = (positions[0], positions[1]);
+    for events in [room.events(), there.events()] {
+        assert_eq!(events.after(deleted, 1).await, Err(HistoryError::Diverged));
+        assert_eq!(events.until(deleted, 1).await, Err(HistoryError::Diverged));
+        let error = next_error(&mut events.stream(deleted)).await?;
+        assert_eq!(error, HistoryError::Diverged);
+        let error = next_error(&mut events.stream(dropped)).await?;
+        assert!(matches!(error, HistoryError::Dropped { .. }), "{error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn an_earlier_release_stops_at_an_event_of_a_later_version() -> Res {
     let (old, room) = solo::<ALL>().await?;
     say(&room, 2).await?;

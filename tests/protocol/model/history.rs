@@ -22,6 +22,7 @@ use crate::support::depth::at_depth;
 
 const ORDERED: &str = "each event that is read follows the one before";
 const HONEST: &str = "a reader is told of a gap only if there is one";
+const RECREATED: &str = "the reader of a deleted actor is not sent on into its successor's history";
 const CLEAN: &str = "when all sends are settled, only the pages of segments exist";
 const COMPLETE: &str = "without further changes, a reader reaches the end";
 const RESUMES: &str = "a reader is told of a gap";
@@ -61,6 +62,8 @@ struct State {
     /// The id of the event at the reader's position, or 0 at the start.
     seen: u8,
     events: u8,
+    /// For each event, the id of the first event of its history.
+    firsts: Vec<u8>,
     faults: u8,
     has_lost_page: bool,
     was_told: bool,
@@ -163,6 +166,9 @@ impl Histories {
             // A deletion may drop pages while the reader is among them.
             Err(HistoryGap::Dropped(resume)) => {
                 let is_deleted = !records.lineage.contains(&(id_at(resume)));
+                let first_of = |id: u8| s.firsts[usize::from(id) - 1];
+                let is_sequel = s.seen == 0 || first_of(s.seen) == first_of(id_at(resume));
+                s.require(is_sequel, RECREATED);
                 (resume, is_dropped || s.has_lost_page || is_deleted)
             }
         };
@@ -190,6 +196,7 @@ impl Model for Histories {
             reader: HistoryReader::new(Position::START, self.planted),
             seen: 0,
             events: 0,
+            firsts: Vec::new(),
             faults: 0,
             has_lost_page: false,
             was_told: false,
@@ -218,9 +225,11 @@ impl Model for Histories {
                 s.events += 1;
                 // The data is the id of the event before, and the event's own.
                 let data = Blob::from(vec![records.lineage.last().copied().unwrap_or(0), s.events]);
-                // The ids of segments are sums of a nonce and an index, and must not collide.
-                let nonce = u64::from(s.events) * 0x101;
+                // The ids of segments are sums of a nonce and an index, and must not collide. Nor
+                // must the tags, which are the high bits.
+                let nonce = u64::from(s.events) * 0x0100_0000_0000_0101;
                 records.lineage.push(s.events);
+                s.firsts.push(records.lineage[0]);
                 let events = vec![NewEvent { nonce, data }];
                 self.edit(records, HistoryEdit::Append(events, self.retention));
             }
@@ -275,6 +284,7 @@ impl Model for Histories {
         vec![
             Property::always(ORDERED, |_, s: &State| s.violated != Some(ORDERED)),
             Property::always(HONEST, |_, s: &State| s.violated != Some(HONEST)),
+            Property::always(RECREATED, |_, s: &State| s.violated != Some(RECREATED)),
             Property::always(CLEAN, |_, s: &State| {
                 s.records.has_only_the_pages_of_segments()
             }),
@@ -304,11 +314,12 @@ fn check(model: Histories, states: usize) {
 
 #[test]
 fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses() {
-    check(model(3, 1, None, 1), 65_762);
-    check(model(4, 2, Some(2), 1), 10_496);
+    check(model(3, 1, None, 1), 65_402);
+    check(model(4, 2, Some(2), 1), 10_460);
+    check(model(4, 4, Some(1), 1), 557);
     if at_depth(false, true, true) {
-        check(model(3, 1, Some(1), 1), 163_738);
-        check(model(4, 2, None, 2), 34_248);
+        check(model(3, 1, Some(1), 1), 163_288);
+        check(model(4, 2, None, 2), 35_287);
     }
 }
 
@@ -317,17 +328,15 @@ fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses()
 fn each_planted_defect_of_histories_is_found() {
     use statekeeper::protocol::defect::Defect;
 
-    for (defect, events_per_page, property) in [
-        (Defect::PositionReused, 4, ORDERED),
-        (Defect::PositionUnchecked, 4, ORDERED),
-        (Defect::OutboxUnread, 1, HONEST),
-        (Defect::DeletionOvertakes, 1, CLEAN),
+    for (defect, model, property) in [
+        (Defect::PositionReused, model(3, 4, None, 1), ORDERED),
+        (Defect::PositionUnchecked, model(3, 4, None, 1), ORDERED),
+        (Defect::TagUnchecked, model(4, 4, Some(1), 1), RECREATED),
+        (Defect::OutboxUnread, model(3, 1, None, 1), HONEST),
+        (Defect::DeletionOvertakes, model(3, 1, None, 1), CLEAN),
     ] {
         let (planted, until) = (defect.into(), HasDiscoveries::AnyOf([property].into()));
-        let model = Histories {
-            planted,
-            ..model(3, events_per_page, None, 1)
-        };
+        let model = Histories { planted, ..model };
         let checker = model.checker().finish_when(until);
         checker.spawn_bfs().join().assert_any_discovery(property);
     }
