@@ -8,6 +8,10 @@ use super::super::sends::{Delivery, NUMBERS_PER_MS};
 use super::super::snapshot::StoredTimer;
 use super::super::types::Epoch;
 
+/// By how much the clock of a lost node may have been ahead. While copies are missing, a timer that
+/// was due by such a clock waits too.
+const AHEAD_MS: u64 = 1_000;
+
 impl Candidate {
     /// A request. None if it has no id: then it was never forwarded, and nobody repeats it.
     pub fn request(request: &Request) -> Option<Self> {
@@ -34,7 +38,8 @@ impl Candidate {
     /// The timer that a request fires. It may have been on any node that was lost since it was due.
     pub fn timer(timer: &StoredTimer, request: &Request, conditions: &ClusterConditions) -> Self {
         let id = MessageId::Timer(timer.name.clone(), timer.time());
-        let is_older = timer.time() <= conditions.last_loss.1;
+        let ahead_ms = if conditions.is_repairing { AHEAD_MS } else { 0 };
+        let is_older = timer.time() <= conditions.last_loss.1.saturating_add(ahead_ms);
         Self::new(id, request, is_older, timer.time())
     }
 
@@ -45,5 +50,74 @@ impl Candidate {
             has_waited: request.is_on_probation,
             since_ms,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::attempts::{AttemptLog, Ruling};
+    use super::super::super::blob::Blob;
+    use super::super::super::defect::Planted;
+    use super::super::super::types::{ActorKind, Key};
+    use super::*;
+
+    /// The conditions after a loss in epoch 5, at the time 10,000.
+    fn after_loss(is_repairing: bool) -> ClusterConditions {
+        let mut conditions = ClusterConditions::default();
+        (conditions.last_loss, conditions.is_repairing) = ((Epoch(5), 10_000), is_repairing);
+        conditions
+    }
+
+    fn ruling(message: &Candidate, conditions: &ClusterConditions) -> Option<Ruling> {
+        let judged = AttemptLog::default().judge(message, conditions, 20_000, Planted::NONE);
+        judged.map(|(ruling, _)| ruling)
+    }
+
+    #[test]
+    fn a_timer_that_was_due_before_a_loss_is_on_probation() {
+        let of = |due, is_repairing| {
+            let (timer, conditions) = (
+                StoredTimer::new(due, 0, Blob::EMPTY),
+                after_loss(is_repairing),
+            );
+            ruling(
+                &Candidate::timer(&timer, &Request::default(), &conditions),
+                &conditions,
+            )
+        };
+        assert_eq!(
+            [of(10_000, false), of(10_001, false)],
+            [Some(Ruling::Attempt), None]
+        );
+        assert_eq!(
+            [of(11_000, true), of(11_001, true)],
+            [Some(Ruling::Later), None]
+        );
+    }
+
+    #[test]
+    fn a_send_from_before_a_loss_is_on_probation_if_its_receiver_was_activated_since() {
+        let of = |made_ms, gen_| {
+            let delivery = Delivery {
+                from: Key::new(ActorKind(1), "a"),
+                stream: 1,
+                number: made_ms * NUMBERS_PER_MS,
+                after: None,
+                made_ms,
+                call: Blob::EMPTY,
+                has_or_else: false,
+                is_on_probation: false,
+                forgotten: Vec::new(),
+            };
+            let (request, conditions) = (Request::default(), after_loss(true));
+            ruling(
+                &Candidate::send(&delivery, &request, (Epoch(gen_), &conditions)),
+                &conditions,
+            )
+        };
+        assert_eq!(
+            [of(9_000, 5), of(9_000, 4), of(11_000, 5)],
+            [Some(Ruling::Later), None, None]
+        );
     }
 }
