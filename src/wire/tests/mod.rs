@@ -3,10 +3,11 @@
 //! | file | job |
 //! | --- | --- |
 //! | `recorded.rs` | the golden files of each release |
-//! | `samples.rs`, `calls.rs`, `load.rs`, `stored.rs` | the messages that those files record |
+//! | `samples.rs`, `calls.rs`, `frames.rs`, `load.rs`, `stored.rs` | the messages that those files record |
 //! | `later.rs` | compatibility with what a later release may add |
 
 mod calls;
+mod frames;
 mod history;
 mod jobs;
 mod later;
