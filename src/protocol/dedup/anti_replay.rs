@@ -65,8 +65,9 @@ impl AntiReplayWindow {
             return;
         }
         let before = std::mem::replace(&mut self.floor, floor).0;
-        let is_below =
-            |low: &mut u16| u128::from(low.wrapping_sub(before as u16)) <= floor.0 - before;
-        while self.evicted.pop_front_if(is_below).is_some() {}
+        let is_below = |low: &u16| u128::from(low.wrapping_sub(before as u16)) <= floor.0 - before;
+        while self.evicted.front().is_some_and(is_below) {
+            self.evicted.pop_front();
+        }
     }
 }

@@ -206,8 +206,8 @@ fn a_node_that_was_paused_in_a_checkpoint_still_writes_its_final_one() {
     assert_eq!(three.effects[2], [Effect::Stalled], "the disk does hang");
 }
 
-/// Lets the disk of the last node hang, and that node be evicted after `before`, and rejoin at once.
-/// Returns the nodes just after the disk's timeout.
+/// Lets the disk of the last node hang, and that node be evicted after `before`, and rejoin at
+/// once. Returns the nodes just after the disk's timeout.
 fn after_hanging_across_an_eviction(before: Millis, planted: Planted) -> Three {
     let mut three = Three::new();
     three.nodes[2].plant(planted);

@@ -145,8 +145,10 @@ impl ReplyCache {
     pub(super) fn lookup(&mut self, peer: &NodeId, id: RequestId, span: u16) -> Option<&Blob> {
         let of_peer = self.peers.iter_mut().find(|it| it.peer == *peer)?;
         let finished = latest_finished(id, span);
-        let is_finished = |(id, _): &mut (RequestId, Blob)| Some(*id) <= finished;
-        while let Some((_, reply)) = of_peer.replies.pop_front_if(is_finished) {
+        let is_finished = |(id, _): &(RequestId, Blob)| Some(*id) <= finished;
+        while of_peer.replies.front().is_some_and(is_finished)
+            && let Some((_, reply)) = of_peer.replies.pop_front()
+        {
             self.bytes -= weight(&reply);
             of_peer.bytes -= weight(&reply);
             of_peer.unasked_bytes = of_peer.unasked_bytes.min(of_peer.bytes);
