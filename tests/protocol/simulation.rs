@@ -13,7 +13,7 @@ use std::thread;
 
 use crate::sim::run::{Counts, Failure, run};
 use crate::sim::runner::{format_failure, number, run_all};
-use crate::sim::{memory, moves, outages, power};
+use crate::sim::{memory, moves, outages, power, workflows};
 use crate::support::depth::at_depth;
 #[cfg(debug_assertions)]
 use statekeeper::protocol::defect::Defect;
@@ -84,6 +84,59 @@ const MEMORY_CASES: [&str; 4] = [
 ];
 const MEMORY_SEEDS: u64 = 100;
 
+/// The same for the runs with workflows: their features, then their operations and faults.
+const WORKFLOW_CASES: [&str; 37] = [
+    "sends handled",
+    "or_else calls handled",
+    "sends dropped",
+    "timers fired",
+    "jobs ended",
+    "further attempts",
+    "attempts released",
+    "temporary failures",
+    "reads of events",
+    "reads that continue in a page",
+    "readers told of dropped events",
+    "pages deleted",
+    "durable answers",
+    "bursts",
+    "delegated replies",
+    "attempts on probation",
+    "attempts that wait for the disks",
+    "isolated attempts",
+    "isolated attempts of jobs",
+    "graceful restarts",
+    "nodes stopped in a full shutdown",
+    "joins",
+    "moves",
+    "slow links",
+    "crashes",
+    "handlers that ran at a fault",
+    "evictions of nodes that live",
+    "power losses",
+    "stores that count",
+    "ticks with a disk that is given up",
+    "nodes admitted beside a hung disk",
+    "unknown outcomes",
+    "poison requests stopped",
+    "poison sends stopped",
+    "poison timers stopped",
+    "poison jobs stopped",
+    "runs whose effects are checked",
+];
+const WORKFLOW_SEEDS: u64 = 128;
+
+/// The defects that runs with workflows must find: each with the first seed of the scenario that
+/// shows it, and with some words of the violation.
+#[cfg(debug_assertions)]
+const OF_WORKFLOWS: [(Defect, u64, &str); 5] = [
+    (Defect::BlamedWithoutAttempt, 6, "without evidence"),
+    (Defect::ReplyNotCached, 1, "unknown outcome"),
+    (Defect::HungDiskForgotten, 2, "hung disks"),
+    (Defect::PoisonRetriedForever, 4, "has killed"),
+    (Defect::SendOvertakes, 3, "effects"),
+];
+
 /// The defects that runs with moves must find, and runs in which memory is short.
 #[cfg(debug_assertions)]
 const OF_MOVES: [Defect; 2] = [Defect::MoveWithoutDrain, Defect::MoveForgetsWatchers];
@@ -123,16 +176,22 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
 /// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
-/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. No run
-/// has sends, jobs or committed reads. The model checks or the rule's own tests find them.
+/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. Runs with
+/// workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or the rule's
+/// own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 67] = [
-    Defect::HungDiskForgotten,
+const UNSEEN: [Defect; 69] = [
+    Defect::TagUnchecked,
+    Defect::PausedTimerFires,
+    Defect::QuarantinedAtFirstLoss,
+    Defect::LeaveIsEvidence,
+    Defect::EvictionIsEvidence,
+    Defect::RollbackIsEvidence,
+    Defect::OutboxUnread,
     Defect::GroupJoinsLater,
     Defect::DelegatedUnkept,
     Defect::PositionReused,
     Defect::PositionUnchecked,
-    Defect::OutboxUnread,
     Defect::DeletionOvertakes,
     Defect::StaleAttemptAccepted,
     Defect::ReplacedJobAccepted,
@@ -142,7 +201,6 @@ const UNSEEN: [Defect; 67] = [
     Defect::DeliveredBeforeStable,
     Defect::SettledBeforeStable,
     Defect::ForgottenBeforeStable,
-    Defect::SendOvertakes,
     Defect::NoFloor,
     Defect::RouteIgnored,
     Defect::CommittedReadAtOnce,
@@ -157,7 +215,6 @@ const UNSEEN: [Defect; 67] = [
     Defect::TombstoneDroppedEarly,
     Defect::OnlyDeadOwnersPushed,
     Defect::UnheardForgotten,
-    Defect::ReplyNotCached,
     Defect::DelegatedReplyNotCached,
     Defect::RetransmittedElsewhere,
     Defect::LeaverDropsReplies,
@@ -180,7 +237,6 @@ const UNSEEN: [Defect; 67] = [
     Defect::LeftInOtherView,
     Defect::UnmetAdmitted,
     Defect::PoisonRetriedAtOnce,
-    Defect::PoisonRetriedForever,
     Defect::OwnConfig,
     Defect::PromiseForgotten,
     Defect::KeepersPresumed,
@@ -286,6 +342,30 @@ fn full_stores_give_up_nothing_that_is_on_a_disk() {
     );
 }
 
+#[test]
+fn workflows_take_effect_once_and_fail_only_for_a_reason() {
+    let seeds = at_depth(8, WORKFLOW_SEEDS, 20_000);
+    let cases = (&WORKFLOW_CASES[..], WORKFLOW_SEEDS);
+    simulate_all("workflows", workflows::run, seeds, cases);
+}
+
+#[cfg(debug_assertions)]
+#[test]
+fn workflows_show_false_quarantines_forgotten_replies_and_hung_disks() {
+    for (defect, first, violation) in OF_WORKFLOWS {
+        let seeds = (first..4 * WORKFLOW_SEEDS).step_by(workflows::SCENARIOS as usize);
+        let mut failures = seeds.filter_map(|seed| {
+            let failure = workflows::run(seed, defect.into(), false).err()?;
+            Some(format!("{defect:?}: seed {seed}: {:.200}", failure.what))
+        });
+        let found = failures.find(|it| it.contains(violation));
+        println!(
+            "{}",
+            found.unwrap_or_else(|| panic!("{defect:?} is not found"))
+        );
+    }
+}
+
 /// Every defect that can show in a whole cluster is found. `TEST_DEPTH=quick` checks only some, and
 /// `SIM_DEFECT=NoGrace` only that one.
 #[cfg(debug_assertions)]
@@ -294,7 +374,7 @@ fn each_defect_is_found() {
     let only = std::env::var("SIM_DEFECT").ok();
     let wanted = |defect: &&Defect| match &only {
         Some(name) => format!("{defect:?}") == *name,
-        None => !UNSEEN.contains(defect),
+        None => !UNSEEN.contains(defect) && OF_WORKFLOWS.iter().all(|it| it.0 != **defect),
     };
     let mut unseen = Vec::new();
     for defect in Defect::ALL

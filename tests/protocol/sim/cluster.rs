@@ -16,6 +16,7 @@ use super::invariants::Invariants;
 use super::network::{Arrival, LinkId, Network, Place};
 use super::plan::Plan;
 use super::process::Process;
+use super::workflows::{NodeEvent, Reader};
 use crate::support::rng::Rng;
 
 /// The wall-clock time of all nodes when a run begins, as Unix time in milliseconds.
@@ -81,6 +82,11 @@ pub enum Event {
         process: u64,
         of: NodeId,
     },
+    /// An event of the actors, the jobs or the shutdown of a node with workflows.
+    Node {
+        process: u64,
+        event: NodeEvent,
+    },
     Client(usize),
     GiveUp {
         client: usize,
@@ -134,6 +140,8 @@ pub struct Cluster {
     pub(super) next_process: u64,
     /// The last incarnation at each place.
     pub incarnations: BTreeMap<Place, u64>,
+    /// The places whose last process has stopped gracefully.
+    pub stopped_in_order: BTreeSet<Place>,
     /// The membership record at each place.
     pub files: BTreeMap<Place, MembershipRecord>,
     /// The store at each place.
@@ -153,6 +161,7 @@ pub struct Cluster {
     /// Places that do not respond at all, not even by refusing a connection.
     pub silent: BTreeSet<Place>,
     pub clients: Clients,
+    pub readers: Vec<Reader>,
     pub faults: Faults,
     pub checker: Invariants,
     /// Since when the cluster is quiescent.
@@ -203,6 +212,7 @@ impl Cluster {
             processes: BTreeMap::new(),
             next_process: 1,
             incarnations: BTreeMap::new(),
+            stopped_in_order: BTreeSet::new(),
             files: BTreeMap::new(),
             disks: BTreeMap::new(),
             is_harmed: false,
@@ -211,6 +221,7 @@ impl Cluster {
             misses_replaced_store: false,
             silent: BTreeSet::new(),
             clients: Clients::new(&plan),
+            readers: Vec::new(),
             faults: Faults::default(),
             checker: Invariants::new(plan.backups, plan.on_possible_loss),
             quiescent_since: None,
@@ -280,6 +291,10 @@ impl Cluster {
                 }
                 self.sample_memory(p);
                 self.follow(p);
+                if self.plan.has_workflows {
+                    self.tick_node(p);
+                    self.check_hung_disk(p);
+                }
                 self.after(TICK_MS, Event::ShardsTick(p));
             }
             Event::Resume(p) => self.read_held(p),
@@ -333,11 +348,15 @@ impl Cluster {
                 self.log_fault(|| format!("process {process} hears that {of} is dead"));
                 self.members(process, membership::Input::Died(of));
             }
+            Event::Node { process, event } => self.happen_on(process, event),
             Event::Client(client) => self.client(client),
             Event::GiveUp { client, token } => self.give_up(client, token),
             Event::Fault => self.fault(),
             Event::FaultEnd(fault) => self.end_fault(fault),
             Event::Depart(p) => {
+                if self.plan.has_workflows {
+                    self.on_departure(p);
+                }
                 self.close_disk(p);
                 self.processes.remove(&p);
                 // The last messages of the process arrive before its connections close.
@@ -377,6 +396,7 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::ToShard { process, .. }
         | Event::ToMembers { process, .. }
         | Event::Run { process, .. }
+        | Event::Node { process, .. }
         | Event::Resume(process)
         | Event::Follow(process)
         | Event::Disk(process)

@@ -1,6 +1,6 @@
-//! The simulated disks of the nodes, and their writer threads. A disk lags, may be full, and loses
-//! the tail that was not fsynced. A replaced store stays as a previous store until a durable
-//! manifest supersedes it.
+//! The simulated disks of the nodes, and their writer threads. A disk lags, may be full or hang,
+//! and loses the tail that was not fsynced. A replaced store stays as a previous store until a
+//! durable manifest supersedes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,10 +13,15 @@ use statekeeper::protocol::{SHARDS, membership, shard};
 
 use super::calls::shard_of;
 use super::cluster::{Cluster, Event};
+use super::invariants::HungDisks;
 use super::network::Place;
+use super::workflows::{NodeEvent, ShutdownStep};
 
 /// A log with this many entries is compacted.
 const COMPACT_AT: usize = 60;
+
+/// How often a writer that hangs looks whether its disk works again, in milliseconds.
+const HUNG_POLL_MS: u64 = 100;
 
 /// An entry of a disk's log.
 #[derive(Clone, Debug)]
@@ -167,6 +172,8 @@ pub struct Writer {
     /// The recovered records of each previous store.
     previous: Vec<Vec<RecoveredRecords>>,
     is_scheduled: bool,
+    /// Until then the thread is blocked in its next step.
+    pub hangs_until: u64,
 }
 
 impl Writer {
@@ -195,6 +202,9 @@ impl Cluster {
         };
         match effect {
             Effect::Read | Effect::Clear { .. } | Effect::Checkpoint(_) => {
+                if matches!(effect, Effect::Checkpoint(_)) {
+                    self.checker.hung_disks.checkpoint_begins(p, self.now);
+                }
                 process.writer.orders.push_back(effect);
                 if !std::mem::replace(&mut process.writer.is_scheduled, true) {
                     // The inputs that the membership gave the shards earlier arrive first.
@@ -227,11 +237,20 @@ impl Cluster {
                 });
             }
             Effect::Purged(epoch) => self.tell_shards(p, &shard::Input::Purged(epoch)),
+            Effect::Durable(is_on_disk) if self.plan.has_workflows => {
+                self.on_durable(p, is_on_disk)
+            }
             Effect::Durable(is_on_disk) => process.is_durable = Some(is_on_disk),
             Effect::Stalled => {
                 let disk = self.disks.entry(process.place);
                 disk.and_modify(|disk| disk.has_refused = true);
                 self.count("stalled disks");
+            }
+            Effect::AwaitDrained if self.plan.has_workflows => {
+                self.after_on(p, 0, NodeEvent::Shutdown(ShutdownStep::Drain));
+            }
+            Effect::End(mode) if self.plan.has_workflows => {
+                self.after_on(p, 0, NodeEvent::Shutdown(ShutdownStep::End(mode)));
             }
             Effect::AwaitDrained | Effect::End(_) => {
                 self.checker.violate("a node stops without being asked to")
@@ -244,6 +263,9 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
+        if process.writer.hangs_until > self.now {
+            return self.after(HUNG_POLL_MS, Event::Disk(p));
+        }
         let place = process.place;
         let answer = match process.writer.in_progress.is_some() {
             true => self.continue_checkpoint(p, place),
@@ -253,6 +275,9 @@ impl Cluster {
             },
         };
         if let Some(answer) = answer {
+            if !matches!(answer, Input::Read(_)) {
+                self.checker.hung_disks.checkpoint_ends(p);
+            }
             self.members(p, membership::Input::Disk(answer));
         }
         let Some(process) = self.processes.get(&p) else {
@@ -261,6 +286,45 @@ impl Cluster {
         let lag = self.rng.between(0, self.disks[&place].lag + 1);
         let delay = lag.max(process.passed.saturating_sub(self.now) + 1);
         self.after(delay, Event::Disk(p));
+    }
+
+    /// Checks that a member has given its disk up, if that has hung for long enough.
+    pub(super) fn check_hung_disk(&mut self, p: u64) {
+        let is_due = self.checker.hung_disks.is_due(p, self.now);
+        let Some(process) = self.processes.get(&p).filter(|_| is_due) else {
+            return;
+        };
+        let mut statuses = process.members.standings(process.clock(self.now));
+        statuses.retain(|it| it.node == process.id().name && it.behind.is_some());
+        if let Some(own) = statuses.pop() {
+            self.count("ticks with a disk that is given up");
+            self.checker.judge(HungDisks::reports(p, own.is_given_up));
+        }
+    }
+
+    /// Executes the orders that a leaving process has given its writer, and gives the last
+    /// checkpoint the final manifest. A disk that hangs gets neither.
+    pub(super) fn finish_writes(&mut self, p: u64) {
+        while let Some(process) = self.processes.get_mut(&p) {
+            let (place, writer) = (process.place, &mut process.writer);
+            if writer.hangs_until > self.now {
+                writer.last_checkpoint = None;
+                return self.checker.effects.memory_is_lost(self.now);
+            } else if writer.in_progress.is_some() {
+                self.continue_checkpoint(p, place);
+            } else if let Some(order) = writer.orders.pop_front() {
+                self.begin_order(p, place, order);
+            } else {
+                let members = &process.members;
+                if let (Some(last), Some(manifest)) =
+                    (&mut writer.last_checkpoint, members.manifest())
+                {
+                    (last.incarnation, last.manifest) =
+                        (members.me().id.incarnation, manifest.clone());
+                }
+                return;
+            }
+        }
     }
 
     /// Writes the last checkpoint of a leaving process.

@@ -179,7 +179,7 @@ impl Cluster {
     }
 
     /// Some of the other nodes get a death notice, at once or much later.
-    fn announce(&mut self, id: &NodeId) {
+    pub(super) fn announce(&mut self, id: &NodeId) {
         self.count("deaths witnessed");
         let others: Vec<u64> = self.processes.keys().copied().collect();
         for process in others {
@@ -215,7 +215,7 @@ impl Cluster {
         }
     }
 
-    fn drop_links(&mut self) {
+    pub(super) fn drop_links(&mut self) {
         self.count("links dropped");
         for link in self.network.all() {
             if self.rng.percent(40) {
@@ -230,12 +230,16 @@ impl Cluster {
 
     fn partition(&mut self, pairs: Vec<(Place, Place)>) {
         self.count("partitions");
+        let time = self.rng.between(200, 8_000);
+        self.partition_for(pairs, time);
+    }
+
+    pub(super) fn partition_for(&mut self, pairs: Vec<(Place, Place)>, time: u64) {
         self.log_fault(|| format!("partition {pairs:?}"));
         for (a, b) in &pairs {
             self.network.partition(*a, *b);
         }
-        let delay = self.rng.between(200, 8_000);
-        self.after(delay, Event::FaultEnd(FaultEnd::Partition(pairs)));
+        self.after(time, Event::FaultEnd(FaultEnd::Partition(pairs)));
     }
 
     /// Partitions some nodes from the others.

@@ -3,7 +3,7 @@
 use statekeeper::protocol::membership::{self, MembershipRecord};
 use statekeeper::protocol::shard::{Input, TICK_MS};
 use statekeeper::protocol::site::Site;
-use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName, StoreId};
+use statekeeper::protocol::types::{Hosts, Member, NodeId, NodeName, PROTOCOL_LEVEL, StoreId};
 
 use super::cluster::{Cluster, Event};
 use super::disks::Disk;
@@ -26,6 +26,11 @@ impl Cluster {
         me.reports_load = self.plan.moves > 0 || self.plan.has_budgets;
         me.knows_delegation = self.plan.delegates;
         me.joins_in_groups = self.plan.delegates;
+        if self.plan.has_workflows {
+            (me.reports_load, me.knows_sends, me.knows_jobs) = (true, true, true);
+            me.level = PROTOCOL_LEVEL;
+            me.stopped_in_order = before.filter(|_| self.stopped_in_order.remove(&place));
+        }
         me.site = Some(Site {
             machine: self.plan.machine(place) as u64,
             zone: 0,
@@ -69,6 +74,7 @@ impl Cluster {
     /// Kills a process. Its peers see their connections close, unless its whole machine is gone
     /// (`silent`).
     pub fn kill(&mut self, p: u64, silent: bool) {
+        self.on_death(p);
         let Some(process) = self.processes.remove(&p) else {
             return;
         };

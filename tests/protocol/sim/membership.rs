@@ -50,7 +50,11 @@ impl Cluster {
             let delay = self.rng.between(500, 10_000);
             self.after(delay, Event::FaultEnd(FaultEnd::AcceptLoss(p)));
         }
-        if alone || since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER) {
+        let is_timed_out = since.is_some_and(|since| self.now - since >= SUSPENDED_AFTER);
+        if is_timed_out {
+            self.checker.outcomes.node_is_lost(self.now);
+        }
+        if alone || is_timed_out {
             self.tell_shards(p, &Input::Refuse);
         }
         self.members(p, membership::Input::Tick);
@@ -146,6 +150,7 @@ impl Cluster {
                     self.count("views installed after a leave");
                 }
                 self.disturb();
+                self.install_conditions(p, &view, &left);
                 self.tell_shards(p, &Input::Install { view, left });
                 self.wake_watcher(p);
             }
@@ -214,6 +219,7 @@ impl Cluster {
                     .find(|id| id.name == me.id.name)
                     .cloned();
                 let place = process.place;
+                let was_member = process.shards[0].engine().view().members.len() > 1;
                 self.log(|| {
                     format!(
                         "{} starts over as {}",
@@ -222,6 +228,11 @@ impl Cluster {
                     )
                 });
                 self.count("new incarnations");
+                if was_member {
+                    self.count("evictions of nodes that live");
+                    self.checker.outcomes.node_is_lost(self.now);
+                    self.checker.effects.memory_is_lost(self.now);
+                }
                 self.incarnations.insert(place, me.id.incarnation);
                 gone.iter().for_each(|id| self.checker.losses.gone(id));
                 self.tell_shards(p, &Input::Reset { me: me.id, view });
@@ -295,6 +306,8 @@ impl Cluster {
                     if view.epoch == epoch {
                         self.checker.losses.complete(&id, &view);
                     }
+                    let process = self.processes.entry(p);
+                    process.and_modify(|it| it.node.conditions.is_repairing = false);
                     self.tell_shard(p, 0, Input::Synced(epoch));
                     self.members(
                         p,

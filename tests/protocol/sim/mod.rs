@@ -23,6 +23,7 @@
 //!   [`disk_clients`] has their clients.
 //! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no room for
 //!   the copies of a lost one.
+//! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
@@ -53,3 +54,4 @@ pub mod servers;
 pub mod shards;
 pub mod trace;
 pub mod watchers;
+pub mod workflows;

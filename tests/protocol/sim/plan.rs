@@ -94,6 +94,12 @@ pub struct Plan {
     pub store_timeout: Millis,
     /// After how long the nodes give up stores that are needed.
     pub give_up_after: Option<Millis>,
+    /// Whether the actors and clients are those of [`workflows`](super::workflows), and the nodes
+    /// have all rules and limits of this release.
+    pub has_workflows: bool,
+    /// In those runs: the percentage of calls with a client id, and how many events an actor keeps.
+    pub calls_with_ids: u64,
+    pub events_kept: Option<u64>,
 }
 
 /// How many machines there are where nodes share them.
@@ -160,6 +166,9 @@ impl Plan {
             has_disks: false,
             store_timeout: Millis(60_000),
             give_up_after: None,
+            has_workflows: false,
+            calls_with_ids: 0,
+            events_kept: None,
         };
         // No RNG here: another draw would change the runs of all seeds.
         plan.shares_machines = plan.clients == 3;

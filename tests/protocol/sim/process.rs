@@ -17,9 +17,13 @@ use super::network::{LinkId, Place};
 use super::plan::Plan;
 use super::server::Server;
 use super::watchers::Watcher;
+use super::workflows::{CALL_TIMEOUT_MS, Node};
 
 /// The most pending requests in one shard.
 const WAITING_MAX: usize = 160;
+
+/// The same as it is shipped, for the runs with workflows.
+const SHIPPED_WAITING_MAX: usize = 25_000;
 
 /// The greatest [`Process::latency`] of a node that is not slow.
 pub const LATENCY_MAX: u64 = 2;
@@ -42,12 +46,16 @@ pub struct Driven {
 
 impl Driven {
     fn new(index: usize, me: &NodeId, view: &View, plan: &Plan) -> Self {
+        let (waiting_max, timeout_ms) = match plan.has_workflows {
+            true => (SHIPPED_WAITING_MAX, CALL_TIMEOUT_MS),
+            false => (WAITING_MAX, TIMEOUT_MS),
+        };
         let settings = Settings {
             index: index as u16,
             backups: plan.backups,
-            waiting_max: WAITING_MAX,
+            waiting_max,
             tombstone_ticks: plan.tombstone_ticks,
-            timeout_ticks: (TIMEOUT_MS / TICK_MS) as u32,
+            timeout_ticks: (timeout_ms / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
             has_disk: plan.has_disks,
@@ -134,6 +142,7 @@ pub struct Process {
     /// Whether the answer that a client has asked about is durable.
     pub is_durable: Option<bool>,
     pub pressure: Pressure,
+    pub node: Node,
 }
 
 impl Process {
@@ -196,6 +205,7 @@ impl Process {
             writer: Writer::default(),
             is_durable: None,
             pressure: Pressure::default(),
+            node: Node::new(plan),
         }
     }
 

@@ -282,9 +282,16 @@ impl Cluster {
 
     pub(super) fn passivate(&mut self, p: u64, key: Key, gen_: Epoch) {
         let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
-        let snapshot = self
-            .server(p, &key)
-            .and_then(|it| it.backup.final_snapshot(|| now_ms));
+        let Some(process) = self.processes.get(&p) else {
+            return;
+        };
+        let is_moving = process.shards[shard].engine().is_moving(&key);
+        if process.node.keeps_active(&key, is_moving) {
+            return;
+        }
+        let backup = process.servers.get(&key).map(|it| &it.backup);
+        let backup = backup.or(process.node.actors.get(&key).map(|it| &it.backup));
+        let snapshot = backup.and_then(|it| it.final_snapshot(|| now_ms));
         if snapshot.is_some() {
             self.count("final snapshots");
         }

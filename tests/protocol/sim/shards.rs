@@ -52,7 +52,7 @@ impl Cluster {
             return;
         };
         if let Some(trace) = &mut self.trace
-            && let Some(line) = trace::input(&input)
+            && let Some(line) = trace::input(&input, self.plan.has_workflows)
         {
             trace.push(format!(
                 "{:>7} {}/{shard} <= {line}",
@@ -75,6 +75,7 @@ impl Cluster {
             Input::Quiesce => driven.is_quiescing = true,
             Input::Reset { me, .. } => {
                 driven.me = me.clone();
+                process.node.reset(shard);
                 ended.extend(
                     process
                         .servers
@@ -109,7 +110,8 @@ impl Cluster {
         if let Some(trace) = &mut self.trace {
             let id = process.id();
             trace.push(format!("{:>7} {id}/{shard} <= {from}: {head:?}", self.now));
-            let lines = page.0.iter().map(trace::message);
+            let lines = page.0.iter();
+            let lines = lines.map(|it| trace::message(it, self.plan.has_workflows));
             trace.extend(lines.map(|line| format!("{:>7} {id}/{shard}      {line}", self.now)));
         }
 
@@ -248,6 +250,13 @@ impl Cluster {
 
     /// Executes one effect. No shard gets an input before the next event.
     fn interpret(&mut self, p: u64, shard: usize, relayed: &[CallAnswer], effect: Effect) {
+        let effect = match self.plan.has_workflows {
+            true => self.interpret_for_actors(p, effect),
+            false => Some(effect),
+        };
+        let Some(effect) = effect else {
+            return;
+        };
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
@@ -336,6 +345,9 @@ impl Cluster {
 
     /// Reports to the checker an answer that a shard gives as the owner.
     pub(super) fn owner_answers(&mut self, p: u64, shard: usize, answer: &CallAnswer) {
+        if self.plan.has_workflows {
+            return;
+        }
         let (Some(process), Some(reply)) = (self.processes.get(&p), Reply::of(answer)) else {
             return;
         };

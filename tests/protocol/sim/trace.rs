@@ -4,9 +4,13 @@ use statekeeper::protocol::engine::{CallAnswer, Msg, Ran, Request};
 use statekeeper::protocol::shard::Input;
 
 use super::calls::{Call, Counted, Extra, Reply, RequestKind};
+use super::workflows::messages::{Failure, Operation};
 
-/// Describes an input of a shard. None if it is not worth a line.
-pub fn input(input: &Input) -> Option<String> {
+/// Describes an input of a shard. None if it is not worth a line. `has_workflows` says how
+/// requests and replies are serialized.
+pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
+    let describe_request = |request| describe_request(request, has_workflows);
+    let describe_outcome = |ran| describe_outcome(ran, has_workflows);
     Some(match input {
         Input::Move { .. } | Input::Room(_) | Input::DropSurplus => format!("{input:?}"),
         Input::Tick { .. } | Input::Refuse => return None,
@@ -55,7 +59,8 @@ pub fn input(input: &Input) -> Option<String> {
     })
 }
 
-fn describe_outcome(ran: &Ran) -> String {
+fn describe_outcome(ran: &Ran, has_workflows: bool) -> String {
+    let describe_reply = |reply| describe_reply(reply, has_workflows);
     match ran {
         Ran::Done { reply, data } => {
             let backed_up = if data.is_some() { "" } else { ", no change" };
@@ -66,7 +71,9 @@ fn describe_outcome(ran: &Ran) -> String {
     }
 }
 
-pub fn message(msg: &Msg) -> String {
+pub fn message(msg: &Msg, has_workflows: bool) -> String {
+    let describe_request = |request| describe_request(request, has_workflows);
+    let describe_reply = |reply| describe_reply(reply, has_workflows);
     match msg {
         Msg::Grant { key, gen_, ver, .. } => format!("grant {key:?} of {gen_} version {ver}"),
         Msg::Put { key, gen_, ver, .. } => format!("put {key:?} of {gen_} version {ver}"),
@@ -116,7 +123,11 @@ pub fn message(msg: &Msg) -> String {
     }
 }
 
-fn describe_request(request: &Request) -> String {
+fn describe_request(request: &Request, has_workflows: bool) -> String {
+    if has_workflows {
+        let again = if request.again { " again" } else { "" };
+        return format!("{:?}{again}", Operation::of(request));
+    }
     let Call {
         op,
         is_read,
@@ -147,7 +158,13 @@ fn describe_request(request: &Request) -> String {
     }
 }
 
-fn describe_reply(reply: &[u8]) -> String {
+fn describe_reply(reply: &[u8], has_workflows: bool) -> String {
+    if has_workflows {
+        return Failure::of(reply).map_or_else(
+            || format!("{:?}", &reply[..reply.len().min(8)]),
+            |it| format!("{it:?}"),
+        );
+    }
     let Counted {
         op,
         is_read,

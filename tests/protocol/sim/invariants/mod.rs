@@ -7,9 +7,11 @@
 mod apart;
 mod casts;
 mod deleted;
+mod effects;
 mod exactly_once;
 mod exports;
 pub mod hints;
+mod hung_disks;
 mod lease;
 mod no_loss;
 mod on_disk;
@@ -17,6 +19,9 @@ mod one_acker;
 mod one_cluster;
 mod one_owner;
 mod one_view;
+mod outcomes;
+mod poison;
+mod positions;
 mod possible_loss;
 mod reads_linearizable;
 mod repaired;
@@ -32,8 +37,11 @@ use statekeeper::protocol::view::View;
 use super::calls::{Call, Counted, OpId, StateReport, key};
 
 pub use apart::Copies;
+pub use effects::{CallEnd, Fact, FactId};
+pub use hung_disks::HungDisks;
 pub use on_disk::Seen;
 use one_view::OneView;
+pub use positions::EventData;
 pub use possible_loss::PossibleLoss;
 pub use repaired::Repaired;
 
@@ -87,8 +95,15 @@ pub struct Invariants {
     pub casts: casts::Casts,
     pub timers: timers::Timers,
     pub watchers: watchers::Watchers,
+    pub effects: effects::Effects,
+    pub poison: poison::Poison,
+    pub outcomes: outcomes::Outcomes,
+    pub positions: positions::Positions,
+    pub hung_disks: HungDisks,
     /// The violations found so far.
     pub violations: Vec<String>,
+    /// What is a violation unless the run gives up state, which is known at its end.
+    pub violations_unless_lost: Vec<String>,
 }
 
 impl Invariants {
@@ -101,6 +116,10 @@ impl Invariants {
 
     pub fn violate(&mut self, what: impl Into<String>) {
         self.violations.push(what.into());
+    }
+
+    pub fn unless_lost(&mut self, what: String) {
+        self.violations_unless_lost.push(what);
     }
 
     pub fn judge(&mut self, verdict: Verdict) {
