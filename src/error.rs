@@ -425,8 +425,8 @@ pub struct Crash {
     pub kind: String,
     /// The actor's key.
     pub key: String,
-    /// The node on which the actor ran; or the names of both nodes, if the call crashed their
-    /// processes.
+    /// The node on which the actor ran. For a poison message, the names of the nodes that were lost
+    /// during its attempts.
     pub node: String,
     /// The panic message and its source location; or a statement that the processes ended.
     pub reason: String,

@@ -75,7 +75,8 @@ impl Node {
     /// # Errors
     /// The reader fails, or the cluster does not serve. Or some lines are invalid, or the export is
     /// incomplete: then all valid lines have been imported, but their timers, sends and jobs stay
-    /// [paused](statekeeper::guide::export#paused-actors).
+    /// [paused](statekeeper::guide::export#paused-actors). If the error says not to repeat the
+    /// import, give the command `resume_imported` to [`answer`](Self::answer).
     #[doc(alias = "restore")]
     pub async fn import(
         &self,

@@ -55,8 +55,8 @@ impl Drop for RebalanceGuard<'_> {
 }
 
 impl Node {
-    /// Moves actors now, on all members, and waits until none is left to move: see
-    /// [placement](crate::guide::placement).
+    /// Rebalances the actors that are active now, on all members, and waits until none of them is
+    /// left to move: see [placement](crate::guide::placement).
     ///
     /// It waits neither for a stable membership nor for sustained traffic, and works even if
     /// automatic [rebalancing is off](crate::NodeBuilder::never_rebalance). It takes at least two

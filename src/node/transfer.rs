@@ -274,7 +274,11 @@ impl Node {
                 .shared
                 .keys(shard, ActorKind(0), from, Selection::backups());
             let page = scan.await?;
-            let paused = page.backups.iter().flatten().filter(|it| is_paused(it));
+            let paused = page
+                .backups
+                .iter()
+                .flatten()
+                .filter(|it| has_paused_work(it));
             for batch in Vec::from_iter(paused).chunks(SERVERS_MAX) {
                 let resume = async |it: &&ListedBackup| {
                     self.ask_and_passivate(it.key.borrowed(), call::resume())
@@ -345,7 +349,7 @@ impl Node {
     }
 }
 
-fn is_paused(listed: &ListedBackup) -> bool {
+fn has_paused_work(listed: &ListedBackup) -> bool {
     Backup::read(&listed.data, listed.ver).is_ok_and(|it| import_pause::resumption(&it).is_some())
 }
 

@@ -64,9 +64,9 @@ pub struct Evidence(pub Vec<(NodeId, Epoch)>);
 /// What happens next with a message on probation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ruling {
-    /// Copies are missing, and its sender or its home repeats it.
+    /// Copies are missing. The actor turns it away, and its sender or its home repeats it.
     Later,
-    /// It waits, since copies are missing or the view is new.
+    /// The actor holds it until all copies are in place, and the view is no longer new.
     Wait,
     /// It gets an attempt.
     Attempt,

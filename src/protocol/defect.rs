@@ -149,7 +149,7 @@ defects! {
     JobKeptAfterEnd,
     /// An attempt that was lost with its node is not counted.
     JobLossUncounted,
-    /// A job that has lost two nodes is dropped without a call to its actor.
+    /// A poison job is dropped without a call to its actor.
     LostJobDropped,
     /// An event that follows a rollback gets the position of the event that was taken back.
     PositionReused,

@@ -42,8 +42,9 @@ pub const JOBS_MAX: usize = 100;
 /// The most bytes in the inputs of one actor's jobs.
 pub const JOB_BYTES_MAX: usize = 1024 * 1024;
 
-/// From this value of [`StoredJob::losses`] on, a job has failed for its lost nodes.
-const HAS_LOST_NODES: u32 = 2;
+/// The value of [`StoredJob::losses`] that marks a job as failed for its lost nodes. It is the
+/// limit of release 0.2.17, which reads that field.
+const LOSSES_OF_FAILED_JOB: u32 = 2;
 
 /// The longest backoff between two attempts.
 const BACKOFF_MS_MAX: u64 = 60_000;
@@ -183,7 +184,7 @@ impl StoredJob {
 
     /// Whether the job has lost too many nodes to run again.
     pub fn has_lost_nodes(&self) -> bool {
-        self.losses >= HAS_LOST_NODES
+        self.losses >= LOSSES_OF_FAILED_JOB
     }
 
     /// Decides about the next attempt, on an owner with the generation `gen_`.
@@ -233,7 +234,7 @@ impl StoredJob {
             }
             // The report may lose as many nodes as the job.
             Ruling::Quarantine => {
-                (next.losses, next.evidence) = (HAS_LOST_NODES, Evidence::default())
+                (next.losses, next.evidence) = (LOSSES_OF_FAILED_JOB, Evidence::default())
             }
         }
         next.attempt = self.attempt.saturating_add(1);

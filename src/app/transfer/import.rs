@@ -195,8 +195,9 @@ async fn send_batch(
     };
     let mut later = None;
     for ((number, server), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
-        let is_checked = server.content.is_paused || PAGE_TYPES.contains(&&*server.server);
-        if outcome == Imported::Existed || outcome == Imported::New && is_checked {
+        let needs_resume = server.content.is_paused || PAGE_TYPES.contains(&&*server.server);
+        // An earlier import may have paused an actor that exists.
+        if outcome == Imported::Existed || outcome == Imported::New && needs_resume {
             let actor = (server.server.clone(), server.key.clone());
             tally.to_resume.push(actor);
         }

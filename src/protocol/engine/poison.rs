@@ -13,6 +13,8 @@
 //! after the first request, all remaining ones are sent together, since their clients would time
 //! out.
 //!
+//! Why a poison request costs no state:
+//!
 //! - *We know which node had it.* Only the client's node forwards a request. A node that does not
 //!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
 //! - *One node may be lost.* A request on probation is sent only when all shards of this node have

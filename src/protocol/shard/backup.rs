@@ -467,7 +467,7 @@ impl Backup {
             request.once = false;
             self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
         } else if let FailureKind::NoRoom = failure {
-            // Only an attempt makes a version, since a keeper may have no room even for that.
+            // A keeper may have no room for a version, so none is made, unless an attempt must end.
             (request.once, self.fired) = (false, None);
         } else if self.planted.has(Defect::FailureEndsRepeats) {
             self.quarantine_timer();

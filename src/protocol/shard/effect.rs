@@ -80,8 +80,7 @@ pub enum Effect {
     /// can be dropped.
     Renew(Epoch),
     /// Give the next shard of the node [`Input::Synced`](super::Input::Synced). So a node mostly
-    /// sends one possible poison message at a time, and if that kills another node, no other
-    /// request has to be blamed.
+    /// sends one possible poison message at a time, and two of them do not crash two nodes at once.
     TurnOver(Epoch),
 
     /// Log that a protocol invariant is violated, which is a bug in statekeeper.

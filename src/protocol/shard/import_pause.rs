@@ -15,8 +15,8 @@
 //!   that was under way. Its courier gets no delivery, and its imported jobs begin no attempt.
 //! - *No send arrives.* Its sender may be an actor that the import is about to replace. Calls and
 //!   casts are handled, since nobody would repeat them.
-//! - *No resumed actor outlives a line.* The first is resumed when all lines are durable, and only
-//!   if the cluster has lost nothing since the import began.
+//! - *No line can be lost once an actor runs.* The first actor is resumed when all lines are
+//!   durable, and only if the cluster has lost nothing since the import began.
 //!
 //! A member of release 0.2.17 would fire paused timers, so no timer is imported beside one. This
 //! file only reads a backup.

@@ -108,8 +108,8 @@ pub struct Member {
     /// The [`PROTOCOL_LEVEL`] of its release.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub level: u8,
-    /// The first of the earlier incarnations of its process that have ended without a hang. All
-    /// later ones have too. Their evictions are no evidence against a possible poison message.
+    /// The incarnations of this process from this one up to the current one were evicted without a
+    /// hang. Those evictions are no evidence against a possible poison message.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub responsive_since: Option<u64>,
     /// Fields that later releases add.
