@@ -61,7 +61,12 @@ impl CrashFile {
             let path = dir.join(format!("{time}-{}.crash", self.server.replace('/', "-")));
             match options.open(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-                opened => return opened?.write_all(&bytes).map(|()| path),
+                opened => {
+                    // The file may have the only copy of a call.
+                    let mut file = opened?;
+                    file.write_all(&bytes)?;
+                    return file.sync_all().map(|()| path);
+                }
             }
         }
         Err(io::ErrorKind::AlreadyExists.into())

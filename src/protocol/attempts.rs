@@ -17,7 +17,8 @@
 //! version with the handler's outcome removes the attempt. So an attempt that the next owner finds
 //! was under way when its node lost the actor. It is evidence only if that node is gone, has not
 //! stopped gracefully, and has not reported that it ran on without hanging. That report may come
-//! late, so the evidence is judged again before each attempt.
+//! late, so the evidence is judged again before each attempt. A node that leaves also withdraws the
+//! attempts that its shutdown would cut off.
 //!
 //! A message is *quarantined* after two such attempts. Its first run had no attempt, so real poison
 //! costs [`NODES_MAX`] nodes. Each run of a job is an attempt, so a job gets three.

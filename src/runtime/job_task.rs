@@ -17,6 +17,7 @@ use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
 use super::handle::ThisNode;
+use super::handle::attempts::NodeAttempts;
 use super::handle::contain::contained;
 use super::handle::jobs::{JobGuard, JobStatus};
 
@@ -39,6 +40,7 @@ pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &Ru
         let driver = JobDriver {
             guard,
             transport: Arc::clone(&this_node.transport),
+            attempts: Arc::clone(&this_node.attempts),
             run: Arc::clone(run),
         };
         let task = Abortable::new(driver.drive(), registration);
@@ -49,6 +51,7 @@ pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &Ru
 struct JobDriver {
     guard: JobGuard,
     transport: Arc<dyn CallTransport>,
+    attempts: Arc<NodeAttempts>,
     run: RunAttempt,
 }
 
@@ -81,11 +84,16 @@ impl JobDriver {
         }
         let has_stores = transport.conditions().has_stores;
         let since = has_stores.then(|| transport.begin_durable()).transpose()?;
-        let (mut reply, mut turn) = (self.ask(&JobRequest::Begin(task.id)).await?, None);
+        let (mut reply, mut turns) = (self.ask(&JobRequest::Begin(task.id)).await?, Vec::new());
         let is_isolated = reply == JobReply::Isolate;
         if is_isolated {
             // Without a turn the attempt begins anyway: only jobs that run long make others wait.
-            turn = jobs.isolation.turn(true, &**transport).await;
+            for isolation in [&jobs.isolation, &self.attempts.isolation] {
+                let Some(turn) = isolation.turn(true, &**transport).await else {
+                    break;
+                };
+                turns.push(turn);
+            }
             reply = self.ask(&JobRequest::BeginIsolated(task.id)).await?;
         }
         let (job, is_report) = match reply {
@@ -104,7 +112,7 @@ impl JobDriver {
             // Otherwise all jobs of a sync round start at once, and delay the node's calls.
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
-        let _turn_end = turn.map(|turn| turn.begin(&**transport));
+        let _turn_ends = Vec::from_iter(turns.into_iter().map(|it| it.begin(&**transport)));
         let attempt = job.attempt_id();
         *lock(&task.status) = JobStatus {
             attempt: attempt.number,
@@ -116,7 +124,7 @@ impl JobDriver {
             job,
             is_report,
         }));
-        let reason = match contained(None, running).await {
+        let reason = match contained(None, pin!(self.attempts.watch(running))).await {
             Ok(Ok(call)) => match self
                 .ask_repeatedly(&JobRequest::End(attempt.clone(), call))
                 .await

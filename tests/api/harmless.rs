@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
 
@@ -189,6 +190,30 @@ async fn a_send_survives_a_graceful_restart_of_its_sender_and_a_crash_in_its_han
     }
     gate.is_open.store(true, SeqCst);
     has_counted(&cluster, &["receiver"], 2).await;
+    Ok(())
+}
+
+/// A solo node has no peer that could witness its graceful shutdown.
+#[tokio::test]
+async fn a_slow_send_survives_any_number_of_graceful_restarts() -> Res {
+    let (counter, data) = (Counter::default(), tempfile::tempdir()?);
+    for arrivals in 1..=6 {
+        let mut config = Config::new("solo");
+        config.data = Some(data.path().to_owned());
+        let builder = Node::builder(config).register(counter.clone());
+        let node = builder.solo().disk().start().await?;
+        let ann = node.server::<Counter>("ann").retry_for(WAIT_TIMEOUT);
+        if arrivals == 1 {
+            ann.call(|to| Call::SendWait("ann".into(), to)).await?;
+        }
+        counter.0.has(arrivals).await;
+        if arrivals == 6 {
+            counter.0.is_open.store(true, SeqCst);
+            until("it counts", async || ann.state().await == Ok(Some(1))).await;
+        }
+        node.leave().await?;
+        node.stopped().await;
+    }
     Ok(())
 }
 

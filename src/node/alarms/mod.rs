@@ -171,7 +171,7 @@ fn import_paused(shared: &Shared) -> Option<String> {
     let paused = shared.paused_actors();
     (paused > 0 && !shared.imports.is_any_running(shared.lease.now())).then(|| {
         format!(
-            "an import has not ended, so the timers, sends and jobs of {paused} actors and replicas on this node are paused; repeat the import, or type 'resume_imported' to go on with the actors that it has brought"
+            "an import has not ended, so the timers, sends and jobs of {paused} actors and replicas on this node are paused; repeat the import if lines are missing, or else type 'resume_imported' to go on with the actors that it has brought"
         )
     })
 }

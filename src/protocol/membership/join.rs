@@ -192,7 +192,9 @@ pub(super) fn is_stale(facts: &Facts, known: u64) -> bool {
 pub(super) fn next_identity(facts: &Facts, known: u64) -> Member {
     let mut me = facts.me.clone();
     let since = me.responsive_since.unwrap_or(me.id.incarnation);
-    me.responsive_since = (me.is_upgraded() && !facts.has_hung()).then_some(since);
+    // A higher incarnation that a peer knows was that of another process.
+    let has_lived = !facts.has_hung() && known <= me.id.incarnation;
+    me.responsive_since = (me.is_upgraded() && has_lived).then_some(since);
     if !facts.planted.has(Defect::Readmit) {
         me.id.incarnation = me.id.incarnation.max(known) + 1;
     }

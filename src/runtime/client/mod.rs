@@ -39,6 +39,7 @@ impl Shared {
     /// Stops accepting calls from clients, and ends their subscriptions and the node's jobs.
     pub(crate) fn begin_leave(&self) {
         self.jobs().close();
+        self.attempts().is_leaving.send_replace(true);
         self.leaving.store(true, Ordering::Release);
         self.leaves.send_replace(true);
     }

@@ -35,7 +35,7 @@ pub(crate) struct NodeJobs {
     /// Notified for each new task.
     pub(crate) added: Notify,
     turns: Semaphore,
-    /// Many long jobs can keep this busy, so the handlers have another.
+    /// Isolated jobs queue here first, so that at most one of them makes the handlers wait.
     pub(crate) isolation: Isolation,
     running_max: AtomicUsize,
     next_restart_ms: Mutex<u64>,

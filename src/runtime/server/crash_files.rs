@@ -59,7 +59,12 @@ impl<G: GenServer> ActiveServer<G> {
             instance.version(file.version.number - 1),
         );
         let backed_up = transport.backed_up(instance.key.borrowed(), quarantine, None);
-        let (hosting, dir) = (Arc::clone(&self.hosting), this_node.crashes.clone());
+        // In a directory of their own, the files of panics do not displace these.
+        let dir = this_node
+            .crashes
+            .as_ref()
+            .map(|it| it.with_file_name("quarantine"));
+        let hosting = Arc::clone(&self.hosting);
         let attempts = Arc::clone(&this_node.attempts);
         let save = async move {
             let raise = |saved: String| {

@@ -74,7 +74,8 @@ fn changes<G: GenServer>(
 ) -> Result<Done, CallFailure> {
     let is_deleted = content.mail.as_ref().is_some_and(|it| it.is_deleted);
     let mut imported = mailbox::<G>(*content.mail.take().unwrap_or_default(), epoch)?;
-    imported.is_paused = content.is_paused;
+    // A shell of release 0.2.17 does not ask for the pause, but resumes each actor with jobs.
+    imported.is_paused = content.is_paused || !content.jobs.is_empty();
     // An actor that is not paused, and has never used sends, gets no mailbox.
     let mail = match backup.mailbox().is_none() && imported == Mailbox::default() {
         true => MailChange::None,

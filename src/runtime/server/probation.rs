@@ -4,12 +4,13 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use serde::Serialize;
 
 use crate::call::{CallFailure, Transient};
 use crate::error::Crash;
 use crate::gen_server::GenServer;
-use crate::protocol::attempts::{Candidate, Evidence, Ruling};
+use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
 use crate::util::clock;
@@ -17,6 +18,7 @@ use crate::util::clock;
 use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::attempts::{AttemptTurn, WAIT_MAX};
+use super::super::handle::contain::discard;
 use super::attempt_context::AttemptContext;
 use super::done::Done;
 use super::{HandlerInput, Hosting, Live, poison_report};
@@ -51,7 +53,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
         input: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Some(message) = Candidate::request(request) else {
-            return self.handle(hosting, at.0, at.1, input).await;
+            // This may be the call of a job, whose attempt is under way.
+            let handler = pin!(self.handle(hosting, at.0, at.1, input));
+            return at.1.attempts.watch(handler).await;
         };
         self.try_handle(hosting, at, (request, cx), &message, input)
             .await?
@@ -94,8 +98,21 @@ impl<S: Serialize + Send + 'static> Live<S> {
         self.backup
             .set_evidence(&message.id, Evidence::default(), now_ms);
         cx.turn = Some(turn.begin(&**transport));
-        let handler = pin!(self.handle(hosting, instance, this_node, input));
-        Ok(this_node.attempts.watch(handler).await)
+        {
+            let handler = pin!(self.handle(hosting, instance, this_node, input));
+            let handler = this_node.attempts.watch(handler);
+            // A request does not outlive a full shutdown, and its client waits for it.
+            if let MessageId::Request(_) = message.id {
+                return Ok(handler.await);
+            }
+            let must_end = pin!(this_node.attempts.must_end(&**transport));
+            if let Either::Left((handled, _)) = select(pin!(handler), must_end).await {
+                return Ok(handled);
+            }
+        }
+        // The handler may have changed the state. The next call reloads it from the backup.
+        discard(self.state.take());
+        Err(NotRun::Later)
     }
 
     /// Waits until a message may have its attempt, and returns the evidence against it. None if it
@@ -118,6 +135,9 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 return Ok(None);
             };
             let is_isolated = ruling == Ruling::Isolate;
+            if transport.is_leaving() && !matches!(message.id, MessageId::Request(_)) {
+                break;
+            }
             match (ruling, turn.take()) {
                 (Ruling::Quarantine, _) => {
                     self.backup
