@@ -84,6 +84,8 @@ impl Process {
             stdout
                 .lines()
                 .map_while(Result::ok)
+                // The test harness of a child that runs for long says so between its answers.
+                .filter(|line| !line.contains(" has been running for over "))
                 .try_for_each(|line| to.send(line))
         });
         let mut process = Self {
