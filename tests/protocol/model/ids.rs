@@ -270,7 +270,7 @@ fn what_two_nodes_forward_is_applied_once() {
 
 #[test]
 fn what_is_forgotten_before_it_was_heard_is_not_applied_again() {
-    for (config, states) in [(TWO, 177_651), (ONE, 469_690)] {
+    for (config, states) in [(TWO, 350_789), (ONE, 469_690)] {
         let dedup_len = 1;
         check(
             Config {

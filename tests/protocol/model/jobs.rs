@@ -351,8 +351,8 @@ fn check(starts: u8, faults: u8, states: usize) {
 fn a_job_ends_once_through_crashes_moves_and_power_losses() {
     check(1, 2, 25_568);
     if at_depth(false, true, true) {
-        check(1, 3, 320_646);
-        check(2, 2, 460_948);
+        check(1, 3, 339_540);
+        check(2, 2, 463_285);
     }
 }
 

@@ -44,7 +44,7 @@ fn check(config: Config, states: usize) {
 
 #[test]
 fn a_send_takes_effect_once_through_faults() {
-    let (faults, states) = at_depth((1, 12_415), (1, 12_415), (2, 348_076));
+    let (faults, states) = at_depth((1, 12_348), (1, 12_348), (2, 348_076));
     check(Config::new(1, faults, None), states);
 }
 
@@ -56,7 +56,7 @@ fn two_sends_keep_their_order() {
 
 #[test]
 fn a_power_loss_neither_loses_nor_repeats_a_send() {
-    check(Config::new(1, 1, Some(Restart::PowerLoss)), 115_359);
+    check(Config::new(1, 1, Some(Restart::PowerLoss)), 113_654);
     if at_depth(false, false, true) {
         check(Config::new(2, 0, Some(Restart::PowerLoss)), 181_486);
     }
@@ -64,7 +64,7 @@ fn a_power_loss_neither_loses_nor_repeats_a_send() {
 
 #[test]
 fn an_export_has_the_cause_of_each_effect_and_the_sends_under_way() {
-    check(Config::new(1, 1, Some(Restart::Export)), 149_093);
+    check(Config::new(1, 1, Some(Restart::Export)), 144_575);
     if at_depth(false, false, true) {
         check(Config::new(2, 0, Some(Restart::Export)), 294_986);
     }
