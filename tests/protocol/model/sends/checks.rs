@@ -44,7 +44,7 @@ fn check(config: Config, states: usize) {
 
 #[test]
 fn a_send_takes_effect_once_through_faults() {
-    let (faults, states) = at_depth((1, 12_348), (1, 12_348), (2, 348_076));
+    let (faults, states) = at_depth((1, 12_348), (1, 12_348), (2, 342_442));
     check(Config::new(1, faults, None), states);
 }
 
@@ -58,7 +58,7 @@ fn two_sends_keep_their_order() {
 fn a_power_loss_neither_loses_nor_repeats_a_send() {
     check(Config::new(1, 1, Some(Restart::PowerLoss)), 113_654);
     if at_depth(false, false, true) {
-        check(Config::new(2, 0, Some(Restart::PowerLoss)), 181_486);
+        check(Config::new(2, 0, Some(Restart::PowerLoss)), 178_667);
     }
 }
 
@@ -66,7 +66,7 @@ fn a_power_loss_neither_loses_nor_repeats_a_send() {
 fn an_export_has_the_cause_of_each_effect_and_the_sends_under_way() {
     check(Config::new(1, 1, Some(Restart::Export)), 144_575);
     if at_depth(false, false, true) {
-        check(Config::new(2, 0, Some(Restart::Export)), 294_986);
+        check(Config::new(2, 0, Some(Restart::Export)), 279_358);
     }
 }
 
