@@ -62,16 +62,16 @@ const ENTRY_BYTES: usize = 40;
 #[serde(transparent)]
 pub struct Evidence(pub Vec<(NodeId, Epoch)>);
 
-/// What happens next with a message on probation.
+/// The next step for a message on probation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ruling {
     /// Copies are missing. The actor turns it away, and its sender or its home repeats it.
     Later,
     /// The actor holds it until all copies are in place, and the view is no longer new.
     Wait,
-    /// It gets an attempt.
+    /// The message gets an attempt.
     Attempt,
-    /// It gets an attempt beside which its node begins no other.
+    /// The message gets an attempt beside which its node begins no other.
     Isolate,
     /// No handler gets it again.
     Quarantine,

@@ -39,7 +39,7 @@ enum Call {
     Abort(ReplyTo<u64>),
     /// Recurses a moment later, in a timer, when no caller waits for a reply.
     SetTimer(ReplyTo<u64>),
-    /// The same, after so long that the timer is durable.
+    /// Like `SetTimer`, but the timer is durable before it fires.
     SetLateTimer(ReplyTo<u64>),
     Fire,
     /// Sends the actor itself an `Abort`, or else an `Add` of 100.
