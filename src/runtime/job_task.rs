@@ -167,3 +167,111 @@ impl JobDriver {
 fn may_pass(error: &CallError) -> bool {
     error.is_temporary() || matches!(error, CallError::Codec(_))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::sync::Mutex;
+    use std::time::Instant;
+
+    use futures_util::future::BoxFuture;
+    use tokio::sync::watch;
+
+    use super::super::handle::jobs::NodeJobs;
+    use super::*;
+    use crate::call::{StartedCall, Version};
+    use crate::protocol::engine::Request;
+    use crate::protocol::jobs::StoredJob;
+    use crate::protocol::types::{ActorKind, KeyRef};
+
+    /// Plays an actor that asks for an isolated attempt. Its clock stands still.
+    #[derive(Default)]
+    struct Isolating {
+        tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
+    }
+
+    impl CallTransport for Isolating {
+        fn ask(
+            &self,
+            _: KeyRef<'_>,
+            request: Request,
+            _: Option<Duration>,
+        ) -> Result<StartedCall, CallError> {
+            let reply = match call::job_request(request.call()) {
+                Some(JobRequest::Begin(_)) => JobReply::Isolate,
+                Some(JobRequest::BeginIsolated(_)) => JobReply::Run(Box::default()),
+                _ => JobReply::Gone,
+            };
+            Ok(StartedCall::Now(call::answered(&reply).expect("a reply")))
+        }
+
+        fn backed_up(
+            &self,
+            _: KeyRef<'_>,
+            _: Version,
+            _: Option<Duration>,
+        ) -> BoxFuture<'static, Result<(), CallError>> {
+            pending().boxed()
+        }
+
+        fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
+            Err(CallError::Lost)
+        }
+
+        fn spawn(&self, task: BoxFuture<'static, ()>) {
+            lock(&self.tasks).push(task);
+        }
+
+        fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
+            pending().boxed()
+        }
+    }
+
+    /// Makes one isolated attempt, and returns what `probe` has seen from within the job's code.
+    async fn seen_by_job(probe: fn(&NodeAttempts, &dyn CallTransport) -> bool) -> Option<bool> {
+        let (key, table) = (
+            Key::new(ActorKind(1), "ann"),
+            JobTable(vec![StoredJob::default()]),
+        );
+        let (guard, _) = Arc::new(NodeJobs::default()).update(&key, &table).pop()?;
+        let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
+        let shared = (Arc::clone(&attempts), Arc::clone(&seen));
+        let run = move |start: AttemptStart| {
+            let (attempts, seen) = shared.clone();
+            let code = async move {
+                *lock(&seen) = Some(probe(&attempts, &*start.transport));
+                Err(String::new())
+            };
+            code.boxed()
+        };
+        let driver = JobDriver {
+            guard,
+            transport: Arc::new(Isolating::default()),
+            attempts,
+            run: Arc::new(run),
+        };
+        driver.drive().await;
+        *lock(&seen)
+    }
+
+    #[tokio::test]
+    async fn no_attempt_of_a_handler_begins_beside_an_isolated_job() {
+        let handler_waits = seen_by_job(|attempts, transport| {
+            let turn = attempts.isolation.turn(false, transport);
+            turn.now_or_never().is_none()
+        });
+        assert_eq!(handler_waits.await, Some(true));
+    }
+
+    #[tokio::test]
+    async fn a_job_that_blocks_its_thread_counts_as_a_hang() {
+        let is_noticed = seen_by_job(|attempts, _| {
+            let deadline = Instant::now() + Duration::from_secs(10);
+            while !attempts.is_any_blocked() && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            attempts.is_any_blocked()
+        });
+        assert_eq!(is_noticed.await, Some(true));
+    }
+}

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use statekeeper::door::Question;
 use statekeeper::testing::Cluster;
-use statekeeper::transfer::{self, TransferReply, TransferRequest};
+use statekeeper::transfer::{self, Imported, TransferReply, TransferRequest};
 use statekeeper::{
-    AlarmKind, Answer, BoxError, Context, GenServer, History, Node, ReplyTo, Retention, Server,
+    AlarmKind, Answer, BoxError, Context, GenServer, History, Job, JobContext, JobFailure, JobType,
+    Node, ReplyTo, Retention, Server,
 };
 use tokio::io::{AsyncWriteExt, duplex};
 
@@ -29,6 +30,24 @@ enum Call {
     /// Adds one after this many milliseconds.
     AddLater(u64, ReplyTo<i64>),
     Emit(ReplyTo<()>),
+    /// Starts a job that never ends, and sets a timer that adds one.
+    Start(ReplyTo<()>),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Endless;
+
+impl Job for Endless {
+    const NAME: &'static str = "endless";
+    type Actor = Account;
+
+    async fn run(self, _: &Account, _: &JobContext<Account>) -> Res<Call> {
+        std::future::pending().await
+    }
+
+    fn failed(self, _: JobFailure) -> Call {
+        Call::Add(0, ReplyTo::NOBODY)
+    }
 }
 
 impl History for Account {
@@ -37,6 +56,7 @@ impl History for Account {
 }
 
 impl GenServer for Account {
+    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Endless>()];
     const NAME: &'static str = "account";
     type State = i64;
     type Call = Call;
@@ -61,6 +81,11 @@ impl GenServer for Account {
             }
             Call::Emit(to) => {
                 cx.emit(&())?;
+                return to.reply(&());
+            }
+            Call::Start(to) => {
+                cx.job("endless").start(Endless)?;
+                cx.send_after(Duration::from_secs(3_600), credit())?;
                 return to.reply(&());
             }
         }
@@ -257,6 +282,47 @@ async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res 
     assert_eq!(balance(&node, "ann").await, 100);
     node.import(ann.as_bytes()).await?;
     has_balance(&node, "ann", 101).await;
+    Ok(())
+}
+
+/// Such a shell resumes each actor that has jobs, but does not ask for the pause.
+#[tokio::test]
+async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() -> Res {
+    let (old, node) = (solo().await?, solo().await?);
+    account(&old, "ann").call(Call::Start).await?;
+    let (mut servers, mut from) = (Vec::new(), None);
+    while servers.is_empty() {
+        let export = TransferRequest::Export {
+            from,
+            allows_incomplete: false,
+            knows_sends: true,
+            knows_jobs: true,
+            knows_events: true,
+        };
+        let TransferReply::Exported {
+            servers: page,
+            next,
+            ..
+        } = ask(&old, &export).await?
+        else {
+            return Err("a solo node exports at once".into());
+        };
+        (servers, from) = (page, next);
+    }
+    servers[0].content.timers[0].due_ms = 1;
+    let replaces = false;
+    let imported = ask(
+        &node,
+        &TransferRequest::ImportWithJobs { servers, replaces },
+    )
+    .await?;
+    assert_eq!(imported, TransferReply::Imported(vec![Imported::New]));
+    another_timer_fires(&node, 300).await?;
+    assert_eq!(balance(&node, "ann").await, 0);
+
+    let servers = vec![("account".to_owned(), "ann".to_owned())];
+    ask(&node, &TransferRequest::Resume { servers }).await?;
+    has_balance(&node, "ann", 1).await;
     Ok(())
 }
 

@@ -289,6 +289,14 @@ mod tests {
     }
 
     #[test]
+    fn a_node_reports_no_incarnation_of_another_process_as_its_own() {
+        let mut facts = Alone::listed(2, Planted::NONE).node.facts().clone();
+        facts.me.level = crate::protocol::types::PROTOCOL_LEVEL;
+        let since = |known| super::next_identity(&facts, known).responsive_since;
+        assert_eq!((since(1), since(2)), (Some(1), None));
+    }
+
+    #[test]
     fn a_lower_incarnation_is_told_the_known_one_and_takes_the_next() {
         let mut net = Net::cluster(2);
         net.kill(1);

@@ -1,4 +1,4 @@
-//! What the attempt of a possible poison message shares with the code around its request.
+//! The state that the attempt of a possible poison message shares with the code around its request.
 
 use futures_util::FutureExt;
 
@@ -12,7 +12,7 @@ use super::super::handle::attempts::{TurnEnd, WAIT_MAX};
 /// Gives the shard a version that an actor makes before its handler runs.
 pub(crate) type Announce<'a> = &'a (dyn Fn(Blob) + Sync);
 
-/// What one request needs for an attempt, and what the attempt leaves behind.
+/// The inputs and the results of the attempt of one request.
 pub(super) struct AttemptContext<'a> {
     pub(super) announce: Announce<'a>,
     pub(super) turn: Option<TurnEnd>,

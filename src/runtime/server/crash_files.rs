@@ -22,7 +22,7 @@ use super::super::handle::ThisNode;
 use super::super::handle::activation::Instance;
 use super::super::handle::contain::contained;
 use super::attempt_context::DroppedCall;
-use super::{ActiveServer, Hosting, ServerContent, made_ms, next_version};
+use super::{ActiveServer, Hosting, ServerContent, made_ms};
 
 impl<G: GenServer> ActiveServer<G> {
     /// Writes a crash file with which a panic can be replayed, at most one per second.
@@ -39,8 +39,9 @@ impl<G: GenServer> ActiveServer<G> {
         else {
             return;
         };
-        let file = self.crash_file(instance, this_node, (call.into(), made_ms(request)), reason);
-        let file = file.filter(|_| this_node.throttles.files.pass().is_some());
+        let call = (call.into(), made_ms(request));
+        let file = this_node.throttles.files.pass();
+        let file = file.and_then(|_| self.crash_file(instance, this_node, call, reason));
         if let Some(Ok(file)) = file.map(|it| redacted(&self.hosting, it)) {
             let dir = dir.clone();
             spawn_blocking(move || write(&file, dir));
@@ -106,7 +107,7 @@ impl<G: GenServer> ActiveServer<G> {
             release: this_node.release.clone(),
             server: G::NAME.to_owned(),
             key: instance.key.name().to_owned(),
-            version: next_version(&live.backup, instance.gen_),
+            version: instance.version(live.backup.ver() + 1),
             reason: reason.to_owned(),
             state: live.backup.state().cloned(),
             call,
@@ -124,7 +125,7 @@ fn redacted<G: GenServer>(hosting: &Hosting<G>, file: CrashFile) -> Result<Crash
     Ok(CrashFile {
         state,
         call,
-        ..file.clone()
+        ..file
     })
 }
 

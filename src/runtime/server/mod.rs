@@ -48,7 +48,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::call::{
-    self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX, Version,
+    self, CallChain, CallFailure, CallTransport, ListedTimer, Operation, REASON_MAX,
 };
 use crate::encoding;
 use crate::error::Crash;
@@ -63,7 +63,6 @@ use crate::protocol::sends::{Delivery, MailChange};
 use crate::protocol::shard::{
     Backup, BackupChange, Cast, FailureKind, FinalSnapshot, Retry, StateChange,
 };
-use crate::protocol::types::Epoch;
 use crate::trace::CallSpan;
 
 use self::admission::WriteAdmission;
@@ -266,7 +265,7 @@ impl<G: GenServer> ActiveServer<G> {
                 live.import::<G>((instance, this_node), replaces, content)
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
-            Some(Operation::Version) => live.version(instance.gen_),
+            Some(Operation::Version) => live.version(instance),
             Some(Operation::Timer) => {
                 let at = (instance, this_node);
                 Box::pin(live.fire_timer(&self.hosting, at, request, attempt)).await
@@ -444,7 +443,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let name = instance.key.name();
         let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
         let call = encoding::read(encoded).map_err(unread)?;
-        let next = next_version(backup, instance.gen_);
+        let next = instance.version(backup.ver() + 1);
         let call_transport = transport.take();
         let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
         let due = backup.overdue(now_ms);
@@ -592,11 +591,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
     }
 
     /// Answers with the version.
-    fn version(&self, gen_: Epoch) -> Result<Done, CallFailure> {
-        let version = Version {
-            generation: gen_.0,
-            number: self.backup.ver(),
-        };
+    fn version(&self, instance: &Instance) -> Result<Done, CallFailure> {
+        let version = instance.version(self.backup.ver());
         let reply = call::answered(&version).map_err(CallFailure::Codec)?;
         Ok(Done::plain(reply, StateChange::None))
     }
@@ -659,14 +655,6 @@ fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> R
 /// When the client made the call. Nodes of 0.2.2 and before do not send this.
 fn made_ms(request: &Request) -> Option<u64> {
     (request.made_ms > 0).then_some(request.made_ms)
-}
-
-/// The version after a request that changes the state.
-fn next_version(backup: &Backup, gen_: Epoch) -> Version {
-    Version {
-        generation: gen_.0,
-        number: backup.ver() + 1,
-    }
 }
 
 /// Converts a handler's error to a failure.

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::*;
-use crate::call::StartedCall;
+use crate::call::{StartedCall, Version};
 use crate::error::CallError;
 use crate::gen_server::ReplyTo;
 use crate::protocol::blob::Raw;
@@ -15,7 +15,7 @@ use crate::protocol::dedup::DedupWindow;
 use crate::protocol::dedup::REMEMBERED_MS;
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
-use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName, RequestId};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeName, RequestId};
 use crate::util::clock;
 use crate::util::sync::{Mutex, lock};
 

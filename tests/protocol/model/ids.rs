@@ -45,14 +45,14 @@ struct Server {
 }
 
 impl Server {
-    /// What a backup has of the actor.
+    /// The actor as its backup stores it.
     fn serialized(&self) -> Self {
         let (dedup, applied) = (serialized(&self.dedup), self.applied.clone());
         Self { dedup, applied }
     }
 }
 
-/// What a backup has of a dedup window.
+/// A dedup window as a backup stores it.
 fn serialized(dedup: &DedupWindow) -> DedupWindow {
     let mut bytes = Vec::new();
     codec::write(dedup, &mut bytes).expect("it can be serialized");

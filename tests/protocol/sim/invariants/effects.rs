@@ -15,7 +15,7 @@ use super::poison::Poison;
 /// Identifies a fact. 0 precedes all facts.
 pub type FactId = usize;
 
-/// What a handler has done.
+/// An effect of a handler.
 #[derive(Debug)]
 pub enum Fact {
     Handled(Message),
@@ -27,7 +27,7 @@ pub enum Fact {
     },
 }
 
-/// What a client knows about its call.
+/// The outcome of a call, as its client knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CallEnd {
     Acknowledged,

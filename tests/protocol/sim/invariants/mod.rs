@@ -102,7 +102,7 @@ pub struct Invariants {
     pub hung_disks: HungDisks,
     /// The violations found so far.
     pub violations: Vec<String>,
-    /// What is a violation unless the run gives up state, which is known at its end.
+    /// Findings that are violations unless the run loses state, which is known at its end.
     pub violations_unless_lost: Vec<String>,
 }
 

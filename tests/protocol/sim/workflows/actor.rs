@@ -74,7 +74,7 @@ pub struct Handler {
     pub waited_ms: u64,
 }
 
-/// What an actor does with a request.
+/// An actor's response to a request.
 pub enum Turn {
     Done(Ran),
     Runs(Handler),
@@ -83,7 +83,7 @@ pub enum Turn {
     Announces(Handler, Blob),
 }
 
-/// What an actor uses of its node and of the simulation.
+/// The parts of its node and of the simulation that an actor uses.
 pub struct Context<'a> {
     pub conditions: &'a ClusterConditions,
     pub isolation: &'a mut Isolation,

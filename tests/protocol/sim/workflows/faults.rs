@@ -13,7 +13,7 @@ const NODES_MAX: usize = 5;
 /// From this pause on, in milliseconds, a process counts as hung.
 const HUNG_FROM_MS: u64 = 1_000;
 
-/// What can happen to a node.
+/// A fault or an operation that hits a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fault {
     Crash,

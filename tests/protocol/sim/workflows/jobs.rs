@@ -25,7 +25,7 @@ pub struct Task {
     is_running: bool,
 }
 
-/// What a task does next. The steps that follow a request or a wait get its outcome.
+/// The next step of a task. The steps that follow a request or a wait get its outcome.
 #[derive(Debug)]
 pub enum TaskStep {
     Begin,

@@ -67,7 +67,7 @@ pub struct Call {
     pub work: Work,
 }
 
-/// What a handler does besides recording its call.
+/// A handler's work besides recording its call.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Work {
     None,
@@ -107,7 +107,7 @@ impl Call {
     }
 }
 
-/// What a request asks of an actor.
+/// The operation that a request asks of an actor.
 #[derive(Debug)]
 pub enum Operation {
     Call(Call),

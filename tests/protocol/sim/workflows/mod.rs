@@ -59,7 +59,7 @@ const FAULTS_MS: u64 = 15_000;
 const JOIN_MAX_MS: u64 = 40_000;
 const SETTLE_MAX_MS: u64 = 180_000;
 
-/// What happens to the cluster in a run.
+/// The faults and operations of a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Scenario {
     /// No node is lost, and one actor gets bursts of calls.

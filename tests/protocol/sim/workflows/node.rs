@@ -27,7 +27,7 @@ use crate::sim::plan::Plan;
 /// The default timeout of a call, in milliseconds.
 pub const CALL_TIMEOUT_MS: u64 = 10_000;
 
-/// What a process has besides its membership and its shards.
+/// The state of a process besides its membership and its shards.
 #[derive(Debug)]
 pub struct Node {
     pub conditions: ClusterConditions,

@@ -30,7 +30,7 @@ struct Ticket {
     until: u64,
 }
 
-/// What an announced attempt waits for.
+/// The condition that an announced attempt waits for.
 #[derive(Debug)]
 pub struct AttemptWait {
     key: Key,

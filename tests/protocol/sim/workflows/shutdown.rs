@@ -23,7 +23,7 @@ pub enum Shutdown {
     Announced,
 }
 
-/// What a node that stops does next.
+/// The next step of a node that stops.
 #[derive(Debug)]
 pub enum ShutdownStep {
     /// It stops its courier, and tells the members that it stops.
