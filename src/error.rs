@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::log::unlinked;
-use crate::protocol::membership::Failure;
+use crate::protocol::membership::CommandFailure;
 use crate::protocol::types::NodeName;
 
 /// Why a node could not start. Nothing was left behind.
@@ -123,6 +123,59 @@ pub enum ConnectError {
     /// The node has stopped.
     #[error("this node has stopped")]
     Stopped,
+}
+
+/// Why an operator's command failed or timed out.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum Failure {
+    /// The nodes are members of different clusters.
+    Established,
+    /// Another live node has this node's name.
+    NameInUse,
+    /// No longer returned: a cluster adopts a new cluster config once all members are started with
+    /// it.
+    Different,
+    /// The peer went away, or did not admit this node in time.
+    NoAnswer,
+    /// The command waits for nodes that are missing.
+    Waits(Vec<NodeName>),
+    /// This node knows no node of that name.
+    Unknown(NodeName),
+    /// Nodes on several hosts have that short name.
+    Ambiguous(NodeName),
+    /// A node cannot forget itself.
+    Myself,
+    /// The named node is alive.
+    Alive(NodeName),
+    /// There is no possible loss to accept.
+    NoLoss,
+    /// This node is alone already, or is leaving.
+    NotMember,
+    /// The node stopped without handing over its actors, because too few members answered or had
+    /// enough memory.
+    NotHandedOver,
+    /// The command was abandoned: this node left or began a new incarnation first, or too many
+    /// commands were pending.
+    Overtaken,
+}
+
+impl Failure {
+    pub(crate) fn of(failure: CommandFailure) -> Self {
+        match failure {
+            CommandFailure::Established => Self::Established,
+            CommandFailure::NameInUse => Self::NameInUse,
+            CommandFailure::NoAnswer => Self::NoAnswer,
+            CommandFailure::Waits(names) => Self::Waits(names),
+            CommandFailure::Unknown(name) => Self::Unknown(name),
+            CommandFailure::Ambiguous(name) => Self::Ambiguous(name),
+            CommandFailure::Myself => Self::Myself,
+            CommandFailure::Alive(name) => Self::Alive(name),
+            CommandFailure::NoLoss => Self::NoLoss,
+            CommandFailure::NotMember => Self::NotMember,
+            CommandFailure::NotHandedOver => Self::NotHandedOver,
+            CommandFailure::Overtaken => Self::Overtaken,
+        }
+    }
 }
 
 impl std::error::Error for Failure {}

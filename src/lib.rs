@@ -115,7 +115,7 @@ pub mod security {}
 pub use call::{CallId, Version};
 pub use encoding::VALUE_BYTES_MAX;
 pub use error::{
-    AttachError, CallError, ConnectError, Crash, DiskError, Outcome, StartError, Stopped,
+    AttachError, CallError, ConnectError, Crash, DiskError, Failure, Outcome, StartError, Stopped,
 };
 pub use gen_server::handle::Server;
 pub use gen_server::history::emit::History;
@@ -138,7 +138,7 @@ pub use node::sends::WaitingSends;
 pub use node::slow_handlers::SlowHandler;
 pub use protocol::history::{EVENT_BYTES_MAX, Position, PositionError, Retention};
 pub use protocol::jobs::JOBS_MAX;
-pub use protocol::membership::{Failure, Status};
+pub use protocol::membership::Status;
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
 pub use supervisor::{Restart, RestartKind};

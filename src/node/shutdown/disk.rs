@@ -5,10 +5,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::error::Failure;
 use crate::error::Stopped;
 use crate::log::warn;
 use crate::protocol::durability::{Input, ShutdownMode};
-use crate::protocol::membership::Failure;
 use crate::runtime::disk_writer::{FinalAction, WriterCommand};
 use crate::runtime::events::cluster_log::TARGET;
 use crate::runtime::handle::messages::{ToDisks, ToMembers};

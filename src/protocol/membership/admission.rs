@@ -358,7 +358,7 @@ mod tests {
         net.sims.push(Net::boot(impostor));
         net.connect(2, 0, 6);
         net.run(300);
-        assert_eq!(net.answer(6), Some(Err(Failure::NameInUse)));
+        assert_eq!(net.answer(6), Some(Err(CommandFailure::NameInUse)));
         assert!(net.serving(&[0, 1]));
     }
 
@@ -519,7 +519,10 @@ mod tests {
             }
             assert_eq!(net.status(3), Status::Joining);
             assert_eq!(net.sims[3].node.waiting_for(), [name(2)], "it knows why");
-            assert_eq!(net.answer(7), Some(Err(Failure::Waits(vec![name(2)]))));
+            assert_eq!(
+                net.answer(7),
+                Some(Err(CommandFailure::Waits(vec![name(2)])))
+            );
             net.partitions.clear();
             net.until(6_000, "it joins when the link exists", |net| {
                 net.serving(&[0, 1, 2, 3])

@@ -2,7 +2,7 @@
 //! it gets exactly one answer.
 
 use super::facts::{Facts, TIMEOUT_HEARTBEATS};
-use super::interface::{Effect, Failure, answer};
+use super::interface::{CommandFailure, Effect, answer};
 use crate::protocol::types::Millis;
 
 /// The most pending commands. Further ones fail at once, with `NoAnswer` or `Overtaken`.
@@ -57,7 +57,7 @@ impl<T> PendingCommands<T> {
     pub(super) fn answer(
         &mut self,
         matches: impl Fn(&PendingCommand<T>) -> bool,
-        result: &Result<(), Failure>,
+        result: &Result<(), CommandFailure>,
         out: &mut Vec<Effect>,
     ) {
         let done = self.0.extract_if(.., |command| matches(command));

@@ -13,7 +13,7 @@ use super::discovery::Contacts;
 use super::facts::Facts;
 use super::foreign::Clusters;
 use super::hello::Hellos;
-use super::interface::{Effect, Failure, answer};
+use super::interface::{CommandFailure, Effect, answer};
 use super::messages::Role;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 
@@ -33,7 +33,7 @@ impl Connects {
     ) -> bool {
         let linked = facts.links.get(&peer);
         if !facts.view.contains(&peer) && (linked.is_none() || self.0.is_full()) {
-            out.push(answer(token, Err(Failure::NoAnswer)));
+            out.push(answer(token, Err(CommandFailure::NoAnswer)));
             return false;
         }
         if let Some(member) = linked {
@@ -76,7 +76,7 @@ impl Connects {
         });
         let elsewhere: Vec<&NodeId> = elsewhere.map(|(id, _)| id).collect();
         let is_elsewhere = |c: &PendingCommand<NodeId>| elsewhere.contains(&&c.about);
-        self.fail(is_elsewhere, Failure::Established, contacts, out);
+        self.fail(is_elsewhere, CommandFailure::Established, contacts, out);
     }
 
     /// The peer of the oldest command that has timed out.
@@ -90,7 +90,7 @@ impl Connects {
         &mut self,
         now: Millis,
         peer: &NodeId,
-        failure: Failure,
+        failure: CommandFailure,
         contacts: &mut Contacts,
         out: &mut Vec<Effect>,
     ) {
@@ -100,13 +100,14 @@ impl Connects {
 
     /// Fails the commands for `peer`, which knows another live node with this node's name.
     pub(super) fn on_name_in_use(&mut self, peer: &NodeName, out: &mut Vec<Effect>) {
-        let failure = Err(Failure::NameInUse);
+        let failure = Err(CommandFailure::NameInUse);
         self.0.answer(|c| c.about.name == *peer, &failure, out);
     }
 
     /// Fails all commands, because this node is leaving.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
-        self.0.answer(|_| true, &Err(Failure::Overtaken), out);
+        self.0
+            .answer(|_| true, &Err(CommandFailure::Overtaken), out);
     }
 
     /// Fails the matching commands. A peer of another cluster is removed from the contacts, since
@@ -114,11 +115,11 @@ impl Connects {
     fn fail(
         &mut self,
         matches: impl Fn(&PendingCommand<NodeId>) -> bool,
-        failure: Failure,
+        failure: CommandFailure,
         contacts: &mut Contacts,
         out: &mut Vec<Effect>,
     ) {
-        if failure == Failure::Established {
+        if failure == CommandFailure::Established {
             for connect in self.0.iter().filter(|c| matches(c)) {
                 contacts.remove(&connect.about.name);
             }
@@ -128,16 +129,20 @@ impl Connects {
 }
 
 /// Why `peer` is not in this node's view yet. `unmet` are the members that it has not met.
-pub(super) fn why_late(peer: &NodeId, bootstrap: &Bootstrap, unmet: Vec<NodeName>) -> Failure {
+pub(super) fn why_late(
+    peer: &NodeId,
+    bootstrap: &Bootstrap,
+    unmet: Vec<NodeName>,
+) -> CommandFailure {
     let hello = bootstrap.hellos.of(peer);
     if hello.is_some_and(|hello| bootstrap.clusters.is_foreign(peer, hello)) {
-        return Failure::Established;
+        return CommandFailure::Established;
     }
     let mut missing = bootstrap.missing();
     missing.extend(unmet);
     match missing.is_empty() {
-        true => Failure::NoAnswer,
-        false => Failure::Waits(missing),
+        true => CommandFailure::NoAnswer,
+        false => CommandFailure::Waits(missing),
     }
 }
 
@@ -209,8 +214,8 @@ mod tests {
         net.connect(1, 2, 6);
         net.connect(3, 0, 7);
         net.run(1_000);
-        assert_eq!(net.answer(6), Some(Err(Failure::Established)));
-        assert_eq!(net.answer(7), Some(Err(Failure::Established)));
+        assert_eq!(net.answer(6), Some(Err(CommandFailure::Established)));
+        assert_eq!(net.answer(7), Some(Err(CommandFailure::Established)));
         assert!(net.serving(&[0, 1]) && net.serving(&[2, 3]));
     }
 
@@ -223,7 +228,10 @@ mod tests {
         net.run(6_000);
         assert_eq!(
             (net.answer(1), net.status(0)),
-            (Some(Err(Failure::Waits(vec![name(1)]))), Status::Joining)
+            (
+                Some(Err(CommandFailure::Waits(vec![name(1)]))),
+                Status::Joining
+            )
         );
         net.input(
             0,
@@ -234,7 +242,7 @@ mod tests {
         );
         assert_eq!(
             net.answer(2),
-            Some(Err(Failure::NoAnswer)),
+            Some(Err(CommandFailure::NoAnswer)),
             "not even linked"
         );
     }
@@ -245,7 +253,7 @@ mod tests {
         for (from, to, token) in [(0, 3, 50), (4, 1, 51)] {
             net.connect(from, to, token);
             net.run(300);
-            assert_eq!(net.answer(token), Some(Err(Failure::Established)));
+            assert_eq!(net.answer(token), Some(Err(CommandFailure::Established)));
             assert_eq!(
                 net.sims[from].node.contacts().last_incarnation(&name(to)),
                 None
@@ -259,6 +267,9 @@ mod tests {
         net.isolate(&[2], &[3]);
         net.connect(0, 3, 7);
         net.run(6_000);
-        assert_eq!(net.answer(7), Some(Err(Failure::Waits(vec![name(2)]))));
+        assert_eq!(
+            net.answer(7),
+            Some(Err(CommandFailure::Waits(vec![name(2)])))
+        );
     }
 }

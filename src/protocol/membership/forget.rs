@@ -10,7 +10,7 @@ use super::commands::PendingCommands;
 use super::discovery::Contacts;
 use super::facts::Facts;
 use super::failure_detector::FailureDetector;
-use super::interface::{Effect, Failure};
+use super::interface::{CommandFailure, Effect};
 use super::messages::Hello;
 use crate::protocol::types::{Millis, NodeId, NodeName};
 use crate::protocol::view::View;
@@ -28,9 +28,9 @@ impl Forgets {
         health: &FailureDetector,
         contacts: &mut Contacts,
         names: &[NodeName],
-    ) -> Result<Vec<NodeId>, Failure> {
+    ) -> Result<Vec<NodeId>, CommandFailure> {
         let objection = |name| objection(facts, health, contacts, name);
-        let full = self.0.is_full().then_some(Failure::Overtaken);
+        let full = self.0.is_full().then_some(CommandFailure::Overtaken);
         if let Some(failure) = names.iter().find_map(objection).or(full) {
             return Err(failure);
         }
@@ -65,13 +65,14 @@ impl Forgets {
 
     /// Fails the commands that have timed out because the `missing` nodes do not answer.
     pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
-        let failure = Err(Failure::Waits(missing));
+        let failure = Err(CommandFailure::Waits(missing));
         self.0.answer(|c| c.is_late(now), &failure, out);
     }
 
     /// Fails all commands, because this incarnation is ending.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
-        self.0.answer(|_| true, &Err(Failure::Overtaken), out);
+        self.0
+            .answer(|_| true, &Err(CommandFailure::Overtaken), out);
     }
 }
 
@@ -88,7 +89,7 @@ fn objection(
     health: &FailureDetector,
     contacts: &Contacts,
     name: &NodeName,
-) -> Option<Failure> {
+) -> Option<CommandFailure> {
     let member = facts.view.named(name).map(|m| &m.id);
     let is_alive = match member {
         // A member that has been silent for one lease is reported as missing. From then on the
@@ -97,12 +98,14 @@ fn objection(
         None => facts.links.has_name(name),
     };
     if *name == facts.me.id.name {
-        Some(Failure::Myself)
+        Some(CommandFailure::Myself)
     } else if is_alive {
-        Some(Failure::Alive(name.clone()))
+        Some(CommandFailure::Alive(name.clone()))
     } else {
         let known = member.or(contacts.last_incarnation(name));
-        known.is_none().then(|| Failure::Unknown(name.clone()))
+        known
+            .is_none()
+            .then(|| CommandFailure::Unknown(name.clone()))
     }
 }
 
@@ -116,9 +119,9 @@ mod tests {
     fn a_living_node_is_not_forgotten() {
         let mut net = Net::cluster(2);
         for (token, forgotten, failure) in [
-            (1, name(1), Failure::Alive(name(1))),
-            (2, name(0), Failure::Myself),
-            (3, name(4), Failure::Unknown(name(4))),
+            (1, name(1), CommandFailure::Alive(name(1))),
+            (2, name(0), CommandFailure::Myself),
+            (3, name(4), CommandFailure::Unknown(name(4))),
         ] {
             net.input(
                 0,

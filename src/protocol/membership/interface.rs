@@ -78,8 +78,7 @@ pub enum Input {
         /// The address.
         addr: Arc<str>,
     },
-    /// The guardian of this incarnation reports that its process has ended: see
-    /// [`crate::guardian`].
+    /// The guardian of this incarnation reports that its process has ended.
     Died(NodeId),
     /// A peer refuses this incarnation, because it knows a later one of the same name. The next
     /// incarnation must be later still.
@@ -156,7 +155,7 @@ pub enum Effect {
         /// The command's token.
         token: u64,
         /// The result.
-        result: Result<(), Failure>,
+        result: Result<(), CommandFailure>,
     },
     /// The node has left the cluster, and may stop.
     Left,
@@ -184,39 +183,25 @@ pub enum Effect {
     },
 }
 
-/// Why an operator's command failed or timed out.
-// The messages are in `error.rs`, since they include what the protocol cannot know: why nodes are
-// not linked.
+/// Why an operator's command failed or timed out. The library's `Failure` has the same variants. It
+/// adds their messages, which include what the protocol cannot know: why nodes are not linked.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Failure {
-    /// The nodes are members of different clusters.
+#[expect(
+    missing_docs,
+    reason = "the library's `Failure` documents each variant"
+)]
+pub enum CommandFailure {
     Established,
-    /// Another live node has this node's name.
     NameInUse,
-    /// No longer returned: a cluster adopts a new cluster config once all members are started with
-    /// it.
-    Different,
-    /// The peer went away, or did not admit this node in time.
     NoAnswer,
-    /// The command waits for nodes that are missing.
     Waits(Vec<NodeName>),
-    /// This node knows no node of that name.
     Unknown(NodeName),
-    /// Nodes on several hosts have that short name.
     Ambiguous(NodeName),
-    /// A node cannot forget itself.
     Myself,
-    /// The named node is alive.
     Alive(NodeName),
-    /// There is no possible loss to accept.
     NoLoss,
-    /// This node is alone already, or is leaving.
     NotMember,
-    /// The node stopped without handing over its actors, because too few members answered or had
-    /// enough memory.
     NotHandedOver,
-    /// The command was abandoned: this node left or began a new incarnation first, or too many
-    /// commands were pending.
     Overtaken,
 }
 
@@ -292,7 +277,7 @@ pub(super) fn send(to: &NodeId, msg: Msg) -> Effect {
     }
 }
 
-pub(super) fn answer(token: u64, result: Result<(), Failure>) -> Effect {
+pub(super) fn answer(token: u64, result: Result<(), CommandFailure>) -> Effect {
     Effect::Answer { token, result }
 }
 

@@ -7,7 +7,7 @@
 //! the machine stops the node.
 
 use super::facts::Facts;
-use super::interface::{Effect, Failure, answer, send};
+use super::interface::{CommandFailure, Effect, answer, send};
 use super::messages::{Msg, Role};
 use crate::protocol::defect::Defect;
 use crate::protocol::types::{Millis, NodeId};
@@ -88,7 +88,7 @@ impl PendingLeave {
     }
 
     /// Completes the command with `result`.
-    pub(super) fn answer(self, result: Result<(), Failure>) -> Effect {
+    pub(super) fn answer(self, result: Result<(), CommandFailure>) -> Effect {
         answer(self.token, result)
     }
 

@@ -17,7 +17,7 @@ use super::copies::CopyTracker;
 use super::facts::Facts;
 use super::failure_detector::FailureDetector;
 use super::hello::Hellos;
-use super::interface::{Effect, Failure, send};
+use super::interface::{CommandFailure, Effect, send};
 use super::messages::Msg;
 use super::outages;
 use crate::protocol::defect::Defect;
@@ -306,7 +306,7 @@ impl Losses {
                 out.extend(all.map(|id| send(id, Msg::LossAccepted { epoch })));
                 Ok(())
             }
-            None => Err(Failure::NoLoss),
+            None => Err(CommandFailure::NoLoss),
         };
         out.push(Effect::Answer { token, result });
     }
@@ -464,7 +464,7 @@ mod tests {
         });
         assert_eq!(net.answers[&5], Ok(()));
         net.input(1, Input::AcceptLoss { token: 6 });
-        assert_eq!(net.answers[&6], Err(Failure::NoLoss));
+        assert_eq!(net.answers[&6], Err(CommandFailure::NoLoss));
     }
 
     #[test]

@@ -46,7 +46,9 @@
 
 pub use super::types::{ClusterConfig, OnPossibleLoss};
 pub use cluster_config::Timings;
-pub use interface::{Effect, Failure, Input, MembershipRecord, Neighbour, Status, StoreWait};
+pub use interface::{
+    CommandFailure, Effect, Input, MembershipRecord, Neighbour, Status, StoreWait,
+};
 pub use machine::Members;
 pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
 

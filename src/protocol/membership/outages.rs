@@ -21,7 +21,7 @@
 use super::cold_start::RecoveryTimeouts;
 use super::commands::PendingCommands;
 use super::facts::Facts;
-use super::interface::{Effect, Failure, answer};
+use super::interface::{CommandFailure, Effect, answer};
 use crate::protocol::defect::Defect;
 use crate::protocol::durability::{Absence, Manifest, MemberEntry, StoreInfo};
 use crate::protocol::outage::{Absent, OUTAGES_MAX, Outage, Ranking};
@@ -58,7 +58,7 @@ impl Outages {
         out: &mut Vec<Effect>,
     ) {
         match self.commands.is_full() {
-            true => out.push(answer(token, Err(Failure::Overtaken))),
+            true => out.push(answer(token, Err(CommandFailure::Overtaken))),
             false => self.commands.push(facts, command, token),
         }
     }
@@ -87,14 +87,14 @@ impl Outages {
 
     /// Fails the commands that have timed out because the `missing` nodes do not answer.
     pub(super) fn fail_late(&mut self, now: Millis, missing: Vec<NodeName>, out: &mut Vec<Effect>) {
-        let failure = Err(Failure::Waits(missing));
+        let failure = Err(CommandFailure::Waits(missing));
         self.commands.answer(|it| it.is_late(now), &failure, out);
     }
 
     /// Fails all commands, because this incarnation is ending.
     pub(super) fn abandon(&mut self, out: &mut Vec<Effect>) {
         self.commands
-            .answer(|_| true, &Err(Failure::Overtaken), out);
+            .answer(|_| true, &Err(CommandFailure::Overtaken), out);
     }
 
     /// The next view, if a loss or an outage changes. `is_durable`: whether all copies of the

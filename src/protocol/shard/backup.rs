@@ -655,17 +655,31 @@ impl Backup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::call::{self, CallFailure};
     use crate::protocol::dedup::Issuer;
     use crate::protocol::delta::Delta;
     use crate::protocol::types::{NodeId, RequestId};
-    use crate::util::clock;
+
+    fn now_ms() -> u64 {
+        1_700_000_000_000
+    }
+
+    fn without_id() -> Request {
+        requests::plain(Blob::from(&[0]))
+    }
+
+    fn with_id(id: u128) -> Request {
+        let payload = [&<[u8; 16]>::from(RequestId(id))[..], &[0]].concat();
+        Request {
+            once: true,
+            ..requests::plain(payload.into())
+        }
+    }
 
     /// Commits a request with this client id, which changes the state.
     fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
-        let request = call::of_encoded(RequestId(id), b"");
+        let request = with_id(id);
         let change = StateChange::State(Blob::from(&id.to_le_bytes()));
-        let written = backup.write(&request, reply, change, Vec::new(), clock::now_ms);
+        let written = backup.write(&request, reply, change, Vec::new(), now_ms);
         assert!(written.is_ok_and(|data| data.is_some()));
         request
     }
@@ -674,8 +688,7 @@ mod tests {
     /// requests.
     fn called_often() -> (Backup, [Request; 2]) {
         let mut backup = Backup::read(&[], 0).expect("it is new");
-        let answer = call::answered(&5).expect("it is written");
-        let failure = call::failed(&CallFailure::Failed("no stock".to_owned()));
+        let (answer, failure) = ([0, 5], [1, 5]);
         let first = [(1, &answer), (2, &failure)].map(|(id, reply)| commit(&mut backup, id, reply));
         for id in 3..100 {
             commit(&mut backup, id, &answer);
@@ -696,13 +709,13 @@ mod tests {
         // As if the latest call had been long ago.
         backup.dedup.advance_clock(1);
         let FinalSnapshot { data, ver } = backup
-            .final_snapshot(clock::now_ms)
+            .final_snapshot(now_ms)
             .expect("there is something to forget");
         let mut passivated = Backup::read(&data, ver).expect("it is whole");
         assert_eq!((ver, passivated.dedup.has_expiring_ids()), (99, false));
         let mut active = backup.dedup.clone();
         assert!(active.has_expiring_ids());
-        active.advance_clock(clock::now_ms());
+        active.advance_clock(now_ms());
         assert_eq!(active, passivated.dedup);
         // The entries stay, and only they identify a retry now.
         let known = passivated.dedup.lookup(request.ids(), Planted::NONE);
@@ -719,18 +732,12 @@ mod tests {
         let (mut backup, _) = called_often();
         let request = Request {
             id: Some(RequestId(1_000)),
-            ..call::without_id(b"")
+            ..without_id()
         };
         let before = backup.dedup.clone();
         let mut read = |len| {
             let reply = vec![0; len];
-            let written = backup.write(
-                &request,
-                &reply,
-                StateChange::None,
-                Vec::new(),
-                clock::now_ms,
-            );
+            let written = backup.write(&request, &reply, StateChange::None, Vec::new(), now_ms);
             assert_eq!(written, Ok(None));
             backup.dedup == before
         };
@@ -750,20 +757,15 @@ mod tests {
         for n in 0..100 {
             text[n * 9_999] ^= 1;
             let mut request = match n % 2 {
-                0 => call::without_id(b""),
-                _ => call::of_encoded(RequestId(n as u128), b""),
+                0 => without_id(),
+                _ => with_id(n as u128),
             };
             // These requests come from the clients of another node.
             request.id = (n % 4 < 2).then(|| issuer.issue());
             let timer = StoredTimer::new(n as u64, 1, Blob::EMPTY);
             let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);
-            let written = backup.write(
-                &request,
-                b"reply",
-                StateChange::State(state),
-                timer,
-                clock::now_ms,
-            );
+            let written =
+                backup.write(&request, b"reply", StateChange::State(state), timer, now_ms);
             let data = written.expect("it has room").expect("it has changed");
             if let Some(before) = before.replace(data.clone()) {
                 let sent = Delta::between(&before, &data).len();
@@ -782,14 +784,8 @@ mod tests {
         commit(&mut backup, 2, b"");
         let written = backup.encode(&backup.dedup).expect("it has room");
         assert!(written.ends_with(b"more fields"));
-        let request = call::without_id(b"");
-        let deleted = backup.write(
-            &request,
-            b"",
-            StateChange::Deleted,
-            Vec::new(),
-            clock::now_ms,
-        );
+        let request = without_id();
+        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
         let written = deleted.expect("it has room").expect("it has changed");
         assert!(!written.ends_with(b"more fields"));
     }
@@ -807,7 +803,7 @@ mod tests {
             vec![TimerChange::Set(timer)],
         );
         backup
-            .write(&call::without_id(b""), b"", state, timers, || 0)
+            .write(&without_id(), b"", state, timers, || 0)
             .expect("it has room");
         let request = requests::timer(hour, hour + 30);
         backup.due_timer(&request);
@@ -821,7 +817,7 @@ mod tests {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         let timers = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
         let state = StateChange::State(Blob::EMPTY);
-        let written = backup.write(&call::without_id(b""), b"", state, timers, || 0);
+        let written = backup.write(&without_id(), b"", state, timers, || 0);
         assert!(written.is_ok());
         let grown = StateChange::State(Blob::from(b"more"));
         assert_eq!(backup.growth(&grown, &[]), 4);
@@ -833,14 +829,8 @@ mod tests {
     #[test]
     fn a_deleted_server_still_knows_what_clients_asked() {
         let (mut backup, first) = called_often();
-        let request = call::without_id(b"");
-        let deleted = backup.write(
-            &request,
-            b"",
-            StateChange::Deleted,
-            Vec::new(),
-            clock::now_ms,
-        );
+        let request = without_id();
+        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
         assert!(deleted.is_ok_and(|data| data.is_some()));
         assert!(first.iter().all(|it| backup.deduplicate(it).is_some()));
     }

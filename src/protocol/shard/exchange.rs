@@ -180,7 +180,25 @@ mod tests {
     use super::super::frame::FRAME_BYTES;
     use super::super::tests::{Pair, member};
     use super::*;
-    use crate::wire::FrameBuffer;
+    use crate::protocol::engine::Copied;
+    use crate::protocol::types::Key;
+
+    /// A frame that only counts its bytes.
+    struct Counted(usize);
+
+    impl FrameWriter for Counted {
+        fn push(&mut self, msg: &Msg) {
+            self.0 += 1 + msg.content_bytes();
+        }
+
+        fn copy(&mut self, _: &Key, copied: Copied<'_>) {
+            self.0 += 1 + copied.data.len();
+        }
+
+        fn len(&self) -> usize {
+            self.0
+        }
+    }
 
     /// A link that lets a shard ask for an acknowledgement once, or never.
     struct Once(bool);
@@ -193,15 +211,7 @@ mod tests {
 
     /// For each frame that is sent: whether it asks for an acknowledgement.
     fn frames(pair: &mut Pair, mut link: Once) -> Vec<bool> {
-        let next = || {
-            Some(
-                pair.owner
-                    .next_frame(&mut link, &mut FrameBuffer::default())?
-                    .1
-                    .number
-                    > 0,
-            )
-        };
+        let next = || Some(pair.owner.next_frame(&mut link, &mut Counted(0))?.1.number > 0);
         std::iter::from_fn(next).collect()
     }
 

@@ -26,7 +26,7 @@ use smol_str::SmolStr;
 use super::super::dedup::REMEMBERED_MS;
 use super::super::snapshot::StoredTimer;
 
-/// The most named timers that an actor can have: see [`Context::timer`](crate::Context::timer).
+/// The most named timers that an actor can have: see `Context::timer`.
 pub const TIMERS_MAX: usize = 1_000;
 
 /// The retry window of a timer whose handler could not reach another actor. The ids of the

@@ -28,8 +28,7 @@ impl PartialEq for NodeName {
 }
 
 impl NodeName {
-    /// Wraps a name without validation. Names from outside must be validated first (see
-    /// [`crate::config`]).
+    /// Wraps a name without validation. Names from outside must be validated first.
     pub fn new(name: impl Into<Arc<str>>) -> Self {
         Self(name.into())
     }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use crate::error::Failure;
 use crate::net::Arrival;
 use crate::protocol::blob::Blob;
 use crate::protocol::durability;
 use crate::protocol::engine::{Ran, RecoveredRecords, Request, Selection};
-use crate::protocol::membership::Failure;
 use crate::protocol::shard::Cast;
 use crate::protocol::types::{ActorKind, Epoch, Key, Member, NodeId, NodeName};
 use crate::protocol::view::View;

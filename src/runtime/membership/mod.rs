@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
+use crate::error::Failure;
 use crate::host::registry::NameClaim;
 use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
@@ -434,7 +435,7 @@ impl MembersActor {
                     // Publish first, so that the receiver of the result can observe its effect.
                     self.publish(s);
                     if let Some(reply_tx) = s.reply_txs.remove(&token) {
-                        let _ = reply_tx.send(result);
+                        let _ = reply_tx.send(result.map_err(Failure::of));
                     }
                 }
                 Effect::Refused { from, reason } => self.shared.refused(&from, &reason),

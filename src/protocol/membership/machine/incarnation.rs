@@ -8,7 +8,7 @@ use crate::protocol::membership::facts::Facts;
 use crate::protocol::membership::foreign::Clusters;
 use crate::protocol::membership::forget;
 use crate::protocol::membership::hello;
-use crate::protocol::membership::interface::{Effect, Failure};
+use crate::protocol::membership::interface::{CommandFailure, Effect};
 use crate::protocol::membership::join;
 use crate::protocol::membership::leave::{self, LeaveConditions, PendingLeave};
 use crate::protocol::membership::messages::{Hello, Role};
@@ -253,7 +253,7 @@ impl Members {
         self.forgets.abandon(out);
         self.outages.abandon(out);
         if let Some(leave) = self.leave.take() {
-            out.push(leave.answer(Err(Failure::Overtaken)));
+            out.push(leave.answer(Err(CommandFailure::Overtaken)));
         }
         let mut effects = Vec::new();
         let disks = self.disks.next_incarnation(&mut effects);

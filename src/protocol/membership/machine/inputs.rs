@@ -9,7 +9,9 @@ use crate::protocol::membership::dead;
 use crate::protocol::membership::discovery::NAMES_MAX;
 use crate::protocol::membership::gossip;
 use crate::protocol::membership::hello::HELLO_HEARTBEATS;
-use crate::protocol::membership::interface::{Effect, Failure, Input, Neighbour, answer, refused};
+use crate::protocol::membership::interface::{
+    CommandFailure, Effect, Input, Neighbour, answer, refused,
+};
 use crate::protocol::membership::join::{self, JOIN_HEARTBEATS};
 use crate::protocol::membership::leave::PendingLeave;
 use crate::protocol::membership::messages::{JoinRefusal, Msg, Role};
@@ -85,7 +87,7 @@ impl Members {
             Input::Forget { names, token } => self.on_forget(&names, token, out),
             Input::AcceptLoss { token } => self.on_accept_loss(token, out),
             Input::Leave { for_good, token } => match self.leave {
-                Some(_) => out.push(answer(token, Err(Failure::NotMember))),
+                Some(_) => out.push(answer(token, Err(CommandFailure::NotMember))),
                 None => self.leave = Some(PendingLeave::new(facts.now, for_good, token)),
             },
             Input::Synced { epoch, complete } => {

@@ -44,7 +44,7 @@ pub(crate) struct Net {
     pub(crate) flights: BTreeMap<(u64, u64), (NodeId, NodeId, Msg)>,
     pub(crate) sent: u64,
     pub(crate) decided: BTreeMap<(ClusterId, Epoch), View>,
-    pub(crate) answers: BTreeMap<u64, Result<(), Failure>>,
+    pub(crate) answers: BTreeMap<u64, Result<(), CommandFailure>>,
     pub(crate) losses: Vec<(usize, Epoch, Vec<NodeId>)>,
 }
 
@@ -417,7 +417,7 @@ impl Net {
         self.now - start
     }
 
-    pub(crate) fn answer(&self, token: u64) -> Option<Result<(), Failure>> {
+    pub(crate) fn answer(&self, token: u64) -> Option<Result<(), CommandFailure>> {
         self.answers.get(&token).cloned()
     }
 }
