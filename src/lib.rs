@@ -91,8 +91,6 @@ mod info;
 mod log;
 mod net;
 mod node;
-#[doc(hidden)]
-pub mod protocol;
 mod runtime;
 mod storage;
 mod supervisor;
@@ -141,6 +139,8 @@ pub use protocol::jobs::JOBS_MAX;
 pub use protocol::membership::Status;
 pub use protocol::shard::TIMERS_MAX;
 pub use protocol::types::{ClusterId, Epoch, NodeName};
+#[doc(hidden)]
+pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 #[doc(hidden)]

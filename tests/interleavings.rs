@@ -14,7 +14,7 @@ mod util {
     }
 }
 
-/// In place of `src/protocol`.
+/// In place of the crate of the protocol.
 mod protocol {
     pub(crate) mod engine {
         pub(crate) use crate::queue::Queue;
@@ -25,7 +25,7 @@ mod protocol {
 #[path = "../src/runtime/handle/batch.rs"]
 mod batch;
 #[allow(dead_code, reason = "the protocol uses the rest")]
-#[path = "../src/protocol/engine/containers/queue.rs"]
+#[path = "../crates/protocol/src/engine/containers/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]
 #[path = "../src/runtime/server/turns.rs"]

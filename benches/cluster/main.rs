@@ -29,7 +29,7 @@
 //!
 //! Memory access: 10,000 players do not fit into the CPU caches, and a reward touches about a dozen
 //! cache lines of its player, three times. So a shard prefetches what its next steps will touch
-//! (`src/protocol/engine/slots/prefetch.rs`).
+//! (`crates/protocol/src/engine/slots/prefetch.rs`).
 //!
 //! With few requests in flight, packets are small, and the cost per packet dominates. So the frames
 //! of all shards to one peer are coalesced (`src/net/framing/coalesce.rs`). Delaying a frame until

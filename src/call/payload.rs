@@ -28,7 +28,7 @@ const CALL: u8 = 0;
 const OF_HANDLER: u8 = 1;
 /// Delete the state. The next call creates it anew.
 const DELETE: u8 = 2;
-// 3, 4 and 9 are the protocol's own requests: see `protocol/shard/requests.rs`.
+// 3, 4 and 9 are the protocol's own requests: see `protocol/src/shard/requests.rs`.
 /// A deadlock probe: see [`DeadlockProbe`].
 const DEADLOCK_PROBE: u8 = 5;
 /// List the timers.

@@ -1,5 +1,5 @@
 //! The API for jobs: what users implement, how a handler starts one, and what a running job can do.
-//! `protocol/jobs.rs` has their rules.
+//! `protocol/src/jobs.rs` has their rules.
 
 use std::error::Error;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The API with which a handler makes reliable sends. `protocol/sends/` has their rules.
+//! The API with which a handler makes reliable sends. `protocol/src/sends/` has their rules.
 
 use std::fmt;
 use std::sync::PoisonError;

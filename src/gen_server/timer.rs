@@ -1,4 +1,4 @@
-//! The API with which a handler sets and cancels its actor's timers. `protocol/shard/schedule.rs`
+//! The API with which a handler sets and cancels its actor's timers. `protocol/src/shard/schedule.rs`
 //! stores them.
 
 use std::fmt;

@@ -93,7 +93,7 @@ impl Node {
         }
     }
 
-    /// Exports a page while the sends of all members are paused: see `protocol/sends/pause.rs`.
+    /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
     async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
         let shared = &self.shared;
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);

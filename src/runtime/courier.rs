@@ -1,5 +1,5 @@
 //! Drives the node's [`Courier`]: makes its requests, waits for the disks and for exports, and
-//! publishes its report. The rules are in `protocol/sends/`.
+//! publishes its report. The rules are in `protocol/src/sends/`.
 
 use std::sync::Arc;
 use std::time::Duration;

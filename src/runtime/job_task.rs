@@ -1,5 +1,5 @@
 //! The task of one job: asks its actor for an attempt, runs it, and reports its result. Real and
-//! simulated nodes run this same code. The rules are in `protocol/jobs.rs`.
+//! simulated nodes run this same code. The rules are in `protocol/src/jobs.rs`.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Memory admission control: measures the node's memory, and admits or refuses the writes of its
-//! actors. `protocol/memory.rs` has the rule.
+//! actors. `protocol/src/memory.rs` has the rule.
 //!
 //! ```text
 //!   resident size, shard counters ── each tick ──▶ memory ◀── pings of the members

@@ -1,5 +1,5 @@
 //! Rebalancing: decides when a node moves actors, and how many may go to each member.
-//! `protocol/balance.rs` has the rule, and each shard picks the actors: see
+//! `protocol/src/balance.rs` has the rule, and each shard picks the actors: see
 //! [`mover`](super::shard::mover).
 //!
 //! Actors move only while all members agree: each reports in its pings whether it has seen a stable

@@ -10,7 +10,7 @@
 //! A check is encoded as a removal with an empty name. That is not a valid key, so releases that
 //! write no checks skip it.
 //!
-//! Snapshots and manifests use the extensible codec (`protocol/codec/mod.rs`), so that later
+//! Snapshots and manifests use the extensible codec (`protocol/src/codec/mod.rs`), so that later
 //! releases can add fields to them.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;

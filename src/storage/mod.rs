@@ -17,7 +17,7 @@
 //!   leaves.
 //! - Damage costs only the entries that it touches.
 //!
-//! `protocol/durability/mod.rs` decides what is written when. This module has no cluster logic.
+//! `protocol/src/durability/mod.rs` decides what is written when. This module has no cluster logic.
 //!
 //! | file | job |
 //! | --- | --- |

@@ -300,7 +300,7 @@ fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axu
 
 #[test]
 fn the_protocol_is_pure() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
     let mut wrong = Vec::new();
     for path in sources(&root)
         .into_iter()
@@ -342,10 +342,10 @@ fn every_deliberate_defect_is_planted_in_a_check() {
     let is_check = |path: &PathBuf| {
         let path = path.strip_prefix(root).expect("a file of this crate");
         let path = path.to_string_lossy();
-        path.starts_with("tests/protocol/model") || path.contains("/tests")
+        path.starts_with("crates/protocol/tests/model") || path.contains("/tests")
     };
     let mut files = sources(&root.join("tests"));
-    files.extend(sources(&root.join("src/protocol")));
+    files.extend(sources(&root.join("crates/protocol/src")));
     let text: String = files
         .iter()
         .map(|path| {
@@ -365,9 +365,9 @@ fn every_deliberate_defect_is_planted_in_a_check() {
     assert!(unchecked.is_empty(), "no check finds {unchecked:?}");
 }
 
-/// The rules that `protocol/mod.rs` states: the name, the subject and the file of each.
+/// The rules that `protocol/src/lib.rs` states: the name, the subject and the file of each.
 fn rules() -> Vec<(String, String, PathBuf)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
     let index = fs::read_to_string(root.join("mod.rs")).expect("the rules");
     let (mut rules, mut subject) = (Vec::new(), String::new());
     for line in index.lines() {
@@ -393,7 +393,7 @@ fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
         )
     };
     let mut cited = BTreeSet::new();
-    for path in sources(&root.join("tests/protocol")) {
+    for path in sources(&root.join("crates/protocol/tests")) {
         let text = fs::read_to_string(path).expect("a check");
         let words = text.split(|c: char| !c.is_alphanumeric());
         cited.extend(words.filter(is_label).map(str::to_owned));
@@ -414,7 +414,7 @@ fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
 
 #[test]
 fn each_rule_names_its_file_and_each_file_its_rule() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/protocol");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
     let read = |path: &Path| fs::read_to_string(path).expect("a source file");
     let header = |(name, subject, file)| (file, format!("**{name}** ({subject})."));
     let mut stated: BTreeSet<_> = rules().into_iter().map(header).collect();

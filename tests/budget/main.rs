@@ -1,11 +1,11 @@
-//! Performance regression tests: the budget of one reward in allocations, instructions and bytes on
-//! the wire. These are counts, not times, so a busy machine does not affect them.
+//! Performance regression tests: the budget of one reward in allocations and bytes on the wire.
+//! These are counts, not times, so a busy machine does not affect them. The protocol has its own
+//! budget: `protocol/tests/instructions.rs`.
 //!
 //! ```text
 //!   allocations   two node processes with a counting allocator; their idle allocations are
 //!                 measured first, and subtracted
 //!   wire          the same two nodes; rounds with other loopback traffic do not count
-//!   instructions  an owner's shard and a keeper's in one thread, under valgrind
 //! ```
 //!
 //! Batching differs from round to round, and noise only adds, so the best of several rounds counts.
@@ -15,27 +15,23 @@
 //! budget. To record all figures again, run `TEST_DEPTH=merge cargo test --test budget`, and copy
 //! the output into [`BUDGET`] with a tenth added.
 
-#[path = "../support/depth.rs"]
+#[path = "../../crates/protocol/tests/support/depth.rs"]
 mod depth;
 mod node;
-mod shards;
-#[path = "../support/skipped.rs"]
-mod skipped;
 #[path = "../../benches/support/mod.rs"]
 #[allow(dead_code, reason = "the benches use more of it")]
 mod support;
 
 use std::alloc::System;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
 use depth::at_depth;
-use skipped::skipped;
 use stats_alloc::StatsAlloc;
 use support::process::{Process, wire_bytes};
 use support::timeline::now_us;
-use support::{ROLE, Res, this};
+use support::{Res, this};
 
 #[global_allocator]
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
@@ -50,9 +46,6 @@ struct Budget {
     many_keeper: f64,
     /// Bytes on loopback with all headers, in both directions, with 1024 requests in flight.
     wire: f64,
-    /// Instructions of the protocol and of the encoding of its messages, at owner and keeper
-    /// together.
-    instructions: f64,
 }
 
 const BUDGET: Budget = Budget {
@@ -61,13 +54,6 @@ const BUDGET: Budget = Budget {
     many_owner: 3.9,
     many_keeper: 0.25,
     wire: 37.0,
-    instructions: if IS_OPTIMISED { 17_200.0 } else { 52_000.0 },
-};
-
-/// Whether this was built as `.ci/run` builds the tests.
-const IS_OPTIMISED: bool = match option_env!("CARGO_PROFILE_DEV_OPT_LEVEL") {
-    Some(level) => level.as_bytes()[0] != b'0',
-    None => false,
 };
 
 /// How many times each figure is measured.
@@ -88,7 +74,6 @@ fn main() -> ExitCode {
 async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["node", name] => node::run(name).await,
-        ["parts", rewards] => shards::run(rewards.parse()?),
         _ => Err(format!("no such role: {role}").into()),
     }
 }
@@ -146,11 +131,6 @@ fn judge() -> Res<()> {
     match pair.wire(20_000, 1_024)? {
         Some(bytes) => judged.figure("bytes on the wire, 1024 at a time", bytes, BUDGET.wire),
         None => println!("bytes on the wire: not measured, others use loopback all the time"),
-    }
-    drop(pair);
-    match instructions()? {
-        Some(each) => judged.figure("instructions of the protocol", each, BUDGET.instructions),
-        None => skipped("instructions of the protocol", "there is no valgrind"),
     }
     judged.verdict()
 }
@@ -285,31 +265,4 @@ fn bytes_per_us(work: impl FnOnce() -> Res<()>) -> Res<f64> {
     let (before, start) = (wire_bytes()?, now_us());
     work()?;
     Ok((wire_bytes()? - before) as f64 / (now_us() - start).max(1) as f64)
-}
-
-/// Instructions per reward, as the difference of a short and a long run. None without valgrind.
-fn instructions() -> Res<Option<f64>> {
-    if Command::new("valgrind").arg("--version").output().is_err() {
-        return Ok(None);
-    }
-    let (short, long) = (2_000, 6_000);
-    let (few, many) = (callgrind(short)?, callgrind(long)?);
-    Ok(Some((many - few) / f64::from(long - short)))
-}
-
-fn callgrind(rewards: i32) -> Res<f64> {
-    let run = Command::new("valgrind")
-        .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-        .arg(std::env::current_exe()?)
-        .env(ROLE, format!("parts {rewards}"))
-        .output()?;
-    let said = String::from_utf8_lossy(&run.stderr);
-    let collected = said
-        .lines()
-        .find_map(|line| line.split_once("Collected : ").map(|(_, count)| count));
-    let count = collected.ok_or_else(|| format!("valgrind says no count: {said}"))?;
-    if !run.status.success() {
-        return Err(format!("the shards failed: {said}").into());
-    }
-    Ok(count.trim().parse()?)
 }

@@ -10,6 +10,7 @@
 pub(crate) mod advice;
 pub(crate) mod browser;
 pub(crate) mod cluster;
+#[path = "../../crates/protocol/tests/support/depth.rs"]
 pub(crate) mod depth;
 pub(crate) mod erlang;
 pub(crate) mod hosts;
@@ -21,9 +22,11 @@ pub(crate) mod node;
 #[allow(dead_code, reason = "the benches use more of it")]
 pub(crate) mod process;
 pub(crate) mod reexec;
+#[path = "../../crates/protocol/tests/support/rng.rs"]
 pub(crate) mod rng;
 pub(crate) mod sandbox;
 pub(crate) mod shell;
+#[path = "../../crates/protocol/tests/support/skipped.rs"]
 pub(crate) mod skipped;
 #[allow(unused_imports, unused_macros, reason = "the benches use none of it")]
 pub(crate) mod slow;

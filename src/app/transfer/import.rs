@@ -3,7 +3,7 @@
 //! repeated.
 //!
 //! Imported timers, sends and jobs are paused until all lines are durable: see
-//! `protocol/shard/import_pause.rs`.
+//! `protocol/src/shard/import_pause.rs`.
 
 use std::collections::VecDeque;
 

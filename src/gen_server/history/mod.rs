@@ -1,4 +1,4 @@
-//! The API for events. `protocol/history/` has their rules.
+//! The API for events. `protocol/src/history/` has their rules.
 //!
 //! | file | job |
 //! | --- | --- |

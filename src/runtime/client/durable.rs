@@ -1,5 +1,5 @@
 //! The client's side of a durable call, whose reply waits for fsync on all members. The rule is in
-//! `protocol/durability/durable_replies.rs`.
+//! `protocol/src/durability/durable_replies.rs`.
 
 use std::time::Duration;
 

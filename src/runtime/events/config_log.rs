@@ -1,5 +1,5 @@
 //! The log lines about the cluster config ([`ClusterConfig`]), the settings that all members share.
-//! `protocol/membership/cluster_config.rs` changes it.
+//! `protocol/src/membership/cluster_config.rs` changes it.
 
 use crate::protocol::types::{ClusterConfig, Member, OnPossibleLoss};
 use crate::protocol::view::View;

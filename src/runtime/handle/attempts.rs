@@ -1,5 +1,5 @@
 //! The shared state of a node's attempts: their isolation, whether one blocks its thread, and the
-//! last quarantine. The rule is in `protocol/attempts.rs`.
+//! last quarantine. The rule is in `protocol/src/attempts.rs`.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

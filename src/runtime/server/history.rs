@@ -1,5 +1,5 @@
 //! Prepares the changes of an actor's history for the commit, and answers its readers. The rules
-//! are in `protocol/history/`.
+//! are in `protocol/src/history/`.
 
 use smol_str::SmolStr;
 

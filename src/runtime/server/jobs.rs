@@ -1,4 +1,4 @@
-//! Answers the tasks of an actor's jobs. The rules are in `protocol/jobs.rs`.
+//! Answers the tasks of an actor's jobs. The rules are in `protocol/src/jobs.rs`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

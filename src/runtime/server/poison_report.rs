@@ -1,5 +1,5 @@
 //! The crash report for a quarantined poison message, a call that crashed its nodes. The rule is in
-//! `protocol/attempts.rs`.
+//! `protocol/src/attempts.rs`.
 
 use crate::call::Operation;
 use crate::encoding;

@@ -1,5 +1,5 @@
 //! Runs the handler of a possible poison message as an attempt, or quarantines the message. The
-//! rule is in `protocol/attempts.rs`.
+//! rule is in `protocol/src/attempts.rs`.
 
 use std::pin::pin;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Fires the due timer of an actor. The rules are in `protocol/shard/schedule.rs`.
+//! Fires the due timer of an actor. The rules are in `protocol/src/shard/schedule.rs`.
 
 use serde::Serialize;
 

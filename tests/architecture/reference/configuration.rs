@@ -84,7 +84,7 @@ fn each_flag_has_the_value_name_aliases_variable_and_default_that_clap_has() {
 
 #[test]
 fn each_field_of_config_has_a_row() {
-    let timings = parse("src/protocol/membership/cluster_config.rs").items;
+    let timings = parse("crates/protocol/src/membership/cluster_config.rs").items;
     let all = [parse("src/config/mod.rs").items, timings].concat();
     for name in ["Config", "Timings"] {
         let fields = all.iter().find_map(|item| match item {

@@ -9,10 +9,10 @@ use super::parse;
 
 /// The files whose constants other files import.
 const IMPORTED: [&str; 4] = [
-    "protocol/blob.rs",
+    "protocol/src/blob.rs",
     "config/mod.rs",
-    "protocol/mod.rs",
-    "protocol/dedup/old_ids.rs",
+    "protocol/src/mod.rs",
+    "protocol/src/dedup/old_ids.rs",
 ];
 
 /// Constants and the fields of `Config::within`, by name.

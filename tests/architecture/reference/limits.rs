@@ -9,56 +9,56 @@ const PAGE: &str = "docs/limits.md";
 const LIMITS: &str = "
 | row | file | expression |
 | --- | --- | --- |
-| Key length | protocol/types/key.rs | KEY_BYTES_MAX |
-| Size of a serialized [event] | protocol/history/stored.rs | EVENT_BYTES_MAX |
-| Size of a serialized state | protocol/blob.rs | VALUE_BYTES_MAX |
+| Key length | protocol/src/types/key.rs | KEY_BYTES_MAX |
+| Size of a serialized [event] | protocol/src/history/stored.rs | EVENT_BYTES_MAX |
+| Size of a serialized state | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
 | Nesting of arrays | encoding.rs | DEPTH_MAX |
-| Mailbox | protocol/engine/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
+| Mailbox | protocol/src/engine/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
-| Named timers | protocol/shard/schedule.rs | TIMERS_MAX |
-| Possible poison messages | protocol/attempts.rs | MESSAGES_MAX |
+| Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |
+| Possible poison messages | protocol/src/attempts.rs | MESSAGES_MAX |
 | Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
 | Text of a failure | call/outcome.rs | REASON_MAX |
-| Sends in an actor's outbox | protocol/sends/mailbox.rs | OUTBOX_SENDS_MAX |
-| Size of an outbox | protocol/sends/mailbox.rs | OUTBOX_BYTES_MAX |
-| Sends in an outbox for one | protocol/sends/mailbox.rs | RECEIVER_SENDS_MAX |
-| Size of the sends for one | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
-| Size of one send | protocol/sends/mailbox.rs | RECEIVER_BYTES_MAX |
-| Senders that one receiver | protocol/sends/mailbox.rs | MARKS_MAX |
-| Jobs of an actor | protocol/jobs.rs | JOBS_MAX |
-| Size of their inputs | protocol/jobs.rs | JOB_BYTES_MAX |
+| Sends in an actor's outbox | protocol/src/sends/mailbox.rs | OUTBOX_SENDS_MAX |
+| Size of an outbox | protocol/src/sends/mailbox.rs | OUTBOX_BYTES_MAX |
+| Sends in an outbox for one | protocol/src/sends/mailbox.rs | RECEIVER_SENDS_MAX |
+| Size of the sends for one | protocol/src/sends/mailbox.rs | RECEIVER_BYTES_MAX |
+| Size of one send | protocol/src/sends/mailbox.rs | RECEIVER_BYTES_MAX |
+| Senders that one receiver | protocol/src/sends/mailbox.rs | MARKS_MAX |
+| Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
+| Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
 | Running [jobs] | runtime/handle/jobs.rs | RUNNING_MAX |
 | Waiting jobs | runtime/handle/jobs.rs | WAITING_MAX |
-| Backoff between | protocol/jobs.rs | BACKOFF_MS_MAX |
+| Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
 | Tries of a job | runtime/job_task.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
-| Pages that wait | protocol/sends/mailbox.rs | OUTBOX_BYTES_MAX |
-| Size of a page that | protocol/blob.rs | VALUE_BYTES_MAX |
+| Pages that wait | protocol/src/sends/mailbox.rs | OUTBOX_BYTES_MAX |
+| Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Buffer of a node | call/feeds.rs | BYTES_MAX |
-| Age of an id | protocol/dedup/old_ids.rs | REMEMBERED_MS |
-| Ids of one actor | protocol/dedup/old_ids.rs | REMEMBERED_IDS |
-| Stored replies | protocol/dedup/mod.rs | DEDUP_WINDOW_LEN |
-| Size of the stored replies | protocol/dedup/mod.rs | DEDUP_BYTES_MAX |
-| Size of a stored reply | protocol/dedup/mod.rs | SHORT_REPLY_MAX |
+| Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
+| Ids of one actor | protocol/src/dedup/old_ids.rs | REMEMBERED_IDS |
+| Stored replies | protocol/src/dedup/mod.rs | DEDUP_WINDOW_LEN |
+| Size of the stored replies | protocol/src/dedup/mod.rs | DEDUP_BYTES_MAX |
+| Size of a stored reply | protocol/src/dedup/mod.rs | SHORT_REPLY_MAX |
 | Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |
-| Unacknowledged replies | protocol/engine/reply_cache.rs | waiting_bytes_max / SHARE |
+| Unacknowledged replies | protocol/src/engine/reply_cache.rs | waiting_bytes_max / SHARE |
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
-| Memory in use | protocol/memory.rs | PASSIVATE |
-| Memory that passivation | protocol/memory.rs | GROW |
+| Memory in use | protocol/src/memory.rs | PASSIVATE |
+| Memory that passivation | protocol/src/memory.rs | GROW |
 | Size of the store (--disk-max) | storage/limit.rs | DEFAULT |
 | Free space | storage/limit.rs | RESERVE_MAX |
 | Crash files | crash_file.rs | FILES_MAX |
-| Names of all actor types | protocol/types/member.rs | HOSTS_BYTES_MAX |
+| Names of all actor types | protocol/src/types/member.rs | HOSTS_BYTES_MAX |
 | Length of NAME | host/names.rs | NAME_MAX |
 | Concurrent DNS lookups | host/dns.rs | LOOKUPS_MAX |
 | Open files | app/process/limits.rs | FILES_MIN |
 | Line in the shell | app/shell/input.rs | LINE_MAX |
 | Replicas of an actor | config/mod.rs | BACKUPS_MAX |
-| Members | protocol/membership/validate.rs | VIEW_MAX |
+| Members | protocol/src/membership/validate.rs | VIEW_MAX |
 | Secrets in the cookie file | net/auth/cookie.rs | SECRETS_MAX |
 | Length of a secret | net/auth/cookie.rs | SECRET_MIN |
 | Request body | http/body.rs | BODY_MAX |

@@ -1,0 +1,120 @@
+//! The facts about the cluster that the rules for sends, jobs, events and poison messages depend
+//! on, as one node sees them.
+
+use std::ops::Range;
+
+use crate::types::{ActorKind, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
+use crate::view::View;
+
+/// How many members are remembered that have left, and how many that have outlived an eviction.
+const LEFT_MAX: usize = 64;
+
+/// The conditions of one view. The default is a healthy cluster without disks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct ClusterConditions {
+    /// The epoch of the view.
+    pub epoch: Epoch,
+    /// Whether the barrier of the view is incomplete.
+    pub is_repairing: bool,
+    /// Whether every member has a disk.
+    pub has_stores: bool,
+    /// The members whose releases have no sends.
+    pub without_sends: Vec<NodeName>,
+    /// The members whose releases have no jobs.
+    pub without_jobs: Vec<NodeName>,
+    /// The members whose releases have no events.
+    pub without_events: Vec<NodeName>,
+    /// The members of the previous release. The rules and formats of this one wait for them.
+    pub not_upgraded: Vec<NodeName>,
+    /// When this node installed the view, as Unix time.
+    pub installed_ms: u64,
+    /// The last view that has lost a member or was restored from the stores, and when this node
+    /// installed it. Its first view counts too, since it knows nothing of the earlier ones.
+    pub last_loss: (Epoch, u64),
+    /// This node. None before its first view.
+    pub me: Option<NodeId>,
+    /// The members of the view.
+    pub members: Vec<NodeId>,
+    /// The latest members that have left in order, as this node has seen or their successors say.
+    pub left: Vec<NodeId>,
+    /// The latest incarnations that were evicted although their process ran on without hanging.
+    pub lived: Vec<(NodeName, Range<u64>)>,
+    /// The epoch of the last cold start.
+    pub restored_at: Epoch,
+    lost_at: Epoch,
+    off_disk: Vec<ActorKind>,
+}
+
+impl ClusterConditions {
+    /// The conditions when `me` installs `view` at the Unix time `now_ms`. The nodes in `left` have
+    /// handed over and left.
+    #[must_use]
+    pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId], now_ms: u64) -> Self {
+        let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
+        let members = view.members.iter();
+        let without = |knows: fn(&Member) -> bool| {
+            let older = members.clone().filter(|it| !knows(it));
+            older.map(|it| it.id.name.clone()).collect()
+        };
+        let just_left = self.members.iter().filter(|it| left.contains(it));
+        let predecessors = members.clone().filter_map(|it| {
+            let (name, incarnation) = (it.id.name.clone(), it.stopped_in_order?);
+            Some(NodeId { name, incarnation }).filter(|id| !self.left.contains(id))
+        });
+        let recently_left = just_left.cloned().chain(predecessors);
+        let recently_left = recently_left.chain(self.left.iter().cloned());
+        let outlived = members.clone().filter_map(|it| {
+            let incarnations = it.responsive_since?..it.id.incarnation;
+            Some((it.id.name.clone(), incarnations)).filter(|it| !self.lived.contains(it))
+        });
+        let lived = outlived.chain(self.lived.iter().cloned());
+        let restored_at = view.restored().map(|it| it.epoch).unwrap_or_default();
+        let is_loss = self.me.as_ref() != Some(me)
+            || self.members.iter().any(has_died)
+            || restored_at != self.restored_at;
+        Self {
+            epoch: view.epoch,
+            is_repairing: view.members.len() > 1,
+            has_stores: view.has_stores(),
+            without_sends: without(|it| it.knows_sends),
+            without_jobs: without(|it| it.knows_jobs),
+            without_events: without(|it| it.hosts.has(ActorKind::of(PAGE_TYPES[1]))),
+            not_upgraded: without(Member::is_upgraded),
+            me: Some(me.clone()),
+            installed_ms: now_ms,
+            last_loss: match is_loss {
+                true => (view.epoch, now_ms),
+                false => self.last_loss,
+            },
+            lived: lived.take(LEFT_MAX).collect(),
+            left: recently_left.take(LEFT_MAX).collect(),
+            members: view.ids().cloned().collect(),
+            lost_at: view.lost_at(),
+            restored_at,
+            off_disk: members.flat_map(|it| it.off_disk.clone()).collect(),
+        }
+    }
+
+    /// The current epoch for an actor whose owner has the generation `gen_`. Its shard may have
+    /// installed a view before these conditions.
+    pub fn epoch_of(&self, gen_: Epoch) -> Epoch {
+        self.epoch.max(gen_)
+    }
+
+    /// Whether this incarnation is known to have run on after its eviction, without hanging.
+    pub(super) fn has_lived(&self, node: &NodeId) -> bool {
+        let mut lived = self.lived.iter();
+        lived.any(|(name, range)| *name == node.name && range.contains(&node.incarnation))
+    }
+
+    /// The last epoch that may have begun with older versions than the epoch before it had.
+    pub(crate) fn rolled_back_at(&self) -> Epoch {
+        self.restored_at.max(self.lost_at)
+    }
+
+    /// Whether an actor of one of these types may have lost stable state since that epoch.
+    pub(super) fn may_have_lost(&self, since: Epoch, kinds: [ActorKind; 2]) -> bool {
+        let is_off_disk = kinds.iter().any(|kind| self.off_disk.contains(kind));
+        since < self.lost_at || is_off_disk && since < self.restored_at
+    }
+}

@@ -1,0 +1,245 @@
+//! [`Engine`] holds the state of all rules, and lends each rule what it may touch. Only this module
+//! and its submodules see the fields. They dispatch each input to its rule, and decide in which
+//! order rules run.
+//!
+//! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
+//! driver, `disk` the checkpoints, and `inspect` the tests.
+
+mod disk;
+mod inspect;
+mod install;
+mod queries;
+mod receive;
+mod steps;
+
+use super::backpressure::RequestIntake;
+use super::barrier::Barrier;
+use super::context::StepContext;
+use super::directory::Directory;
+use super::effect::{BarrierProgress, Effect, Effects};
+use super::forwards::Forwards;
+use super::keeper::Keeper;
+use super::key_recovery::KeyRecoveries;
+use super::key_scan::{KeyScans, Lister};
+use super::layout::Layout;
+use super::leave::LeaveState;
+use super::locate::{LocateQueries, Locator};
+use super::moves::Moves;
+use super::owner::Owner;
+use super::parked::Parked;
+use super::passivation::Passivations;
+use super::patch::{LARGE_BYTES, Patches};
+use super::pending::{Origin, PendingRequests};
+use super::poison::{Probation, TrialRunner};
+use super::proof::Proof;
+use super::reply_cache::ReplyCache;
+use super::request::Request;
+use super::room::{Lost, Room};
+use super::routing::Router;
+use super::slots::{Slots, Swept};
+use super::unrouted::Unrouted;
+use crate::dedup::Issuer;
+use crate::defect::Planted;
+use crate::types::{Epoch, Key, NodeId};
+use crate::view::View;
+
+/// The state machine of one shard on one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Engine {
+    cx: StepContext,
+    slots: Slots,
+    pending_requests: PendingRequests,
+    unrouted: Unrouted,
+    forwards: Forwards,
+    probation: Probation,
+    key_recoveries: KeyRecoveries,
+    queries: LocateQueries,
+    scans: KeyScans,
+    parked: Parked,
+    patches: Patches,
+    passivations: Passivations,
+    moves: Moves,
+    leave: LeaveState,
+    /// The latest epoch such that no disk can restore a copy from before it.
+    purged: Epoch,
+}
+
+impl Engine {
+    /// Creates the shard with the index `shard`, for a node that is alone.
+    pub fn new(me: NodeId, view: View, backups: usize, pending_max: usize, shard: u16) -> Self {
+        let (issuer, reply_cache) = (Issuer::new(&me, shard), ReplyCache::new(&view));
+        Self {
+            pending_requests: PendingRequests::new(issuer, reply_cache, pending_max),
+            cx: StepContext {
+                layout: Layout::new(me, view, backups),
+                barrier: Barrier::completed(),
+                proof: Proof::default(),
+                room: Room::default(),
+                lost: Lost::default(),
+                tick: 0,
+                planted: Planted::NONE,
+            },
+            slots: Slots::new(),
+            unrouted: Unrouted::default(),
+            forwards: Forwards::default(),
+            probation: Probation::default(),
+            key_recoveries: KeyRecoveries::default(),
+            queries: LocateQueries::default(),
+            scans: KeyScans::default(),
+            parked: Parked::new(),
+            patches: Patches::new(LARGE_BYTES),
+            passivations: Passivations::default(),
+            moves: Moves::default(),
+            leave: LeaveState::default(),
+            purged: Epoch(0),
+        }
+    }
+
+    /// Sets the limit for the pending bytes of this shard.
+    #[must_use]
+    pub fn with_bytes_max(mut self, bytes_max: usize) -> Self {
+        let left = self.parked.take_share_of(bytes_max);
+        self.pending_requests.set_bytes_max(left);
+        self.pending_requests.reply_cache.set_quota(bytes_max);
+        self
+    }
+
+    /// Sets the minimum lifetime of a tombstone, in ticks.
+    #[must_use]
+    pub fn with_tombstone_ticks(mut self, ticks: u64) -> Self {
+        self.slots.set_tombstone_ticks(ticks);
+        self
+    }
+
+    /// Sets the limit for the keys of this shard, owned or copied. Beyond it, the shard refuses new
+    /// actors.
+    #[must_use]
+    pub fn with_servers_max(mut self, slots_max: usize) -> Self {
+        self.slots.set_max(slots_max);
+        self
+    }
+
+    /// Accepts a request from a client or a peer, and routes it.
+    fn accept(
+        &mut self,
+        key: Key,
+        origin: Origin,
+        request: Request,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        let swept = self.touch(&key, out);
+        let Some(pending) = self.intake().accept(swept, origin, request, out) else {
+            return;
+        };
+        let mut router = self.router();
+        match router.known_owner(swept, &pending, hint) {
+            Some(owner) => router.pass_on(key, owner, pending, out),
+            None => router.wait(swept, pending, out),
+        }
+    }
+
+    /// Runs at the end of every step: sends our `Done` if it is due.
+    fn follow_up(&mut self, out: &mut dyn Effects) {
+        if !self.cx.barrier.is_done_sent() && self.slots.try_end_repair(&self.cx) {
+            self.cx.lost.restart(self.cx.layout.view());
+            self.cx.barrier.send_done(&self.cx.layout, out);
+            self.try_complete(out);
+        }
+    }
+
+    /// Completes the barrier if all members are done, and runs the work that waited for it.
+    fn try_complete(&mut self, out: &mut dyn Effects) {
+        if !self.cx.barrier.try_complete(&self.cx.layout) {
+            return;
+        }
+        let has_changed_often = self.cx.layout.has_changed_often();
+        self.cx.layout.restart_lineage();
+        self.slots.drop_surplus(&self.cx, has_changed_often, out);
+        out.push(Effect::Progress(
+            self.cx.layout.epoch(),
+            BarrierProgress::Complete,
+        ));
+        self.directory().end_key_recoveries(out);
+        self.router().claim_again(0, out);
+    }
+
+    fn touch<'k>(&mut self, key: &'k Key, out: &mut dyn Effects) -> Swept<'k> {
+        self.slots.touch(&self.cx, key, out)
+    }
+
+    /// None if this node does not own the key in this generation.
+    fn owner<'a>(&'a mut self, key: Swept<'a>, gen_: Epoch) -> Option<Owner<'a>> {
+        Some(Owner {
+            cx: &self.cx,
+            own: self.slots.owned_in(key, gen_)?,
+            pending_requests: &mut self.pending_requests,
+        })
+    }
+
+    fn keeper(&mut self) -> Keeper<'_> {
+        Keeper {
+            cx: &self.cx,
+            slots: &mut self.slots,
+        }
+    }
+
+    fn directory(&mut self) -> Directory<'_> {
+        Directory {
+            cx: &self.cx,
+            slots: &mut self.slots,
+            key_recoveries: &mut self.key_recoveries,
+            moves: &mut self.moves,
+        }
+    }
+
+    fn intake(&mut self) -> RequestIntake<'_> {
+        RequestIntake {
+            pending_requests: &mut self.pending_requests,
+            slots: &mut self.slots,
+            unrouted: &self.unrouted,
+            moves: &self.moves,
+            leave: &self.leave,
+            planted: self.cx.planted,
+        }
+    }
+
+    fn router(&mut self) -> Router<'_> {
+        self.trials().router
+    }
+
+    fn trials(&mut self) -> TrialRunner<'_> {
+        TrialRunner {
+            probation: &mut self.probation,
+            router: Router {
+                cx: &self.cx,
+                unrouted: &mut self.unrouted,
+                forwards: &mut self.forwards,
+                pending_requests: &mut self.pending_requests,
+                slots: &mut self.slots,
+                key_recoveries: &mut self.key_recoveries,
+                moves: &mut self.moves,
+                passivations: &self.passivations,
+                leave: &self.leave,
+            },
+        }
+    }
+
+    fn locator(&mut self) -> Locator<'_> {
+        Locator {
+            cx: &self.cx,
+            queries: &mut self.queries,
+            pending_requests: &mut self.pending_requests,
+            slots: &mut self.slots,
+            key_recoveries: &mut self.key_recoveries,
+        }
+    }
+
+    fn lister(&mut self) -> Lister<'_> {
+        Lister {
+            cx: &self.cx,
+            scans: &mut self.scans,
+            slots: &self.slots,
+        }
+    }
+}

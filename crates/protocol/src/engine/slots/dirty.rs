@@ -1,0 +1,308 @@
+//! Tracks the dirty slots, whose latest version is not on disk, and copies them into incremental
+//! checkpoints.
+//!
+//! ```text
+//!   a slot changes ──▶ dirty ───── the next checkpoint ──▶ its latest version, once
+//!   a slot is dropped ──▶ held ─── a checkpoint that releases it ──▶ removed from the disk
+//! ```
+//!
+//! Rule: **Dirty records** (durability).
+//!
+//! A change costs a dirty flag in the slot, and the hash of its key in a list. So writes are
+//! coalesced: a busy actor is written once per checkpoint, and a hung disk makes no list longer
+//! than the table. A slot that is dropped while dirty leaves its final version behind, since the
+//! disk must keep the record for a while: see `durability/gc.rs`.
+//!
+//! [`DirtyRecords`] owns the lists. It reads the table, and clears the dirty flags of the slots
+//! that it has written.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use smallvec::SmallVec;
+
+use super::prefetch::{PREFETCHED, prefetch_states};
+use super::retained::Retained;
+use super::slot::Slot;
+use crate::blob::Blob;
+use crate::engine::containers::table::SlotTable;
+use crate::types::{ActorKind, Epoch, Key};
+
+/// The batch size: how many slots one step of a checkpoint visits. Clients are served between two
+/// steps.
+const AT_ONCE: usize = 16 * PREFETCHED;
+
+/// During compaction, this many bytes of a record count as one step.
+const STEP_BYTES: usize = 128;
+
+/// The most bytes that dropped slots may take here. Beyond that they are forgotten, and the disk
+/// needs a compaction.
+const DROPPED_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Receives the records of a checkpoint.
+pub trait RecordSink {
+    /// Adds the latest version of a record.
+    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]);
+
+    /// Records the removal of a key.
+    fn remove(&mut self, kind: ActorKind, name: &str);
+
+    /// Whether these records should be written before more are added.
+    fn is_full(&self) -> bool;
+}
+
+/// One checkpoint's share of a compaction.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct CompactionShare {
+    /// The checkpoint with which the compaction began. A shard restarts its walk through the table
+    /// when this changes.
+    pub since: u64,
+    /// How many buckets of the table the checkpoint visits. A large record counts as several.
+    pub steps: usize,
+}
+
+/// The result of a shard's checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct CheckpointEnd {
+    /// Whether the shard has written all its records for the compaction.
+    pub has_walked: bool,
+    /// The first checkpoint whose dropped records are still on the disk.
+    pub oldest_held: Option<u64>,
+    /// Whether the shard has forgotten which records it dropped. Only a compaction removes those
+    /// from the disk.
+    pub has_lost_track: bool,
+}
+
+/// The changes of a shard that are not on disk yet.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct DirtyRecords {
+    /// The hashes of the slots that became dirty since the last checkpoint began.
+    dirty: Vec<u64>,
+    /// The final versions of the slots that were dropped while dirty.
+    final_versions: VecDeque<(Key, Epoch, u64, Blob)>,
+    /// The keys that were dropped since the last checkpoint began.
+    dropped: Vec<Key>,
+    /// The keys that were dropped before each checkpoint, and that no checkpoint has released yet.
+    held: VecDeque<(u64, Vec<Key>)>,
+    dropped_bytes: usize,
+    retained: Retained,
+    has_lost_track: bool,
+    checkpoint: OpenCheckpoint,
+    /// The compaction that the walk belongs to, the next bucket, and the table's `rehashes` at the
+    /// first bucket.
+    walked: (u64, Option<usize>, u32),
+}
+
+/// The remaining work of the current checkpoint.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct OpenCheckpoint {
+    number: u64,
+    dirty: Vec<u64>,
+    released: Vec<Key>,
+    /// The keys that were dropped again, and are not released.
+    dropped_again: BTreeSet<Key>,
+    steps: usize,
+    off_disk: Vec<ActorKind>,
+}
+
+impl DirtyRecords {
+    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
+    #[inline]
+    pub(super) fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
+        if !std::mem::replace(is_dirty, true) {
+            self.dirty.push(hash);
+        }
+    }
+
+    /// Records that a slot was dropped.
+    pub(super) fn drop_slot(&mut self, key: &Key, slot: &Slot) {
+        if slot.is_dirty() {
+            let (gen_, ver) = slot.version();
+            self.dropped_bytes += size_of::<Key>() + slot.data().len();
+            self.final_versions
+                .push_back((key.clone(), gen_, ver, slot.data().into()));
+        }
+        if !self.checkpoint.released.is_empty() {
+            self.checkpoint.dropped_again.insert(key.clone());
+        }
+        self.dropped.push(key.clone());
+        self.dropped_bytes += size_of::<Key>();
+        if self.dropped_bytes > DROPPED_BYTES_MAX {
+            (self.final_versions, self.held, self.dropped) = Default::default();
+            (self.dropped_bytes, self.has_lost_track) = (0, true);
+        }
+    }
+
+    pub(super) fn retained(&mut self) -> &mut Retained {
+        &mut self.retained
+    }
+
+    /// Begins the checkpoint with this number. It inherits the remaining work of the previous
+    /// checkpoint.
+    pub(super) fn begin(
+        &mut self,
+        table: &SlotTable<Slot>,
+        (number, released): (u64, u64),
+        walk: Option<CompactionShare>,
+        off_disk: &[ActorKind],
+    ) {
+        self.retained.begin_checkpoint((number, released));
+        let checkpoint = &mut self.checkpoint;
+        checkpoint.dirty.append(&mut self.dirty);
+        if checkpoint.dirty.len() > 2 * table.len() + AT_ONCE {
+            // The disk is stalled, and slots have come and gone meanwhile.
+            checkpoint.dirty = table.hashes_where(Slot::is_dirty);
+        }
+        if !self.dropped.is_empty() {
+            self.held
+                .push_back((number, std::mem::take(&mut self.dropped)));
+        }
+        let count = self
+            .held
+            .partition_point(|(checkpoint, _)| *checkpoint <= released);
+        for (_, mut keys) in self.held.drain(..count) {
+            self.dropped_bytes -= keys.len() * size_of::<Key>();
+            checkpoint.released.append(&mut keys);
+        }
+        let held = self.held.iter().flat_map(|(_, keys)| keys);
+        checkpoint.dropped_again = match checkpoint.released.is_empty() {
+            true => BTreeSet::new(),
+            false => held.cloned().collect(),
+        };
+        (checkpoint.number, checkpoint.steps) = (number, walk.map_or(0, |walk| walk.steps));
+        off_disk.clone_into(&mut checkpoint.off_disk);
+        if let Some(walk) = walk.filter(|walk| walk.since != self.walked.0) {
+            self.walked = (walk.since, Some(0), table.rehashes());
+        }
+    }
+
+    /// Whether the checkpoint with this number has begun.
+    pub(super) fn is_checkpointing(&self, number: u64) -> bool {
+        self.checkpoint.number == number
+    }
+
+    /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
+    /// finished.
+    pub(super) fn copy_next(
+        &mut self,
+        table: &mut SlotTable<Slot>,
+        to: &mut impl RecordSink,
+    ) -> Option<CheckpointEnd> {
+        // Final versions go first: a key that has returned has a later version.
+        if !self.final_versions.is_empty() {
+            self.copy_final_versions(to);
+        } else if !self.checkpoint.dirty.is_empty() {
+            self.copy_dirty(table, to);
+        } else if !self.checkpoint.released.is_empty() {
+            self.remove_released(table, to);
+        } else if self.checkpoint.steps > 0 && self.walked.1.is_some() {
+            self.walk(table, to);
+        } else {
+            // A burst of changes must not keep its memory for ever.
+            self.checkpoint.dirty.shrink_to(AT_ONCE);
+            self.dirty.shrink_to(2 * self.dirty.len() + AT_ONCE);
+            self.checkpoint.released = Vec::new();
+            let next = (!self.dropped.is_empty()).then_some(self.checkpoint.number + 1);
+            return Some(CheckpointEnd {
+                has_walked: self.walked.1.is_none() && self.walked.0 > 0,
+                oldest_held: self
+                    .held
+                    .front()
+                    .map(|(checkpoint, _)| *checkpoint)
+                    .or(next),
+                has_lost_track: std::mem::take(&mut self.has_lost_track),
+            });
+        }
+        None
+    }
+
+    fn copy_final_versions(&mut self, to: &mut impl RecordSink) {
+        for _ in 0..AT_ONCE {
+            let next = (!to.is_full()).then(|| self.final_versions.pop_front());
+            let Some((key, gen_, ver, data)) = next.flatten() else {
+                return;
+            };
+            self.dropped_bytes -= size_of::<Key>() + data.len();
+            if !self.checkpoint.off_disk.contains(&key.kind()) {
+                to.put(key.kind(), key.name(), gen_, ver, &data);
+            }
+        }
+    }
+
+    fn copy_dirty(&mut self, table: &mut SlotTable<Slot>, to: &mut impl RecordSink) {
+        let OpenCheckpoint {
+            dirty, off_disk, ..
+        } = &mut self.checkpoint;
+        for copied in 0..AT_ONCE {
+            if copied % PREFETCHED == 0 {
+                let next = dirty.iter().rev().take(PREFETCHED);
+                let buckets: SmallVec<[usize; PREFETCHED]> =
+                    next.filter_map(|hash| table.guess_by_hash(*hash)).collect();
+                prefetch_states(table, &buckets);
+            }
+            let Some(hash) = dirty.pop_if(|_| !to.is_full()) else {
+                return;
+            };
+            if let Some((key, slot)) = table.find_by_hash(hash, Slot::is_dirty) {
+                *slot.dirty_mut() = false;
+                put(to, off_disk, (key.kind(), key.name()), slot);
+            }
+        }
+    }
+
+    fn remove_released(&mut self, table: &SlotTable<Slot>, to: &mut impl RecordSink) {
+        for _ in 0..AT_ONCE {
+            let Some(key) = self.checkpoint.released.pop_if(|_| !to.is_full()) else {
+                return;
+            };
+            if table.get(&key).is_none() && !self.checkpoint.dropped_again.contains(&key) {
+                to.remove(key.kind(), key.name());
+            }
+        }
+    }
+
+    fn walk(&mut self, table: &SlotTable<Slot>, to: &mut impl RecordSink) {
+        let (_, next, rehashes) = &mut self.walked;
+        if std::mem::replace(rehashes, table.rehashes()) != table.rehashes() {
+            // The table has rehashed, perhaps moving slots to buckets that we have passed.
+            *next = Some(0);
+        }
+        let from = next.unwrap_or_default();
+        let mut bucket = from;
+        while bucket < table.buckets().min(from + AT_ONCE)
+            && self.checkpoint.steps > 0
+            && !to.is_full()
+        {
+            if bucket % PREFETCHED == 0 {
+                let buckets: SmallVec<[usize; PREFETCHED]> =
+                    (bucket..bucket + PREFETCHED).collect();
+                prefetch_states(table, &buckets);
+            }
+            let mut steps = 1;
+            if let Some((key, slot)) = table.content_at(bucket) {
+                put(
+                    to,
+                    &self.checkpoint.off_disk,
+                    (key.kind(), key.name()),
+                    slot,
+                );
+                steps += slot.data().len() / STEP_BYTES;
+            }
+            self.checkpoint.steps = self.checkpoint.steps.saturating_sub(steps);
+            bucket += 1;
+        }
+        *next = (bucket < table.buckets()).then_some(bucket);
+    }
+}
+
+#[inline]
+fn put(
+    to: &mut impl RecordSink,
+    off_disk: &[ActorKind],
+    (kind, name): (ActorKind, &str),
+    slot: &Slot,
+) {
+    if !off_disk.contains(&kind) {
+        let (gen_, ver) = slot.version();
+        to.put(kind, name, gen_, ver, slot.data());
+    }
+}

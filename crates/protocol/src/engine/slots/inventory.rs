@@ -1,0 +1,531 @@
+//! The slot table, with its derived counters and indexes: the number of under-replicated keys, the
+//! lagging keys, the timers, and the dirty records.
+//!
+//! A stored slot changes only through a method of [`Inventory`], [`OwnedSlot`] or [`KeptRecord`],
+//! and each of these methods updates the derived data. So no rule has to count.
+
+use std::ops::Deref;
+
+use super::dirty::DirtyRecords;
+use super::retained::Retained;
+use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
+use crate::blob::Blob;
+use crate::engine::containers::lagging::Lagging;
+use crate::engine::containers::queue::Queue;
+use crate::engine::containers::table::SlotTable;
+use crate::engine::containers::timers::TimerIndex;
+use crate::engine::containers::wake_ups::WakeUpIndex;
+use crate::engine::effect::Effects;
+use crate::engine::pending::{HeldReply, PendingRequest};
+use crate::snapshot;
+use crate::types::{Epoch, Key, KeyRef, NodeId};
+
+/// The memory of a slot without its snapshot: its box, and its buckets in the table.
+pub const SLOT_BYTES: usize = 128;
+
+/// The slots, and the data derived from them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Inventory {
+    table: SlotTable<Slot>,
+    derived: Derived,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Derived {
+    /// The number of the latest install.
+    stamp: InstallStamp,
+    /// How many slots with this stamp lack copies.
+    under_replicated: usize,
+    /// The memory of the slots, each counted with [`SLOT_BYTES`].
+    bytes: usize,
+    /// Whether an under-replicated slot may be missing from the lists. Repair then walks through
+    /// the table.
+    has_unlisted: bool,
+    /// Owned keys with a keeper that lacks the latest version, or with replies that only wait for
+    /// the lease. A key that only this epoch's barrier waits for is only in the repair lists.
+    lagging: Lagging,
+    timers: TimerIndex,
+    wake_ups: WakeUpIndex,
+    /// None on a node without a disk.
+    dirty: Option<Box<DirtyRecords>>,
+}
+
+impl Derived {
+    /// Whether an indexed state needs wake-ups.
+    #[inline]
+    fn needed_wake_ups(&self, data: &[u8]) -> bool {
+        !self.wake_ups.is_empty() && snapshot::needs_wake_ups(data)
+    }
+
+    /// Indexes a new state of `key`. `needed_wake_ups` refers to the last one.
+    #[inline]
+    fn index(&mut self, key: impl Fn() -> Key, data: &[u8], needed_wake_ups: bool) {
+        if self.timers.is_empty() && !needed_wake_ups && snapshot::is_plain(data) {
+            return;
+        }
+        self.timers.update(&key, data);
+        if snapshot::needs_wake_ups(data) != needed_wake_ups {
+            self.wake_ups.set(&key, !needed_wake_ups);
+        }
+    }
+
+    /// Marks the slot with this key hash as dirty. `is_dirty` is its dirty flag.
+    #[inline]
+    fn mark_dirty(&mut self, hash: u64, is_dirty: &mut bool) {
+        if let Some(dirty) = &mut self.dirty {
+            dirty.mark_dirty(hash, is_dirty);
+        }
+    }
+
+    /// Updates the count of under-replicated slots, after a slot with this stamp has changed.
+    fn recount(
+        &mut self,
+        stamp: InstallStamp,
+        was_under_replicated: bool,
+        is_under_replicated: bool,
+    ) {
+        if stamp == self.stamp {
+            self.under_replicated += usize::from(is_under_replicated);
+            self.under_replicated -= usize::from(was_under_replicated);
+        }
+    }
+
+    /// Stamps and counts a slot that is reconciled with the installed view.
+    fn enter(&mut self, slot: &mut Slot) {
+        slot.set_stamp(self.stamp);
+        self.recount(self.stamp, false, slot.is_under_replicated());
+    }
+
+    fn leave(&mut self, slot: &Slot) {
+        self.bytes -= SLOT_BYTES + slot.data().len();
+        self.recount(slot.stamp(), slot.is_under_replicated(), false);
+    }
+}
+
+impl Inventory {
+    pub(super) fn table(&self) -> &SlotTable<Slot> {
+        &self.table
+    }
+
+    /// The number of the latest install.
+    pub(super) fn stamp(&self) -> InstallStamp {
+        self.derived.stamp
+    }
+
+    /// Records an install: no slot is reconciled with the new view yet.
+    pub(super) fn next_stamp(&mut self) {
+        self.derived.stamp = self.derived.stamp.wrapping_add(1);
+        (self.derived.under_replicated, self.derived.has_unlisted) = (0, false);
+    }
+
+    /// About how much memory the slots take.
+    pub(super) fn bytes(&self) -> usize {
+        self.derived.bytes
+    }
+
+    /// Whether an under-replicated slot may be missing from the lists.
+    pub(super) fn has_unlisted(&mut self) -> &mut bool {
+        &mut self.derived.has_unlisted
+    }
+
+    /// How many keys are known to lack copies in this view.
+    pub(super) fn under_replicated(&self) -> usize {
+        self.derived.under_replicated
+    }
+
+    pub(super) fn lagging(&self) -> &Lagging {
+        &self.derived.lagging
+    }
+
+    /// See [`Lagging::take`].
+    pub(super) fn take_lagging(&mut self, by: u64) -> Vec<Key> {
+        self.derived.lagging.take(by)
+    }
+
+    pub(super) fn wake_ups(&mut self) -> &mut WakeUpIndex {
+        &mut self.derived.wake_ups
+    }
+
+    pub(super) fn paused_actors(&self) -> usize {
+        self.derived.timers.paused()
+    }
+
+    pub(super) fn timers(&mut self) -> &mut TimerIndex {
+        &mut self.derived.timers
+    }
+
+    /// Stores a slot that is reconciled with the installed view. Returns the previous slot.
+    pub(super) fn insert(&mut self, key: &Key, mut slot: Slot) -> Option<Slot> {
+        self.derived.wake_ups.set(|| key.clone(), false);
+        self.derived.index(|| key.clone(), slot.data(), false);
+        self.derived.enter(&mut slot);
+        if self.derived.dirty.is_some() {
+            let before = self.table.get(key);
+            *slot.dirty_mut() = before.is_some_and(Slot::is_dirty);
+            // A new view replaces many slots by others with the same state.
+            if before.is_none_or(|it| it.version() != slot.version() || it.data() != slot.data()) {
+                self.derived.mark_dirty(key.hash(), slot.dirty_mut());
+            }
+        }
+        self.derived.bytes += SLOT_BYTES + slot.data().len();
+        let before = self.table.insert(key.clone(), slot)?;
+        self.derived.leave(&before);
+        Some(before)
+    }
+
+    pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
+        let slot = self.table.remove(key)?;
+        if !self.derived.timers.is_empty() {
+            self.derived.timers.remove(key);
+        }
+        self.derived.wake_ups.set(|| key.clone(), false);
+        self.derived.leave(&slot);
+        if let Some(dirty) = &mut self.derived.dirty {
+            dirty.drop_slot(key, &slot);
+        }
+        Some(slot)
+    }
+
+    /// Removes a record that the disks of its holders may lack: see `retained.rs`.
+    pub(super) fn remove_and_retain(&mut self, epoch: Epoch, key: &Key) {
+        let slot = self.remove(key);
+        if let Some((slot, retained)) = slot.zip(self.retained()) {
+            retained.push(epoch, key, slot.version(), slot.data());
+        }
+    }
+
+    /// Starts to track dirty records. All current slots count as being on disk.
+    pub(super) fn track_dirty(&mut self) {
+        self.derived.dirty.get_or_insert_default();
+    }
+
+    pub(super) fn dirty(&self) -> Option<&DirtyRecords> {
+        self.derived.dirty.as_deref()
+    }
+
+    /// The dirty records, and the table from which a checkpoint copies them. None on a node without
+    /// a disk.
+    pub(super) fn for_checkpoint(&mut self) -> Option<(&mut DirtyRecords, &mut SlotTable<Slot>)> {
+        Some((self.derived.dirty.as_deref_mut()?, &mut self.table))
+    }
+
+    /// The dropped records that other disks may lack. None on a node without a disk.
+    pub(super) fn retained(&mut self) -> Option<&mut Retained> {
+        self.derived
+            .dirty
+            .as_deref_mut()
+            .map(DirtyRecords::retained)
+    }
+
+    /// Consumes the inventory, and returns its slots unordered.
+    pub(super) fn into_slots(self) -> impl Iterator<Item = (Key, Slot)> {
+        self.table.into_slots()
+    }
+
+    /// Applies `reconcile` to the slot in this bucket, once after each install. Returns None if
+    /// that was already done.
+    pub(super) fn reconcile_once<T>(
+        &mut self,
+        bucket: usize,
+        reconcile: impl FnOnce(&Key, &mut Slot) -> T,
+    ) -> Option<T> {
+        self.table.change(bucket, |key, slot| {
+            (slot.stamp() != self.derived.stamp).then(|| {
+                let reconciled = reconcile(key, slot);
+                self.derived.enter(slot);
+                reconciled
+            })
+        })?
+    }
+
+    /// The slot of `key`, if this node owns the key.
+    pub(super) fn owned<'a>(&'a mut self, key: &'a Key) -> Option<OwnedSlot<'a>> {
+        let derived = &mut self.derived;
+        match self.table.get_mut(key)? {
+            Slot::Own(own) => Some(OwnedSlot { key, own, derived }),
+            Slot::Rec(_) => None,
+        }
+    }
+
+    /// The slot of `key`, for a keeper.
+    pub(super) fn stored<'a>(&'a mut self, key: KeyRef<'a>) -> Option<Stored<'a>> {
+        let derived = &mut self.derived;
+        Some(match self.table.find_mut(key)? {
+            Slot::Own(own) => Stored::Own(own),
+            Slot::Rec(rec) => Stored::Rec(KeptRecord { key, rec, derived }),
+        })
+    }
+
+    /// Whether the counts of bytes and of under-replicated keys are correct.
+    pub(super) fn is_counted(&self) -> bool {
+        let counts = |slot: &&Slot| slot.stamp() == self.stamp() && slot.is_under_replicated();
+        let bytes = self.table.values().map(|it| SLOT_BYTES + it.data().len());
+        self.under_replicated() == self.table.values().filter(counts).count()
+            && self.bytes() == bytes.sum::<usize>()
+    }
+
+    /// Clears the state that no later step depends on, provided that `key` is the only key. For the
+    /// model checker.
+    pub(super) fn forget_history(&mut self, key: &Key, tick: u64, has_swept: bool) {
+        self.derived.lagging = Lagging::default();
+        if has_swept {
+            self.derived.stamp = 0;
+            if let Some(slot) = self.table.get_mut(key) {
+                slot.set_stamp(0);
+            }
+        }
+        if let Some(mut owned) = self.owned(key) {
+            owned.own.may_lack_copies = false;
+            if !owned.under_replicated {
+                owned.own.sync_ver = 0;
+            }
+            if std::mem::take(&mut owned.own.listed).lags {
+                owned.list_as_lagging(tick);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(super) fn set_stamp(&mut self, stamp: InstallStamp) {
+        self.derived.stamp = stamp;
+    }
+}
+
+/// Mutable access to the slot of an owned key.
+pub(crate) struct OwnedSlot<'a> {
+    key: &'a Key,
+    own: &'a mut Own,
+    derived: &'a mut Derived,
+}
+
+impl OwnedSlot<'_> {
+    pub(crate) fn key(&self) -> &Key {
+        self.key
+    }
+
+    pub(crate) fn running_mut(&mut self) -> &mut Queue<PendingRequest> {
+        &mut self.own.running
+    }
+
+    pub(crate) fn waiting_mut(&mut self) -> &mut Queue<HeldReply> {
+        &mut self.own.waiting
+    }
+
+    /// Makes this node send the waiting replies itself, since the keeper may drop them.
+    pub(crate) fn revoke_delegations(&mut self) {
+        for handled in self.own.waiting.iter_mut() {
+            handled.set_delegated(false);
+        }
+    }
+
+    /// The requests that the actor has not handled yet, then those whose replies wait.
+    pub(crate) fn requests_mut(&mut self) -> impl Iterator<Item = &mut PendingRequest> {
+        let handled = self.own.waiting.iter_mut().map(HeldReply::pending_mut);
+        self.own.running.iter_mut().chain(handled)
+    }
+
+    pub(crate) fn set_server(&mut self, server: ServerStatus) {
+        self.own.server = server;
+    }
+
+    /// Stores the next version of the state.
+    pub(crate) fn write(&mut self, data: Blob) {
+        let needed_wake_ups = self.derived.needed_wake_ups(&self.own.data);
+        self.derived
+            .index(|| self.key.clone(), &data, needed_wake_ups);
+        self.own.ver += 1;
+        self.remember(data);
+    }
+
+    /// Replaces the snapshot by one that differs only by more requests in its dedup window.
+    pub(super) fn remember(&mut self, data: Blob) {
+        self.derived
+            .mark_dirty(self.key.hash(), &mut self.own.is_dirty);
+        self.derived.bytes = self.derived.bytes + data.len() - self.own.data.len();
+        self.own.data = data;
+    }
+
+    /// Sends the state to every keeper that lacks it, and lists the key until all keepers have it.
+    pub(crate) fn replicate(&mut self, tick: u64, out: &mut dyn Effects) {
+        self.send_puts(tick, out);
+        self.list_as_lagging(tick);
+    }
+
+    /// Sends the state to every keeper that lacks it.
+    pub(super) fn send_puts(&mut self, tick: u64, out: &mut dyn Effects) {
+        self.own.put_at = tick;
+        for (to, acked) in &self.keepers {
+            if *acked != Some(self.ver) {
+                out.copy(to, self.key, !self.waiting.is_empty());
+            }
+        }
+    }
+
+    /// Records that `from` has this version. Returns false if `from` is not a keeper.
+    pub(crate) fn record_ack(&mut self, from: &NodeId, ver: u64) -> bool {
+        let own = &mut *self.own;
+        let Some((_, acked)) = own.keepers.iter_mut().find(|(id, _)| id == from) else {
+            return false;
+        };
+        *acked = (*acked).max(Some(ver));
+        if own.under_replicated && own.is_synced() {
+            own.under_replicated = false;
+            self.derived.recount(own.stamp, true, false);
+        }
+        true
+    }
+
+    /// Makes the barrier wait for this version of an under-replicated key, too.
+    pub(crate) fn sync_up_to(&mut self, ver: u64) {
+        self.own.sync_ver = self.own.sync_ver.max(ver);
+    }
+
+    /// Lists the key as lagging, so that the owner revisits it.
+    pub(crate) fn list_as_lagging(&mut self, tick: u64) {
+        let listed = &mut self.own.listed;
+        self.derived.lagging.add(tick, self.key, listed);
+    }
+
+    /// Takes an under-replicated key off the lagging list, and leaves its retransmission to repair.
+    pub(crate) fn leave_to_repair(&mut self) {
+        self.derived.lagging.leave(&mut self.own.listed);
+        self.derived.has_unlisted = true;
+    }
+
+    /// Takes the key off the lagging list if no reply waits, and the keepers have the latest
+    /// version.
+    pub(crate) fn unlist_if_caught_up(&mut self) {
+        if self.listed.lags && self.waiting.is_empty() && !self.lags() {
+            self.derived.lagging.leave(&mut self.own.listed);
+        }
+    }
+}
+
+impl Deref for OwnedSlot<'_> {
+    type Target = Own;
+
+    fn deref(&self) -> &Own {
+        self.own
+    }
+}
+
+/// A slot as a keeper sees it. A keeper changes only records.
+pub(crate) enum Stored<'a> {
+    Own(&'a Own),
+    Rec(KeptRecord<'a>),
+}
+
+/// Mutable access to a record.
+pub(crate) struct KeptRecord<'a> {
+    key: KeyRef<'a>,
+    rec: &'a mut Rec,
+    derived: &'a mut Derived,
+}
+
+impl KeptRecord<'_> {
+    /// Stores a later version from the confirmed owner of the record.
+    pub(crate) fn write(&mut self, ver: u64, data: &[u8]) {
+        let needed_wake_ups = self.derived.needed_wake_ups(&self.rec.data);
+        self.rec.ver = ver;
+        self.derived
+            .mark_dirty(self.key.hash(), &mut self.rec.is_dirty);
+        if self.rec.data.len() == data.len() {
+            self.rec.data.copy_from_slice(data);
+        } else {
+            self.derived.bytes = self.derived.bytes + data.len() - self.rec.data.len();
+            self.rec.data = RecordState::from_slice(data);
+        }
+        self.derived
+            .index(|| self.key.to_key(), data, needed_wake_ups);
+    }
+
+    /// Records which nodes have acknowledged the record. None: all copies are in place.
+    pub(super) fn set_acks(&mut self, acks: Option<Acks>) {
+        let (stamp, before) = (self.stamp, self.acks.is_some());
+        self.derived.recount(stamp, before, acks.is_some());
+        self.rec.acks = acks;
+    }
+}
+
+impl Deref for KeptRecord<'_> {
+    type Target = Rec;
+
+    fn deref(&self) -> &Rec {
+        self.rec
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests that a shard revisits the lagging keys, and no others.
+
+    use crate::engine::Input;
+    use crate::engine::tests::*;
+
+    #[test]
+    fn what_was_acknowledged_is_not_looked_at_again() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.acked("b@h", 1);
+        assert_eq!(shard.engine.slots().inventory.lagging().names(), []);
+        assert_eq!(shard.engine.slots().take_lagging(0), []);
+    }
+
+    #[test]
+    fn who_lags_again_in_the_tick_of_a_look_is_looked_at_again() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        let effects = shard.step(Input::Linked);
+        assert_eq!(shard.copies_to("b@h", &effects).len(), 1);
+        shard.acked("b@h", 1);
+        shard.ask(2, request(2));
+        shard.ran("two", Some("2"));
+        shard.engine.audit().expect("it is listed");
+        let effects = shard.step(Input::Linked);
+        assert_eq!(shard.copies_to("b@h", &effects).len(), 1);
+    }
+
+    #[test]
+    fn a_write_is_put_again_when_that_write_is_old_not_when_the_key_lags_for_long() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.step(Input::Tick);
+        shard.ask(2, request(2));
+        shard.ran("two", Some("2"));
+        let mut again = Vec::new();
+        for _ in 0..4 {
+            let effects = shard.step(Input::Tick);
+            again.push(shard.copies_to("b@h", &effects).len());
+        }
+        // The shard retransmits the state two ticks after the second write, and again two ticks
+        // later.
+        assert_eq!(again, [0, 1, 0, 1]);
+    }
+
+    #[test]
+    fn what_the_lease_holds_back_is_answered_with_it_and_otherwise_after_a_while() {
+        for input in [Input::Leased, Input::Tick] {
+            let mut shard = Fixture::owner_of_an_unacked_version();
+            shard.leased = false;
+            assert_eq!(answers(&shard.acked("b@h", 1)), []);
+            shard.engine.audit().expect("it is listed");
+            shard.leased = true;
+            let mut answered = answers(&shard.step(input.clone()));
+            if input == Input::Tick {
+                assert_eq!(answered, []);
+                answered = answers(&shard.step(input));
+            }
+            assert_eq!(answered.len(), 1);
+            assert_eq!(shard.engine.slots().inventory.lagging().names(), []);
+        }
+    }
+
+    #[test]
+    fn a_read_without_a_lease_is_answered_when_there_is_one() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.acked("b@h", 1);
+        shard.leased = false;
+        shard.ask(2, request(2));
+        assert_eq!(answers(&shard.ran("read", None)), []);
+        shard.engine.audit().expect("it is listed");
+        shard.leased = true;
+        assert_eq!(answers(&shard.step(Input::Leased)).len(), 1);
+    }
+}

@@ -1,0 +1,99 @@
+//! The records that a shard recovers from its disk. The thread that reads the disk builds the
+//! table, so the shard only has to swap it in.
+
+use std::collections::BTreeMap;
+
+use super::inventory::{Inventory, SLOT_BYTES};
+use super::slot::{Rec, Slot};
+use super::sweep::GiveUp;
+use crate::engine::effect::Effects;
+use crate::snapshot::is_tombstone;
+use crate::types::{ActorKind, Epoch, Key};
+
+/// The ownerless records that a disk holds for one shard.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct RecoveredRecords {
+    inventory: Inventory,
+    /// Whether the slots that the shard has in memory are outdated.
+    replaces_memory: bool,
+}
+
+impl RecoveredRecords {
+    /// Adds a record, replacing the one that was read from the disk before it.
+    pub fn put(&mut self, key: &Key, gen_: Epoch, ver: u64, data: &[u8]) {
+        let rec = Rec::without_owner(gen_, ver, data);
+        self.inventory.insert(key, Slot::Rec(rec));
+    }
+
+    /// Removes a record.
+    pub fn remove(&mut self, key: &Key) {
+        self.inventory.remove(key);
+    }
+
+    /// Merges the records of another store, keeping the later of two copies. The next checkpoint
+    /// writes the records taken from `other`.
+    pub fn merge(&mut self, other: Self) {
+        self.inventory.track_dirty();
+        for (key, slot) in other.inventory.into_slots() {
+            let (gen_, ver) = slot.version();
+            let own = self.inventory.table().get(&key);
+            if own.is_none_or(|own| own.version() < (gen_, ver)) {
+                self.put(&key, gen_, ver, slot.data());
+            }
+        }
+    }
+
+    /// About how much memory the records take.
+    pub fn bytes(&self) -> usize {
+        self.inventory.bytes()
+    }
+
+    /// Frees the records one by one, and returns the size of each.
+    pub fn into_sizes(self) -> impl Iterator<Item = (Key, usize)> {
+        let slots = self.inventory.into_slots();
+        slots.map(|(key, slot)| (key, SLOT_BYTES + slot.data().len()))
+    }
+
+    /// Adds the number of recovered actors of each type to `counts`.
+    pub fn count(&self, counts: &mut BTreeMap<ActorKind, u64>) {
+        for (key, slot) in self.inventory.table().contents() {
+            *counts.entry(key.kind()).or_default() += u64::from(!is_tombstone(slot.data()));
+        }
+    }
+
+    /// Prepares the records for their shard: drops those of the `off_disk` types, and sets whether
+    /// the shard's slots in memory are still valid.
+    #[must_use]
+    pub fn for_shard(mut self, off_disk: &[ActorKind], has_memory: bool) -> Self {
+        if !off_disk.is_empty() {
+            let keys = self.inventory.table().unsorted().map(|(key, _)| key);
+            let keys: Vec<Key> = keys.filter(|key| off_disk.contains(&key.kind())).collect();
+            keys.iter().for_each(|key| self.remove(key));
+        }
+        self.replaces_memory = !has_memory;
+        self
+    }
+
+    /// Replaces the shard's slots in `memory`, keeping the later of two copies. The shard gives up
+    /// all its actors, since a disk may have a later state of any of them.
+    pub(super) fn replace(
+        self,
+        memory: &mut Inventory,
+        give_up: GiveUp<'_>,
+        out: &mut dyn Effects,
+    ) {
+        let mut inventory = self.inventory;
+        inventory.track_dirty();
+        for (key, slot) in std::mem::replace(memory, inventory).into_slots() {
+            let (gen_, ver) = slot.version();
+            let is_later = |on_disk: &Slot| on_disk.version() > (gen_, ver);
+            if !self.replaces_memory && !memory.table().get(&key).is_some_and(is_later) {
+                let rec = Rec::without_owner(gen_, ver, slot.data());
+                memory.insert(&key, Slot::Rec(rec));
+            }
+            if let Slot::Own(own) = slot {
+                give_up(&key, *own, out);
+            }
+        }
+    }
+}

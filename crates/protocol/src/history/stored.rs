@@ -1,0 +1,310 @@
+//! The history in an actor's backup, and its edits. The record of a page has the same form, with
+//! just that page.
+//!
+//! Rule: **Retention** (events).
+//!
+//! A *segment* is a run of archived pages, and retention drops whole segments. One is closed at a
+//! sixteenth of any limit, so an actor keeps little more than its limits, and has few segments.
+//! Without segments, retention drops single events. This file touches no other state.
+
+use std::mem::take;
+
+use serde::{Deserialize, Serialize};
+
+use super::orders::{PageOrder, SegmentId};
+use super::page::{HistoryPage, Position, StoredEvent};
+use super::retention::{Retention, SEGMENTS_PER_LIMIT};
+use crate::blob::Blob;
+use crate::codec::{UnknownFields, is_default};
+use crate::defect::{Defect, Planted};
+use crate::sends::QueuedSend;
+
+/// The largest serialized event, in bytes: 256 KiB.
+pub const EVENT_BYTES_MAX: usize = 256 * 1024;
+
+/// From this size on, a page is full. Each version of an actor copies its recent pages. The record
+/// of a page of small events fits into an allocation of 8 KiB.
+pub const PAGE_BYTES: usize = 7_680;
+
+/// The name of the timer that enforces the age limit. No handler can use it, since it has a control
+/// character.
+pub const EXPIRY_TIMER: &str = "\u{1}history";
+
+/// With this many segments, the last one keeps growing. Only changes of the limits lead to that.
+const SEGMENTS_MAX: usize = 64;
+
+/// The most bytes that a serialized segment takes, or a page without its events.
+const ENTRY_BYTES: usize = 96;
+
+/// A run of archived pages.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Segment {
+    /// Its id.
+    pub id: SegmentId,
+    /// The index of its first page.
+    pub first_page: u64,
+    /// The position of its last event.
+    pub last: Position,
+    /// The size of its pages.
+    pub bytes: u64,
+    /// The time of its first event.
+    pub first_ms: u64,
+    /// The latest time of its events.
+    pub last_ms: u64,
+    /// Whether it takes no further page, since it was imported.
+    pub is_closed: bool,
+}
+
+/// The history of one actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct StoredHistory {
+    /// The position before the oldest event that is kept.
+    pub floor: Position,
+    /// The position of the latest event.
+    pub end: Position,
+    /// The limits, as of the latest append.
+    pub retention: Retention,
+    /// The archived events, oldest first.
+    pub segments: Vec<Segment>,
+    /// The events after those.
+    pub recent: Vec<HistoryPage>,
+    /// The tag of the first event, which each later one inherits. None if release 0.2.17 or an
+    /// earlier one began the history.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tag: Option<u32>,
+    /// Unknown fields of later releases.
+    #[serde(default)]
+    pub later: UnknownFields,
+}
+
+/// An event that a handler has emitted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NewEvent {
+    /// A random number.
+    pub nonce: u64,
+    /// The event, as the layer above serializes it.
+    pub data: Blob,
+}
+
+/// What a request does to the history of its actor.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HistoryEdit {
+    /// Appends these events, and applies these limits.
+    Append(Vec<NewEvent>, Retention),
+    /// Drops the events that have become too old.
+    Expire,
+    /// Replaces the history. A deletion replaces it with an empty one.
+    Replace(StoredHistory),
+}
+
+/// What an edit depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct EditContext<'a> {
+    /// The type name and the key of the actor.
+    pub actor: (&'a str, &'a str),
+    /// Whether the actor is persisted.
+    pub is_on_disk: bool,
+    /// The actor's unsettled sends.
+    pub outbox: &'a [QueuedSend],
+    /// The Unix time in milliseconds.
+    pub now_ms: u64,
+    /// [`PAGE_BYTES`], except in checks.
+    pub page_bytes: usize,
+    /// The planted defect.
+    pub planted: Planted,
+}
+
+impl StoredHistory {
+    /// The history in the record of this page.
+    pub fn of_page(page: HistoryPage) -> Self {
+        Self {
+            floor: page.before,
+            end: page.end(),
+            retention: Retention::UNLIMITED,
+            recent: vec![page],
+            ..Self::default()
+        }
+    }
+
+    /// Applies an edit. Returns the sends that must be committed in the same version.
+    pub fn edit(&mut self, edit: HistoryEdit, cx: EditContext<'_>) -> Vec<QueuedSend> {
+        match edit {
+            HistoryEdit::Append(events, retention) => {
+                self.retention = retention;
+                self.append(events, cx);
+                let mut sends = self.trim(cx);
+                sends.append(&mut self.archive(cx));
+                sends
+            }
+            HistoryEdit::Expire => self.trim(cx),
+            HistoryEdit::Replace(next) => self.replace(next, cx),
+        }
+    }
+
+    /// When the next events are too old. Recent ones expire late, and so in batches.
+    pub fn expiry_ms(&self) -> Option<u64> {
+        let age_ms = self.retention.age_ms?;
+        let oldest_ms = match self.segments.first() {
+            Some(segment) => segment.last_ms,
+            None => first_ms(self.recent.first()?).saturating_add(age_ms / SEGMENTS_PER_LIMIT),
+        };
+        Some(oldest_ms.saturating_add(age_ms))
+    }
+
+    /// How many bytes the history takes in a backup, at most.
+    pub fn weight(&self) -> usize {
+        let entries = 1 + self.segments.len() + self.recent.len();
+        entries * ENTRY_BYTES + self.recent_bytes() + self.later.len()
+    }
+
+    /// The tag that all events have. An event of release 0.2.17 has inherited none.
+    pub(super) fn shared_tag(&self) -> Option<u32> {
+        self.tag.filter(|tag| *tag == self.end.tag())
+    }
+
+    fn recent_bytes(&self) -> usize {
+        self.recent.iter().map(HistoryPage::bytes).sum()
+    }
+
+    fn append(&mut self, events: Vec<NewEvent>, cx: EditContext<'_>) {
+        let span_ms = self.retention.of_segment().age_ms.unwrap_or(u64::MAX);
+        let is_young = |page: &&HistoryPage| cx.now_ms.saturating_sub(first_ms(page)) < span_ms;
+        let open = self.recent.last().filter(is_young);
+        let mut room = open.map_or(0, |page| cx.page_bytes.saturating_sub(page.bytes()));
+        let (mut before, mut appended) = (self.end, Vec::with_capacity(events.len()));
+        self.tag = self.shared_tag();
+        for NewEvent { nonce, data } in events {
+            if room == 0 {
+                (self.end.page, room) = (self.end.page + 1, cx.page_bytes);
+            }
+            self.end.number += 1;
+            self.end.nonce = match cx.planted.has(Defect::PositionReused) {
+                true => 0,
+                false => nonce,
+            };
+            match self.tag {
+                Some(tag) => self.end.set_tag(tag),
+                None => self.tag = (self.end.number == 1).then_some(self.end.tag()),
+            }
+            let event = StoredEvent {
+                position: self.end,
+                time_ms: cx.now_ms,
+                data,
+            };
+            room = room.saturating_sub(event.bytes());
+            appended.push(event);
+        }
+        for events in appended.chunk_by(|a, b| a.position.page == b.position.page) {
+            let last = events[events.len() - 1].position;
+            match self.recent.last_mut().filter(|it| it.index == last.page) {
+                Some(open) => open.extend(events),
+                None => self
+                    .recent
+                    .push(HistoryPage::new(last.page, before, events)),
+            }
+            before = last;
+        }
+    }
+
+    /// Drops what the limits allow.
+    fn trim(&mut self, cx: EditContext<'_>) -> Vec<QueuedSend> {
+        let archived = self.segments.iter().map(|it| it.bytes);
+        let mut bytes = archived.fold(self.recent_bytes() as u64, u64::saturating_add);
+        let (retention, end) = (self.retention, self.end);
+        let mut drops = |last: Position, time_ms, its_bytes: u64| {
+            bytes = bytes.saturating_sub(its_bytes);
+            let left = (end.number.saturating_sub(last.number), bytes);
+            retention.drops(time_ms, left, cx.now_ms)
+        };
+        let mut sends = Vec::new();
+        while let Some(oldest) = self.segments.first() {
+            if !drops(oldest.last, oldest.last_ms, oldest.bytes) {
+                return sends;
+            }
+            self.floor = oldest.last;
+            sends.append(&mut oldest.deletions(oldest.first_page, cx));
+            self.segments.remove(0);
+        }
+        let events = self.recent.iter().flat_map(HistoryPage::headers);
+        let dropped = events.take_while(|(at, time_ms, bytes)| drops(*at, *time_ms, *bytes as u64));
+        if let Some((floor, ..)) = dropped.last() {
+            let kept = self.recent.iter().filter_map(|it| it.after(floor.number));
+            (self.floor, self.recent) = (floor, kept.collect());
+        }
+        sends
+    }
+
+    /// Moves the pages that take no further event to the outbox, once the recent events fill one.
+    fn archive(&mut self, cx: EditContext<'_>) -> Vec<QueuedSend> {
+        if self.recent_bytes() < cx.page_bytes {
+            return Vec::new();
+        }
+        let open = self.recent.pop_if(|it| it.bytes() < cx.page_bytes);
+        let closed = std::mem::replace(&mut self.recent, Vec::from_iter(open));
+        let store = |page: HistoryPage| {
+            let key = self.add_to_segment(&page, cx).key(page.index);
+            PageOrder::Store(cx.actor.0.into(), cx.actor.1.into(), page).send_to(key)
+        };
+        closed.into_iter().map(store).collect()
+    }
+
+    fn add_to_segment(&mut self, page: &HistoryPage, cx: EditContext<'_>) -> SegmentId {
+        let (last, count) = (page.end(), self.segments.len());
+        let last_ms = page.headers().map(|it| it.1).max().unwrap_or_default();
+        let before = count.checked_sub(2).map(|at| self.segments[at].last);
+        let (before, limits) = (before.unwrap_or(self.floor), self.retention.of_segment());
+        let takes_it = |it: &&mut Segment| {
+            let events = last.number.saturating_sub(before.number);
+            let size = (events, it.bytes.saturating_add(page.bytes() as u64));
+            let is_full = limits.drops(it.first_ms, size, last_ms) && count < SEGMENTS_MAX;
+            !is_full && !it.is_closed && it.id.is_on_disk == cx.is_on_disk
+        };
+        if let Some(open) = self.segments.last_mut().filter(takes_it) {
+            open.bytes += page.bytes() as u64;
+            (open.last, open.last_ms) = (last, open.last_ms.max(last_ms));
+            return open.id;
+        }
+        // The append that archives this page has drawn the nonce of the latest event. So the id is
+        // new, even if a version that was taken back has archived the same page.
+        let id = SegmentId {
+            nonce: self.end.nonce.wrapping_add(page.index),
+            is_on_disk: cx.is_on_disk,
+        };
+        self.segments.push(Segment {
+            id,
+            first_page: page.index,
+            last,
+            bytes: page.bytes() as u64,
+            first_ms: first_ms(page),
+            last_ms,
+            is_closed: false,
+        });
+        id
+    }
+
+    /// Deletes the pages that `next` does not have.
+    fn replace(&mut self, next: Self, cx: EditContext<'_>) -> Vec<QueuedSend> {
+        let replaced = take(&mut self.segments);
+        *self = next;
+        let delete = |old: &Segment| {
+            let kept = self.segments.iter().find(|it| it.id == old.id);
+            old.deletions(kept.map_or(old.first_page, |it| it.last.page + 1), cx)
+        };
+        replaced.iter().flat_map(delete).collect()
+    }
+}
+
+impl Segment {
+    /// The sends that delete its pages from this index on. A page that is still in the outbox gets
+    /// its deletion from the actor itself, since only the sends of one pair keep their order.
+    fn deletions(&self, from: u64, cx: EditContext<'_>) -> Vec<QueuedSend> {
+        let is_ordered = !cx.planted.has(Defect::DeletionOvertakes);
+        let unsettled = self.id.unsettled(cx.outbox).filter(|_| is_ordered);
+        let pages = from..self.last.page + 1;
+        self.id.deletions(pages, unsettled.map(|it| it.index))
+    }
+}
+
+fn first_ms(page: &HistoryPage) -> u64 {
+    page.headers().next().map_or(0, |it| it.1)
+}

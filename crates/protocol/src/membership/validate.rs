@@ -1,0 +1,361 @@
+//! Validates membership messages from peers against limits that no correct node exceeds.
+//!
+//! Rule: **Membership validation** (views).
+//!
+//! The checks are stateless. Each error goes to the operator's log, and states what arrived and
+//! what was expected.
+
+use super::messages::Hello;
+use crate::agreement;
+use crate::dedup::INCARNATION_MAX;
+use crate::durability::StoreInfo;
+use crate::outage::{OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking, ReportedLoss};
+use crate::types::{Epoch, NodeId};
+use crate::view::{LOSSES_MAX, View};
+
+/// The most members of a view. A larger view is refused, and nobody is admitted to a full one.
+pub(super) const VIEW_MAX: usize = 1024;
+
+/// The most links. Further ones are closed.
+pub(super) const LINKS_MAX: usize = 2 * VIEW_MAX;
+
+/// The greatest incarnation that is accepted. Request ids have enough bits for it
+/// (`dedup/issuer.rs`) until the year 2255. Each new incarnation needs a greater number, so
+/// headroom must remain above it.
+pub(super) const ACCEPTED_INCARNATION_MAX: u64 = INCARNATION_MAX / 2;
+
+/// Views from this epoch on are refused: no correct cluster reaches it.
+pub(super) const EPOCH_MAX: u64 = 1 << 48;
+
+/// Checks that a view is well-formed and within the limits. Its members are sorted, one per name,
+/// only members are leaving, and no lease outlasts the promises.
+pub(super) fn check_view(view: &View) -> Result<(), String> {
+    let (count, epoch, config) = (view.members.len(), view.epoch, view.cluster_config);
+    let wrong = |what: String| Err(format!("a view of epoch {epoch} {what}"));
+    if !(1..EPOCH_MAX).contains(&epoch.0) {
+        return wrong(format!("arrived; expected epoch 1 to {}", EPOCH_MAX - 1));
+    }
+    if !(1..=VIEW_MAX).contains(&count) {
+        return wrong(format!("has {count} members; expected 1 to {VIEW_MAX}"));
+    }
+    if let Some((a, b)) = first_unsorted(&view.members, |member| &member.id.name) {
+        return wrong(format!(
+            "lists {a} before {b}; expected sorted members, one per name"
+        ));
+    }
+    if config.lease > config.promise {
+        let (lease, promise) = (config.lease.0, config.promise.0);
+        return wrong(format!(
+            "has a lease of {lease} ms; expected at most its promise of {promise} ms"
+        ));
+    }
+    if config.backups >= VIEW_MAX as u64 {
+        let backups = config.backups;
+        return wrong(format!(
+            "wants {backups} backups; expected fewer than {VIEW_MAX}"
+        ));
+    }
+    if let Some((a, b)) = first_unsorted(&view.leaving, |id| id) {
+        return wrong(format!(
+            "lists {a} before {b} as leaving; expected sorted leavers, each once"
+        ));
+    }
+    if let Some(stranger) = view.leaving.iter().find(|id| !view.contains(id)) {
+        return wrong(format!(
+            "lists {stranger} as leaving; expected one of its members"
+        ));
+    }
+    let restored = view.restored();
+    if let Some(after) = restored
+        .map(|it| it.epoch)
+        .max(Some(view.lost_at()))
+        .filter(|it| *it > epoch)
+    {
+        return wrong(format!(
+            "reports a loss in epoch {after}; expected one that has begun"
+        ));
+    }
+    let lists = restored.into_iter().flat_map(|it| {
+        [
+            &it.disks,
+            &it.memories,
+            &it.holders,
+            &it.behind,
+            &it.missing,
+        ]
+    });
+    let types = view.members.iter().map(|member| member.off_disk.len());
+    if let Some(count) = lists
+        .map(Vec::len)
+        .chain(restored.map(|it| it.previous.len().max(it.changes.len())))
+        .chain(types)
+        .chain([view.vanished().len()])
+        .find(|count| *count > LINKS_MAX)
+    {
+        return wrong(format!(
+            "has a list of {count} about disks; expected at most {LINKS_MAX}"
+        ));
+    }
+    check_losses(epoch, view.losses(), view.outages()).or_else(wrong)?;
+    view.ids()
+        .try_for_each(|id| check_incarnation("a view", id))
+}
+
+/// Checks the losses and outages of a view or a manifest of `epoch`. They must be bounded, since a
+/// member keeps them and consults them for each key.
+fn check_losses(epoch: Epoch, losses: &[ReportedLoss], outages: &[Outage]) -> Result<(), String> {
+    let is_valid = |outage: &Outage| {
+        let is_small = |it: &Ranking| it.members.len() <= VIEW_MAX && it.backups < VIEW_MAX as u64;
+        outage.since <= epoch
+            && outage.absent.len() <= LINKS_MAX
+            && outage.rankings.len() <= RANKINGS_MAX
+            && outage.rankings.iter().all(is_small)
+    };
+    let are_few = losses.len() <= LOSSES_MAX && outages.len() <= OUTAGES_MAX;
+    if are_few
+        && losses.iter().all(|(_, ids)| ids.len() <= LINKS_MAX)
+        && outages.iter().all(is_valid)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "has {} losses and {} outages; expected at most {LOSSES_MAX} and {OUTAGES_MAX} that have begun, each within the limits of a view",
+        losses.len(),
+        outages.len()
+    ))
+}
+
+/// Checks that the view in `step`, if any, can follow the `installed` one.
+pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), String> {
+    let view = match step {
+        agreement::Msg::Accept { view, .. }
+        | agreement::Msg::Promise {
+            accepted: Some((_, view)),
+            ..
+        } => view,
+        agreement::Msg::Prepare { out, .. } if out.len() > VIEW_MAX => {
+            let count = out.len();
+            return Err(format!(
+                "a proposal evicts {count} members; expected at most {VIEW_MAX}"
+            ));
+        }
+        agreement::Msg::Prepare { .. }
+        | agreement::Msg::Promise { accepted: None, .. }
+        | agreement::Msg::Accepted { .. } => return Ok(()),
+    };
+    let (ours, theirs) = (installed.cluster, view.cluster);
+    if theirs != ours {
+        return Err(format!(
+            "a proposal is for cluster {theirs}; expected cluster {ours}"
+        ));
+    }
+    let (next, epoch) = (installed.epoch.next(), view.epoch);
+    if epoch != next && !epoch.is_after_loss(installed.epoch) {
+        return Err(format!(
+            "a proposal is for epoch {epoch}; expected epoch {next}, or the first after a loss"
+        ));
+    }
+    check_view(view)
+}
+
+/// Checks the lists, the incarnations and the view in a hello.
+pub(super) fn check_hello(hello: &Hello) -> Result<(), String> {
+    let store = hello.store.as_deref();
+    let entries = store.map_or(&[][..], |store| &store.manifest().entries);
+    let last = store.map(|store| store.manifest().epoch.max(store.summary.generation));
+    if let Some(epoch) = last.filter(|epoch| epoch.0 >= EPOCH_MAX / 2) {
+        let most = EPOCH_MAX / 2 - 1;
+        return Err(format!(
+            "a hello has a store of epoch {epoch}; expected at most {most}"
+        ));
+    }
+    if let Some(manifest) = store.map(StoreInfo::manifest) {
+        check_losses(manifest.epoch, &manifest.losses, &manifest.outages)
+            .map_err(|what| format!("the manifest in a hello {what}"))?;
+    }
+    let lists = [
+        ("known nodes", hello.known.len()),
+        ("invitations", hello.seen.len()),
+        ("forgotten nodes", hello.forgotten.len()),
+        ("listed nodes", hello.listed.as_ref().map_or(0, Vec::len)),
+        ("stores that nobody waits for", hello.unawaited.len()),
+        ("members in its manifest", entries.len()),
+    ];
+    if let Some((what, count)) = lists.iter().find(|(_, count)| *count > LINKS_MAX) {
+        return Err(format!(
+            "a hello has {count} {what}; expected at most {LINKS_MAX}"
+        ));
+    }
+    let known = hello.known.iter().map(|member| &member.id);
+    let mut incarnations = known
+        .chain(&hello.forgotten)
+        .chain(entries.iter().map(|entry| &entry.incarnation));
+    incarnations.try_for_each(|id| check_incarnation("a hello", id))?;
+    hello.view.as_ref().map_or(Ok(()), check_view)
+}
+
+/// Checks that a node asks for its own admission.
+pub(super) fn check_join(from: &NodeId, joiner: &NodeId) -> Result<(), String> {
+    if joiner != from {
+        return Err(format!(
+            "a request to join names {joiner}; expected its sender, {from}"
+        ));
+    }
+    check_incarnation("a request to join", from)
+}
+
+fn check_incarnation(message: &str, id: &NodeId) -> Result<(), String> {
+    if id.incarnation > ACCEPTED_INCARNATION_MAX {
+        return Err(format!(
+            "{message} names {id}; expected an incarnation of at most {ACCEPTED_INCARNATION_MAX}"
+        ));
+    }
+    Ok(())
+}
+
+/// The first pair of adjacent keys that is not strictly ascending.
+fn first_unsorted<T, K: Ord>(items: &[T], key: fn(&T) -> &K) -> Option<(&K, &K)> {
+    let mut pairs = items.windows(2).map(|pair| (key(&pair[0]), key(&pair[1])));
+    pairs.find(|(a, b)| a >= b)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests that invalid messages change nothing, and how they are logged.
+
+    use crate::membership::tests::*;
+
+    #[test]
+    fn nonsense_from_peers_changes_nothing() {
+        let mut net = Net::cluster(3);
+        net.input(0, Input::LinkUp(member(3, 1)));
+        let before = net.sims[0].node.view().clone();
+        let twice = View {
+            epoch: Epoch(90),
+            members: vec![member(0, 1), member(0, 2)],
+            ..before.clone()
+        };
+        let empty = View {
+            epoch: Epoch(90),
+            members: vec![],
+            ..before.clone()
+        };
+        let foreign = View {
+            cluster: ClusterId(3),
+            epoch: Epoch(90),
+            ..before.clone()
+        };
+        let stray = View {
+            epoch: Epoch(90),
+            leaving: vec![member(4, 1).id],
+            ..before.clone()
+        };
+        for from in [member(1, 1).id, member(3, 1).id] {
+            for msg in [
+                shows(&twice),
+                shows(&empty),
+                shows(&foreign),
+                shows(&stray),
+                Msg::Pong(Pong {
+                    epoch: before.epoch,
+                    sent: Millis(u64::MAX),
+                }),
+                Msg::Join {
+                    member: member(2, 9),
+                    met: Vec::new(),
+                },
+                Msg::Refused(JoinRefusal::Evicted { known: u64::MAX }),
+                Msg::Refused(JoinRefusal::NameInUse),
+            ] {
+                net.input(
+                    0,
+                    Input::Message {
+                        from: from.clone(),
+                        msg,
+                    },
+                );
+            }
+        }
+        net.run(3_000);
+        assert_eq!(*net.sims[0].node.view(), before);
+        assert!(net.serving(&[0, 1, 2]));
+    }
+
+    /// Checks that `node` refuses `msg` from b with `reason`.
+    #[track_caller]
+    fn refuses(node: &Members, msg: Msg, reason: &str) {
+        let from = member(1, 1).id;
+        let refusal = interface::refused(&from, reason.to_owned());
+        let out = step(&mut node.clone(), Input::Message { from, msg });
+        assert!(out.contains(&refusal), "{out:?}");
+    }
+
+    #[test]
+    fn a_refused_view_is_reported_with_what_is_wrong_and_what_was_expected() {
+        let node = &Net::cluster(2).sims[0].node;
+        let spoilt = |spoil: fn(&mut View), what: &str| {
+            let mut view = node.view().clone();
+            spoil(&mut view);
+            let reason = format!("a view of epoch {} {what}", view.epoch);
+            refuses(node, shows(&view), &reason);
+        };
+        spoilt(
+            |view| view.epoch = Epoch(0),
+            "arrived; expected epoch 1 to 281474976710655",
+        );
+        spoilt(
+            |view| view.members.clear(),
+            "has 0 members; expected 1 to 1024",
+        );
+        spoilt(
+            |view| view.members[1] = member(0, 2),
+            "lists a@h before a@h; expected sorted members, one per name",
+        );
+        spoilt(
+            |view| view.cluster_config.lease = Millis(1_251),
+            "has a lease of 1251 ms; expected at most its promise of 1250 ms",
+        );
+        spoilt(
+            |view| view.cluster_config.backups = 1024,
+            "wants 1024 backups; expected fewer than 1024",
+        );
+        spoilt(
+            |view| view.leaving = vec![member(1, 1).id, member(0, 1).id],
+            "lists b@h#1 before a@h#1 as leaving; expected sorted leavers, each once",
+        );
+        spoilt(
+            |view| view.leaving = vec![member(4, 1).id],
+            "lists e@h#1 as leaving; expected one of its members",
+        );
+    }
+
+    #[test]
+    fn a_refused_proposal_hello_or_join_is_reported_with_what_arrived_and_what_was_expected() {
+        let node = &Net::cluster(2).sims[0].node;
+        let ballot = agreement::Ballot {
+            round: 9,
+            node: member(1, 1).id,
+        };
+        let view = node.view().clone();
+        let proposal = Msg::Agree {
+            epoch: view.epoch,
+            dead: Vec::new(),
+            handed_over: Vec::new(),
+            step: agreement::Msg::Accept { ballot, view },
+        };
+        let reason = "a proposal is for epoch 2; expected epoch 3, or the first after a loss";
+        refuses(node, proposal, reason);
+
+        let hello = Hello {
+            serial: 99,
+            known: vec![member(2, 1); 2_049],
+            ..empty_hello(Role::Looking)
+        };
+        let reason = "a hello has 2049 known nodes; expected at most 2048";
+        refuses(node, Msg::Hello(Box::new(hello)), reason);
+
+        let (member, met) = (member(2, 9), Vec::new());
+        let reason = "a request to join names c@h#9; expected its sender, b@h#1";
+        refuses(node, Msg::Join { member, met }, reason);
+    }
+}

@@ -1,0 +1,642 @@
+//! Memory admission control: turns the memory use of each member into limits on what the cluster
+//! may still store.
+//!
+//! ```text
+//!   % of budget  70 %            80 %                   87 %                     95 %
+//!   ──────────────┼───────────────┼──────────────────────┼────────────────────────┼──▶
+//!            passivation  states do not grow  no new copies after a failover  nothing grows
+//! ```
+//!
+//! A member counts as having reached a watermark slightly early, since credits never use up all
+//! room.
+//!
+//! Rule: **Admission control** (memory).
+//!
+//! The owner refuses a write before committing it, so a refused write reaches no keeper. For that
+//! the owner must know how much room the keepers have. Each member reports its [`Usage`] in its
+//! pings, and each report grants a credit for growth, as in credit-based flow control. The credits
+//! of all members add up to half of the room, since reports arrive late. A member that sends no
+//! report runs an older release, and sets no limit.
+//!
+//! [`MemoryLedger`] owns the credits. `engine/room.rs` describes what a shard does about a full
+//! member.
+
+use serde::{Deserialize, Serialize};
+
+use super::SHARDS;
+use super::engine::Room;
+use super::placement::{Placement, mix};
+use super::types::{Key, NodeId};
+use super::view::View;
+
+/// Watermark: above this percentage of its budget, a node passivates actors.
+pub const PASSIVATE: u64 = 70;
+
+/// Watermark: above this percentage, not counting the active actors, no state may grow.
+pub const GROW: u64 = 80;
+
+/// Watermark: above this percentage, not counting the active actors, a node accepts no copy of a
+/// key that is new to it.
+const COPY: u64 = 87;
+
+/// The hard limit: above this percentage, nothing may grow. The remainder covers what the allocator
+/// and the kernel take between two samples.
+const HARD: u64 = 95;
+
+/// Active actors may always take this percentage, so that a full node still serves.
+const ACTIVE_MIN: u64 = 3;
+
+/// With less headroom than this percentage, a member counts as full.
+const HEADROOM_MIN: u64 = 1;
+
+/// Hysteresis: a node that has refused copies accepts them again when this percentage is free. So
+/// it does not flap with each buffer.
+const RESUME: u64 = 3;
+
+/// How many keys of a member are sampled to estimate who would take over from it.
+const SAMPLES: u64 = 128;
+
+/// The memory of one member at one moment, in bytes.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize,
+)]
+pub struct Usage {
+    /// The sequence number of the sample. Each sample grants one credit.
+    pub sample: u64,
+    /// The memory limit of the process.
+    pub budget: u64,
+    /// The resident memory (RSS) of the process, including the free memory of its allocator.
+    pub resident: u64,
+    /// The resident memory without what the allocator will reuse: see [`Gauge`].
+    pub used: u64,
+    /// The memory that passivation would free.
+    pub active: u64,
+    /// The memory of the records, owned or copied.
+    pub stored: u64,
+    /// The memory reserved for a view change, and for the dedup windows of later reads.
+    pub reserve: u64,
+    /// The portion of the reserve that only growth must leave free. Only the member itself needs
+    /// it.
+    #[serde(skip)]
+    pub for_windows: u64,
+    /// Whether the member refuses copies of keys that are new to it.
+    pub refuses_copies: bool,
+    /// Whether the member wants the cluster to keep room for a failover.
+    pub reserves_for_failover: bool,
+}
+
+impl Usage {
+    /// The memory that passivation cannot free.
+    pub fn fixed(&self) -> u64 {
+        let fixed = self.used.saturating_sub(self.active);
+        fixed.saturating_add(self.reserve)
+    }
+
+    /// That percentage of the budget, in bytes.
+    pub fn mark(&self, percent: u64) -> u64 {
+        self.budget / 100 * percent
+    }
+
+    /// The memory limit of the active actors.
+    pub fn active_max(&self) -> u64 {
+        let room = self.mark(PASSIVATE).saturating_sub(self.fixed());
+        room.max(self.mark(ACTIVE_MIN))
+    }
+
+    /// Whether the member is under memory pressure: it passivates actors to save memory, or is
+    /// about to.
+    pub fn is_under_pressure(&self) -> bool {
+        self.fixed().saturating_add(self.active) >= self.mark(PASSIVATE - ACTIVE_MIN)
+    }
+
+    /// Whether the member refuses the growth of states because of its own memory.
+    pub fn is_full(&self) -> bool {
+        self.room(GROW) < self.mark(HEADROOM_MIN)
+    }
+
+    /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its
+    /// free memory, so that memory counts as used here.
+    pub fn hard_room(&self) -> u64 {
+        self.mark(HARD).saturating_sub(self.resident)
+    }
+
+    /// How many more bytes the copies of new keys may take.
+    fn copy_room(&self) -> u64 {
+        let reserve = self.reserve - self.for_windows;
+        Self { reserve, ..*self }.room(COPY)
+    }
+
+    /// How many more bytes fit below that percentage.
+    fn room(&self, percent: u64) -> u64 {
+        let room = self.mark(percent).saturating_sub(self.fixed());
+        room.min(self.hard_room())
+    }
+}
+
+/// Estimates how much of the resident memory of a process is in use.
+///
+/// An allocator may keep freed memory instead of returning it. The resident size then stays high
+/// after deletes, and a node that relied on it alone would refuse writes for ever. So the bytes
+/// that the node has freed count as reusable, until the resident size falls or the node allocates
+/// them again. All other memory, such as the application's own, counts in full.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Gauge {
+    resident: u64,
+    counted: u64,
+    reusable: u64,
+}
+
+impl Gauge {
+    /// Takes the resident size and the bytes that the node accounts for itself. Returns the bytes
+    /// in use.
+    pub fn sample(&mut self, resident: u64, counted: u64) -> u64 {
+        let freed = self.counted.saturating_sub(counted);
+        let unexplained =
+            (self.reusable + resident + self.counted).saturating_sub(self.resident + counted);
+        let reusable = unexplained.min(self.reusable + freed);
+        *self = Self {
+            resident,
+            counted,
+            reusable: reusable.min(resident.saturating_sub(counted)),
+        };
+        resident - self.reusable
+    }
+}
+
+/// Why a write is not admitted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NoRoom {
+    /// A member that would store the write is full.
+    Full,
+    /// There is room, but the credit is spent until the next report.
+    NoCredit,
+}
+
+/// The memory use and the credits of all members, as seen by one node.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryLedger {
+    placement: Placement,
+    backups: usize,
+    own: Account,
+    peers: Vec<(NodeId, Account)>,
+    /// During a failover in a cluster that reserves room for one: this node's share of the room
+    /// that the failover leaves. The reports do not yet include the copies that are still to come.
+    spare: Option<u64>,
+    /// Empty unless some members share a machine or a zone. For each member that may be lost: how
+    /// many of [`SAMPLES`] of its records each member would take over. This node is indexed after
+    /// the peers.
+    heirs: Vec<Vec<u64>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    /// None until the first report.
+    usage: Option<Usage>,
+    /// By how many bytes the writes of this node may still grow the member's memory.
+    credit: u64,
+    /// Whether the member is full, or the cluster must not grow.
+    is_full: bool,
+}
+
+impl MemoryLedger {
+    /// Keeps the accounts of the active members of `view`.
+    pub fn install(&mut self, me: &NodeId, view: &View) {
+        let has_shrunk = self.peers.iter().any(|(id, _)| !view.is_active(id));
+        if has_shrunk && self.reserves_for_failover() && self.spare.is_none() {
+            let rooms = self.reports().map(|(at, it)| self.failover_room(at, &it));
+            self.spare = rooms.min().map(|room| room / self.peers.len() as u64);
+        }
+        let before = std::mem::take(&mut self.peers);
+        let account = |id: &NodeId| before.iter().find(|(it, _)| it == id).map(|(_, it)| *it);
+        let peers = view.active().filter(|id| *id != me);
+        self.peers = peers
+            .map(|id| (id.clone(), account(id).unwrap_or_default()))
+            .collect();
+        (self.placement, self.backups) =
+            (Placement::of(view), view.cluster_config.backups as usize);
+        self.heirs = match self.placement.is_uneven() {
+            true => self.sample_heirs(me, view),
+            false => Vec::new(),
+        };
+    }
+
+    /// Records that all copies are in place.
+    pub fn on_synced(&mut self) {
+        self.spare = None;
+    }
+
+    /// Records a sample of this node, and decides its [`Usage::refuses_copies`].
+    pub fn sample(&mut self, mut usage: Usage) {
+        let before = self.own();
+        let needed = if before.refuses_copies {
+            RESUME
+        } else {
+            HEADROOM_MIN
+        };
+        usage.refuses_copies = usage.copy_room() < usage.mark(needed);
+        usage.sample = before.sample + 1;
+        self.own.usage = Some(usage);
+        self.own = self.renewed(usage);
+    }
+
+    /// Records the report of a peer.
+    pub fn on_report(&mut self, from: &NodeId, usage: Usage) {
+        let is_new = |account: &Account| account.usage.is_none_or(|it| it.sample < usage.sample);
+        let mut peers = self.peers.iter();
+        // The first pings of a node may come before its first sample.
+        if let Some(at) = peers.position(|(id, account)| id == from && is_new(account))
+            && usage.sample > 0
+        {
+            self.peers[at].1.usage = Some(usage);
+            self.peers[at].1 = self.renewed(usage);
+        }
+    }
+
+    /// Spends credit for a state that grows by `bytes`, on this node and on each member that will
+    /// store it. The last write may overdraw a credit, so that a large state is admitted too.
+    ///
+    /// # Errors
+    /// The write must be refused. No credit was spent.
+    pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoRoom> {
+        let holders = self.placement.first(key.hash(), self.backups + 1);
+        let peers = self
+            .peers
+            .iter_mut()
+            .filter(|(id, _)| holders.contains(&id));
+        let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
+        let accounts: smallvec::SmallVec<[_; 4]> =
+            accounts.filter(|it| it.usage.is_some()).collect();
+        if self.spare == Some(0) || accounts.iter().any(|it| it.is_full) {
+            return Err(NoRoom::Full);
+        }
+        if accounts.iter().any(|it| it.credit == 0) {
+            return Err(NoRoom::NoCredit);
+        }
+        for account in accounts {
+            account.credit = account.credit.saturating_sub(bytes);
+        }
+        self.spare = self.spare.map(|it| it.saturating_sub(bytes));
+        Ok(())
+    }
+
+    /// The latest sample of this node.
+    pub fn own(&self) -> Usage {
+        self.own.usage.unwrap_or_default()
+    }
+
+    /// The peers that have reported, with their latest reports.
+    pub fn peers(&self) -> impl Iterator<Item = (&NodeId, Usage)> {
+        let peers = self.peers.iter();
+        peers.filter_map(|(id, account)| Some((id, account.usage?)))
+    }
+
+    /// The memory that this node would need, without active actors, after the loss of the member
+    /// from which it would take over most.
+    pub fn after_failover(&self) -> u64 {
+        self.needs_after_failover(self.peers.len(), &self.own())
+    }
+
+    /// Whether this node would be full after the loss of a member.
+    pub fn lacks_failover_room(&self) -> bool {
+        self.would_be_full(self.peers.len(), &self.own())
+    }
+
+    /// Whether any member wants the cluster to keep room for a failover.
+    pub fn reserves_for_failover(&self) -> bool {
+        self.usages().any(|it| it.reserves_for_failover)
+    }
+
+    /// Whether a member is near the hard limit, at which not even a dedup window may grow.
+    pub fn is_exhausted(&self) -> bool {
+        self.usages()
+            .any(|it| it.hard_room() < it.mark(HEADROOM_MIN))
+    }
+
+    /// The limits for each shard of the node `me` until the next sample.
+    pub fn room(&self, me: &NodeId) -> Room {
+        let all = || {
+            self.peers
+                .iter()
+                .map(|(id, it)| (id, it))
+                .chain([(me, &self.own)])
+        };
+        let those = |is_it: fn(&Account, &Usage) -> bool| {
+            let those = all().filter(|(_, it)| it.usage.is_some_and(|usage| is_it(it, &usage)));
+            those.map(|(id, _)| id.clone()).collect()
+        };
+        // Half, since a copy also occupies a buffer.
+        let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / SHARDS;
+        Room {
+            short: those(|_, usage| usage.is_under_pressure()),
+            full: those(|account, _| account.is_full),
+            refusing: those(|_, usage| usage.refuses_copies),
+            for_copies: self.own.usage.map(|own| share(own.copy_room())),
+            for_updates: self.own.usage.map(|own| share(own.hard_room())),
+        }
+    }
+
+    /// The account of a member that has just reported.
+    fn renewed(&self, usage: Usage) -> Account {
+        let (mut room, mut is_full) = (usage.room(GROW), usage.is_full());
+        if self.reserves_for_failover() {
+            for (at, member) in self.reports() {
+                room = room.min(self.failover_room(at, &member));
+                is_full |= self.would_be_full(at, &member);
+            }
+        }
+        Account {
+            usage: Some(usage),
+            credit: room / 2 / (self.peers.len() as u64 + 1),
+            is_full,
+        }
+    }
+
+    /// The memory that the member at position `at` needs after the worst-case loss of another
+    /// member. The survivors share the lost records evenly, unless they already have all records,
+    /// or zones decide. An allocator rounds each size up by at most an eighth.
+    fn needs_after_failover(&self, at: usize, member: &Usage) -> u64 {
+        let survivors = self.peers.len();
+        let share = |(lost, usage): (usize, Usage)| match self.heirs.get(lost) {
+            Some(heirs) => usage.stored / SAMPLES * heirs[at],
+            None if survivors > self.backups => usage.stored / survivors as u64,
+            None => 0,
+        };
+        let others = self.reports().filter(|(other, _)| *other != at);
+        // A member of an older release stores about as much as this one.
+        let assumed = || share((usize::MAX, *member));
+        let share = others.map(share).max().unwrap_or_else(assumed);
+        member
+            .fixed()
+            .saturating_add(share)
+            .saturating_add(share / 8)
+    }
+
+    fn failover_room(&self, at: usize, member: &Usage) -> u64 {
+        member
+            .mark(GROW)
+            .saturating_sub(self.needs_after_failover(at, member))
+    }
+
+    fn would_be_full(&self, at: usize, member: &Usage) -> bool {
+        self.peers.len() > self.backups
+            && self.failover_room(at, member) < member.mark(HEADROOM_MIN)
+    }
+
+    /// For each member, places a sample of its keys without it, and counts who takes them over.
+    fn sample_heirs(&self, me: &NodeId, view: &View) -> Vec<Vec<u64>> {
+        let ids: Vec<&NodeId> = self.peers.iter().map(|(id, _)| id).chain([me]).collect();
+        let (copies, tries) = (self.backups + 1, 8 * SAMPLES * ids.len() as u64);
+        let of_lost = |lost: &&NodeId| {
+            let mut ranking = view.ranking();
+            ranking.members.retain(|(id, _)| id != *lost);
+            let (after, mut heirs) = (Placement::of_ranking(&ranking), vec![0; ids.len()]);
+            let keys = (0..tries).map(|it| (mix(it), self.placement.first(mix(it), copies)));
+            for (hash, before) in keys
+                .filter(|(_, it)| it.contains(lost))
+                .take(SAMPLES as usize)
+            {
+                let after = after.first(hash, copies);
+                for (count, id) in heirs.iter_mut().zip(&ids) {
+                    *count += u64::from(after.contains(id) && !before.contains(id));
+                }
+            }
+            heirs
+        };
+        ids.iter().map(of_lost).collect()
+    }
+
+    /// The reports, each with the position of its member.
+    fn reports(&self) -> impl Iterator<Item = (usize, Usage)> {
+        let accounts = self.peers.iter().map(|(_, it)| it).chain([&self.own]);
+        accounts
+            .enumerate()
+            .filter_map(|(at, it)| Some((at, it.usage?)))
+    }
+
+    fn usages(&self) -> impl Iterator<Item = Usage> {
+        self.reports().map(|(_, usage)| usage)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the credits for growth, the failover estimate, and the gauge.
+
+    use super::*;
+    use crate::site::Site;
+    use crate::types::{ActorKind, ClusterId, Member};
+
+    const BUDGET: u64 = 1_000_000;
+
+    fn id(number: usize) -> NodeId {
+        NodeId::new(format!("n{number}@h"), 1)
+    }
+
+    /// A member that stores this many bytes, and uses no other memory.
+    fn usage(stored: u64) -> Usage {
+        Usage {
+            sample: 1,
+            budget: BUDGET,
+            resident: stored,
+            used: stored,
+            stored,
+            ..Usage::default()
+        }
+    }
+
+    fn view(members: usize) -> View {
+        View {
+            members: (0..members).map(|it| Member::new(id(it), "")).collect(),
+            ..View::alone(ClusterId(1), Member::new(id(0), ""))
+        }
+    }
+
+    /// The ledger of the first of these members.
+    fn ledger(usages: &[Usage]) -> MemoryLedger {
+        let mut ledger = MemoryLedger::default();
+        ledger.install(&id(0), &view(usages.len()));
+        for (number, usage) in usages.iter().enumerate().skip(1) {
+            ledger.on_report(&id(number), *usage);
+        }
+        ledger.sample(usages[0]);
+        ledger
+    }
+
+    /// A key that has a record on `member`, or has none, as `is_there` selects.
+    fn key(ledger: &MemoryLedger, member: usize, is_there: bool) -> Key {
+        let mut keys = (0..).map(|it: u32| Key::new(ActorKind(1), it.to_string()));
+        let is_it = |key: &Key| ledger.placement.is_top(key, 1, &id(member)) == is_there;
+        keys.find(is_it).expect("there are many keys")
+    }
+
+    #[test]
+    fn a_full_member_refuses_only_the_keys_that_it_would_store() {
+        let mut ledger = ledger(&[usage(0), usage(0), usage(800_000)]);
+        assert_eq!(ledger.admit(&key(&ledger, 2, true), 1), Err(NoRoom::Full));
+        assert_eq!(ledger.admit(&key(&ledger, 2, false), 1), Ok(()));
+        assert_eq!(ledger.room(&id(0)).full, [id(2)]);
+    }
+
+    #[test]
+    fn a_report_gives_one_credit_however_often_it_is_heard() {
+        let mut ledger = ledger(&[usage(0), usage(200_000), usage(0)]);
+        let key = key(&ledger, 1, true);
+        // Half of the room, shared by three members.
+        assert_eq!(ledger.admit(&key, 99_999), Ok(()));
+        assert_eq!(
+            ledger.admit(&key, 5_000),
+            Ok(()),
+            "the last write overdraws"
+        );
+        ledger.on_report(&id(1), usage(200_000));
+        assert_eq!(ledger.admit(&key, 1), Err(NoRoom::NoCredit));
+        let sample = 2;
+        ledger.on_report(
+            &id(1),
+            Usage {
+                sample,
+                ..usage(304_999)
+            },
+        );
+        assert_eq!(ledger.admit(&key, 1), Ok(()));
+    }
+
+    #[test]
+    fn a_member_that_reports_nothing_sets_no_limit() {
+        let mut ledger = ledger(&[usage(0), Usage::default()]);
+        assert_eq!(ledger.admit(&key(&ledger, 1, true), 10), Ok(()));
+        assert_eq!(ledger.peers().count(), 0);
+    }
+
+    #[test]
+    fn active_actors_make_way_for_states() {
+        let crowded = Usage {
+            active: 400_000,
+            ..usage(850_000)
+        };
+        assert!(crowded.is_under_pressure() && !crowded.is_full());
+        assert_eq!(crowded.active_max(), 250_000);
+        assert_eq!(
+            usage(900_000).active_max(),
+            30_000,
+            "a full node still serves"
+        );
+    }
+
+    #[test]
+    fn the_alarm_for_a_failover_comes_long_before_the_refusal_unless_a_member_reserves() {
+        let (fits, crowded) = (usage(500_000), usage(520_000));
+        assert_eq!(ledger(&[fits; 3]).after_failover(), 781_250);
+        assert!(!ledger(&[fits; 3]).lacks_failover_room());
+        let mut lenient = ledger(&[crowded; 3]);
+        let key = key(&lenient, 0, true);
+        assert!(lenient.lacks_failover_room());
+        assert_eq!(lenient.admit(&key, 1), Ok(()));
+        let reserving = Usage {
+            reserves_for_failover: true,
+            ..crowded
+        };
+        assert_eq!(
+            ledger(&[crowded, crowded, reserving]).admit(&key, 1),
+            Err(NoRoom::Full)
+        );
+    }
+
+    #[test]
+    fn growth_during_a_failover_does_not_take_the_room_that_was_reserved_for_it() {
+        let reserving = Usage {
+            reserves_for_failover: true,
+            ..usage(500_000)
+        };
+        let mut ledger = ledger(&[reserving; 3]);
+        ledger.install(&id(0), &view(2));
+        ledger.on_report(
+            &id(1),
+            Usage {
+                sample: 2,
+                ..reserving
+            },
+        );
+        ledger.sample(reserving);
+        let key = key(&ledger, 0, true);
+        assert_eq!(
+            [ledger.admit(&key, 10_000), ledger.admit(&key, 1)],
+            [Ok(()), Err(NoRoom::Full)]
+        );
+        ledger.on_synced();
+        assert_eq!(ledger.admit(&key, 1), Ok(()));
+    }
+
+    #[test]
+    fn more_members_share_a_loss_and_two_have_everything_already() {
+        let each = usage(640_000);
+        assert_eq!(ledger(&[each; 9]).after_failover(), 730_000);
+        assert_eq!(ledger(&[each; 2]).after_failover(), 640_000);
+    }
+
+    #[test]
+    fn with_two_zones_the_other_node_of_a_zone_takes_over_alone() {
+        let (each, mut zoned) = (usage(384_000), view(4));
+        for (number, member) in zoned.members.iter_mut().enumerate() {
+            member.site = Some(Site::of(&number.to_string(), &(number / 2).to_string()));
+        }
+        let mut ledger = ledger(&[each; 4]);
+        assert_eq!(ledger.after_failover(), 384_000 + 144_000);
+        ledger.install(&id(0), &zoned);
+        assert_eq!(ledger.after_failover(), 384_000 + 432_000);
+        assert!(ledger.lacks_failover_room());
+    }
+
+    #[test]
+    fn a_node_that_has_refused_copies_waits_for_real_room() {
+        let mut ledger = ledger(&[usage(0)]);
+        let refuses = [850_000, 865_000, 850_000, 835_000].map(|stored| {
+            ledger.sample(usage(stored));
+            ledger.own().refuses_copies
+        });
+        assert_eq!(refuses, [false, true, true, false]);
+    }
+
+    #[test]
+    fn no_report_of_a_peer_overflows_a_sum() {
+        let most = u64::MAX;
+        let absurd = Usage {
+            sample: most,
+            budget: most,
+            resident: most,
+            used: most,
+            active: 1,
+            stored: most,
+            reserve: most,
+            for_windows: 0,
+            refuses_copies: true,
+            reserves_for_failover: true,
+        };
+        let ledger = ledger(&[usage(0), absurd, absurd]);
+        assert!(ledger.room(&id(0)).full.contains(&id(1)) && ledger.is_exhausted());
+    }
+
+    #[test]
+    fn freed_memory_counts_as_free_until_it_is_returned_or_taken_again() {
+        let mut gauge = Gauge::default();
+        assert_eq!(gauge.sample(900, 800), 900);
+        assert_eq!(gauge.sample(900, 300), 400, "the allocator keeps it");
+        assert_eq!(gauge.sample(900, 500), 600, "and reuses it");
+        assert_eq!(
+            gauge.sample(950, 500),
+            650,
+            "the application's own memory counts"
+        );
+        assert_eq!(gauge.sample(650, 500), 650, "the allocator returns it");
+        assert_eq!(gauge.sample(750, 600), 750);
+    }
+
+    #[test]
+    fn free_memory_that_the_allocator_fails_to_reuse_still_meets_the_hard_limit() {
+        let fragmented = Usage {
+            resident: 949_000,
+            ..usage(100_000)
+        };
+        assert!(fragmented.is_full());
+    }
+}

@@ -1,0 +1,488 @@
+//! The courier of a node: delivers and settles the sends of the actors that are active there, and
+//! lets them forget their marks. `mod.rs` has the steps and the argument.
+//!
+//! Rule: **Courier** (casts, timers, sends and jobs).
+//!
+//! Each pair of actors has one batch under way, and is retried with its own backoff. So a receiver
+//! that is away holds up no other. All facts that arrive during one wait for stability share the
+//! next wait (group commit). If a wait or a request fails, the courier drops what it knew, and
+//! learns it again from the actors.
+//!
+//! Settling and forgetting are lazy, so that under load they need no request of their own. A
+//! receipt waits for the sender's next send, and a needless mark for the next delivery to its
+//! receiver. Only if a courier is lost in between must a receiver ask the sender about its mark.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
+
+use super::backlog::{Backlog, PairProgress};
+use super::messages::{Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome};
+use super::needless_marks::NeedlessMarks;
+use super::report::{CourierReport, SendCounts, WaitingPair};
+use super::window::SendWindow;
+use crate::defect::{Defect, Planted};
+use crate::types::{Epoch, Key};
+
+/// How many ticks a receipt waits for the sender's next send.
+const RECEIPT_TICKS: u8 = 10;
+
+/// How many ticks a needless mark waits for the next delivery to its receiver.
+const NEEDLESS_MARK_TICKS: u8 = 30;
+
+/// The most pairs in a report.
+const REPORTED_MAX: usize = 1_000;
+
+/// An input of a courier.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum CourierInput {
+    /// An actor of this node has new sends. With `has_marks`, its old marks need queries.
+    Wake { actor: Key, has_marks: bool },
+    /// The reply to an [`CourierEffect::Ask`] that began in the epoch `since`, or why there is
+    /// none.
+    Answered {
+        purpose: Purpose,
+        since: Epoch,
+        reply: Result<MailReply, String>,
+    },
+    /// The last [`CourierEffect::AwaitStable`] has ended, or has failed for this reason.
+    Stable(Result<(), String>),
+    /// A shard's tick interval has passed.
+    Tick,
+}
+
+/// An action that the driver must perform for a courier.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum CourierEffect {
+    /// Make a request, after all earlier ones, and answer it exactly once.
+    Ask {
+        to: Key,
+        request: MailRequest,
+        purpose: Purpose,
+    },
+    /// Wait until all replies so far are stable. The earliest request began in the epoch `since`.
+    AwaitStable { since: Epoch },
+    /// Log that a send was refused for this reason, and that its sender gets no call.
+    Dropped { from: Key, to: Key, reason: String },
+    /// Log that sends of this pair may have been lost or repeated.
+    InDoubt { from: Key, to: Key },
+}
+
+/// What a request of a courier is for.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Purpose {
+    /// It collects the work of this actor.
+    Collect(Key),
+    /// It delivers the send at this index of a batch.
+    Deliver { from: Key, to: Key, index: usize },
+    /// It asks a sender about a mark of `receiver`.
+    Query { receiver: Key, mark: MarkId },
+    /// It lets this actor forget marks.
+    Forget(Key),
+}
+
+/// The courier of one node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Courier {
+    actors: BTreeMap<Key, Backlog>,
+    /// The actors for which a collection may be due.
+    due: VecDeque<Key>,
+    needless: NeedlessMarks,
+    /// The limit of the lazy waits, which only models set.
+    lazy_ticks_max: u8,
+    window: SendWindow<(MailRequest, Purpose)>,
+    /// The facts for the next wait, each with its actor, and the epoch of their earliest request.
+    unstable: Vec<(Key, UnstableFact)>,
+    since: Option<Epoch>,
+    /// The facts of the wait in progress.
+    awaited: Option<Vec<(Key, UnstableFact)>>,
+    logs: VecDeque<CourierEffect>,
+    counts: SendCounts,
+    planted: Planted,
+}
+
+/// Something that an actor has replied, and that is not stable yet.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum UnstableFact {
+    /// The actor has the batch for this receiver in its outbox.
+    Queued(Key),
+    /// This receiver has decided sends of the batch.
+    Decided(Key),
+    /// The sender of this mark of the actor no longer has the send: it has just settled it, or it
+    /// has answered a query.
+    Settled { mark: MarkId, is_query: bool },
+}
+
+impl Courier {
+    /// A courier without work.
+    pub fn new(planted: Planted) -> Self {
+        Self {
+            actors: BTreeMap::new(),
+            due: VecDeque::new(),
+            needless: NeedlessMarks::default(),
+            lazy_ticks_max: u8::MAX,
+            window: SendWindow::new(),
+            unstable: Vec::new(),
+            since: None,
+            awaited: None,
+            logs: VecDeque::new(),
+            counts: SendCounts::default(),
+            planted,
+        }
+    }
+
+    /// For models: a courier whose lazy waits end with the next tick.
+    pub fn for_checks(planted: Planted) -> Self {
+        Self {
+            lazy_ticks_max: 1,
+            ..Self::new(planted)
+        }
+    }
+
+    /// Handles one input.
+    pub fn handle(&mut self, input: CourierInput) {
+        match input {
+            CourierInput::Wake { actor, has_marks } => {
+                let backlog = self.actors.entry(actor.clone()).or_default();
+                backlog.wants_marks |= has_marks;
+                backlog.set_due(&actor, &mut self.due);
+            }
+            CourierInput::Answered {
+                purpose,
+                since,
+                reply,
+            } => match purpose {
+                Purpose::Collect(actor) => self.collected(actor, reply, since),
+                Purpose::Deliver { from, to, index } => {
+                    self.window.end(&to);
+                    self.delivered((from, to), index, reply, since);
+                }
+                Purpose::Query { receiver, mark } => self.queried(receiver, mark, reply, since),
+                Purpose::Forget(receiver) => self.window.end(&receiver),
+            },
+            CourierInput::Stable(result) => {
+                for (actor, fact) in self.awaited.take().unwrap_or_default() {
+                    match &result {
+                        Ok(()) => self.act_on(actor, fact),
+                        Err(reason) => self.discard(actor, fact, reason),
+                    }
+                }
+            }
+            CourierInput::Tick => self.tick(),
+        }
+    }
+
+    /// The next action for the driver. The more inputs come first, the larger the batches.
+    pub fn next_effect(&mut self) -> Option<CourierEffect> {
+        if let Some(log) = self.logs.pop_front() {
+            return Some(log);
+        }
+        if self.awaited.is_none()
+            && let Some(since) = self.since.take()
+        {
+            self.awaited = Some(take(&mut self.unstable));
+            return Some(CourierEffect::AwaitStable { since });
+        }
+        while let Some(actor) = self.due.pop_front() {
+            self.collect(actor);
+        }
+        let (to, (request, purpose)) = self.window.pop()?;
+        Some(CourierEffect::Ask {
+            to,
+            request,
+            purpose,
+        })
+    }
+
+    /// Whether the courier has no work, and so needs no ticks.
+    pub fn is_idle(&self) -> bool {
+        let has_requests = !self.window.is_empty() || self.awaited.is_some();
+        self.actors.is_empty() && self.needless.is_empty() && !has_requests
+    }
+
+    /// The counts, and the sends under way.
+    pub fn report(&self) -> CourierReport {
+        let pairs = self.actors.iter().flat_map(|(from, backlog)| {
+            let pairs = backlog.pairs.iter();
+            pairs.map(move |(to, pair)| (from, to, pair))
+        });
+        let mut pairs = Vec::from_iter(pairs);
+        let waiting = pairs.iter().map(|(.., pair)| pair.count).sum();
+        pairs.sort_by_cached_key(|(.., pair)| pair.since_ms);
+        let listed = pairs.iter().take(REPORTED_MAX);
+        CourierReport {
+            counts: self.counts,
+            waiting,
+            pairs: Vec::from_iter(listed.map(|&(from, to, pair)| WaitingPair {
+                from: from.clone(),
+                to: to.clone(),
+                count: pair.count,
+                since_ms: pair.since_ms,
+                reason: pair.failure.as_ref().map(|(reason, _)| reason.clone()),
+            })),
+        }
+    }
+
+    /// Resets the counts, on which no later step depends. For models.
+    pub fn forget_history(&mut self) {
+        self.counts = SendCounts::default();
+    }
+
+    fn collect(&mut self, actor: Key) {
+        let backlog = self.actors.get_mut(&actor);
+        if let Some(asked) = backlog.and_then(|it| it.begin_collection(&actor)) {
+            let request = (MailRequest::Collect(asked), Purpose::Collect(actor.clone()));
+            self.window.push(actor, request);
+        }
+    }
+
+    /// Takes the work of an actor.
+    fn collected(&mut self, actor: Key, reply: Result<MailReply, String>, since: Epoch) {
+        self.window.end(&actor);
+        let Some(backlog) = self.actors.get_mut(&actor) else {
+            return;
+        };
+        let settled = backlog.end_collection(&actor, &mut self.due);
+        let collected = match reply {
+            Ok(MailReply::Collected(collected)) => collected,
+            other => return backlog.retry_collection(&other.err().unwrap_or_default()),
+        };
+        let receivers = backlog.take_batches(collected.batches);
+        backlog.queries += collected.marks.len();
+        backlog.is_urgent = collected.is_urgent;
+        if backlog.is_urgent && !backlog.receipts.is_empty() {
+            backlog.set_due(&actor, &mut self.due);
+        }
+        if backlog.is_done() {
+            self.actors.remove(&actor);
+        }
+        for mark in collected.marks {
+            let (from, receiver) = (mark.from.clone(), actor.clone());
+            let request = MailRequest::Query {
+                receiver: receiver.clone(),
+                stream: mark.stream,
+                number: mark.number,
+            };
+            self.window
+                .push(from, (request, Purpose::Query { receiver, mark }));
+        }
+        for (receiver, mark) in settled {
+            let is_query = false;
+            self.learn(receiver, UnstableFact::Settled { mark, is_query }, since);
+        }
+        for to in receivers {
+            self.learn(actor.clone(), UnstableFact::Queued(to), since);
+        }
+    }
+
+    /// Begins the next deliveries of a batch. One on probation goes alone, since its receiver may
+    /// not take it yet.
+    fn deliver(&mut self, from: &Key, to: &Key) {
+        let Some(pair) = pair_of(&mut self.actors, from, to) else {
+            return;
+        };
+        while let Some(delivery) = pair.deliveries.get(pair.begun) {
+            let purpose = Purpose::Deliver {
+                from: from.clone(),
+                to: to.clone(),
+                index: pair.begun,
+            };
+            let request = MailRequest::Deliver(Delivery {
+                forgotten: self.needless.take(to),
+                ..delivery.clone()
+            });
+            self.window.push(to.clone(), (request, purpose));
+            (pair.begun, pair.open) = (pair.begun + 1, pair.open + 1);
+            if delivery.is_on_probation {
+                return;
+            }
+        }
+    }
+
+    fn delivered(
+        &mut self,
+        (from, to): (Key, Key),
+        index: usize,
+        mut reply: Result<MailReply, String>,
+        since: Epoch,
+    ) {
+        let Some(pair) = pair_of(&mut self.actors, &from, &to) else {
+            return;
+        };
+        pair.open -= 1;
+        let since = pair.asked_in.map_or(since, |it| it.min(since));
+        pair.asked_in = Some(since);
+        let mut goes_on = false;
+        if reply == Ok(MailReply::AcceptedUrgently) {
+            (pair.is_crowded, reply) = (true, Ok(MailReply::Decided(ReceiptOutcome::Accepted)));
+        }
+        match reply {
+            Ok(MailReply::Decided(outcome)) => {
+                goes_on = outcome == ReceiptOutcome::Accepted;
+                if pair.decided.as_ref().is_none_or(|(last, _)| *last < index) {
+                    pair.decided = Some((index, outcome));
+                }
+            }
+            Ok(MailReply::Announced) if pair.open == 0 => (pair.begun, goes_on) = (index, true),
+            Err(reason) if index == 0 => {
+                let backoff = pair.failure.take().map_or(0, |(_, ticks)| ticks);
+                pair.failure = Some((reason, backoff));
+            }
+            Ok(_) | Err(_) => {}
+        }
+        if pair.open > 0 {
+            return;
+        }
+        if goes_on && pair.begun < pair.deliveries.len() {
+            self.deliver(&from, &to);
+        } else if pair.decided.is_some() {
+            self.learn(from, UnstableFact::Decided(to), since);
+        } else {
+            let reason = pair.failure.as_ref().map(|(reason, _)| reason.clone());
+            pair.back_off(reason.unwrap_or_else(|| "the receiver did not take it".to_owned()));
+        }
+    }
+
+    fn queried(
+        &mut self,
+        receiver: Key,
+        mark: MarkId,
+        reply: Result<MailReply, String>,
+        since: Epoch,
+    ) {
+        self.window.end(&mark.from);
+        if reply == Ok(MailReply::NeverSent) && mark.predates_loss {
+            self.counts.in_doubt += 1;
+            let (from, to) = (mark.from.clone(), receiver.clone());
+            self.logs.push_back(CourierEffect::InDoubt { from, to });
+        }
+        if let Ok(MailReply::Settled | MailReply::NeverSent) = reply {
+            let is_query = true;
+            self.learn(receiver, UnstableFact::Settled { mark, is_query }, since);
+        } else {
+            self.end_query(&receiver);
+        }
+    }
+
+    fn end_query(&mut self, receiver: &Key) {
+        if let Some(backlog) = self.actors.get_mut(receiver) {
+            backlog.queries -= 1;
+            if backlog.is_done() {
+                self.actors.remove(receiver);
+            }
+        }
+    }
+
+    /// Keeps a fact until it is stable.
+    fn learn(&mut self, actor: Key, fact: UnstableFact, since: Epoch) {
+        let defect = match fact {
+            UnstableFact::Queued(_) => Defect::DeliveredBeforeStable,
+            UnstableFact::Decided(_) => Defect::SettledBeforeStable,
+            UnstableFact::Settled { .. } => Defect::ForgottenBeforeStable,
+        };
+        if self.planted.has(defect) {
+            return self.act_on(actor, fact);
+        }
+        self.since = Some(self.since.map_or(since, |it| it.min(since)));
+        self.unstable.push((actor, fact));
+    }
+
+    /// Takes the step that a stable fact allows.
+    fn act_on(&mut self, actor: Key, fact: UnstableFact) {
+        match fact {
+            UnstableFact::Queued(to) => self.deliver(&actor, &to),
+            UnstableFact::Decided(to) => self.settle(actor, to),
+            UnstableFact::Settled { mark, is_query } => {
+                if is_query {
+                    self.end_query(&actor);
+                }
+                let ticks = NEEDLESS_MARK_TICKS.min(self.lazy_ticks_max);
+                self.needless.add(actor, mark, ticks);
+            }
+        }
+    }
+
+    /// Drops a fact that may be undone.
+    fn discard(&mut self, actor: Key, fact: UnstableFact, reason: &str) {
+        match fact {
+            UnstableFact::Queued(to) | UnstableFact::Decided(to) => {
+                if let Some(pair) = pair_of(&mut self.actors, &actor, &to) {
+                    pair.back_off(reason.to_owned());
+                }
+            }
+            UnstableFact::Settled { is_query: true, .. } => self.end_query(&actor),
+            UnstableFact::Settled { .. } => {}
+        }
+    }
+
+    fn settle(&mut self, from: Key, to: Key) {
+        let Some(backlog) = self.actors.get_mut(&from) else {
+            return;
+        };
+        let Some(mut pair) = backlog.pairs.remove(&to) else {
+            return;
+        };
+        let Some((index, outcome)) = pair.decided.take() else {
+            return;
+        };
+        let last = &pair.deliveries[index];
+        let ended = match &outcome {
+            ReceiptOutcome::BelowFloor(_) => &[],
+            _ => &pair.deliveries[..=index],
+        };
+        let is_refused = matches!(outcome, ReceiptOutcome::Refused(_));
+        self.counts.delivered += (ended.len() - usize::from(is_refused)) as u64;
+        self.counts.refused += u64::from(is_refused);
+        if let ReceiptOutcome::Refused(reason) = &outcome
+            && !last.has_or_else
+        {
+            self.counts.dropped += 1;
+            let (from, to, reason) = (from.clone(), to.clone(), reason.clone());
+            let dropped = CourierEffect::Dropped { from, to, reason };
+            self.logs.push_back(dropped);
+        }
+        let in_doubt = ended.iter().filter(|it| it.number <= pair.in_doubt).count();
+        if in_doubt > 0 {
+            self.counts.in_doubt += in_doubt as u64;
+            let (from, to) = (from.clone(), to.clone());
+            self.logs.push_back(CourierEffect::InDoubt { from, to });
+        }
+        let is_last = outcome == ReceiptOutcome::Accepted && ended.len() as u64 == pair.count;
+        backlog.receipts.push(Receipt {
+            to,
+            stream: last.stream,
+            number: last.number,
+            outcome,
+        });
+        match is_last && !backlog.is_urgent && !pair.is_crowded {
+            true => backlog.set_due_after(RECEIPT_TICKS.min(self.lazy_ticks_max)),
+            false => backlog.set_due(&from, &mut self.due),
+        }
+    }
+
+    fn tick(&mut self) {
+        self.window.tick();
+        for (actor, backlog) in &mut self.actors {
+            if backlog.tick() {
+                backlog.set_due(actor, &mut self.due);
+            }
+        }
+        for (receiver, marks) in self.needless.tick() {
+            let request = (
+                MailRequest::Forget(marks),
+                Purpose::Forget(receiver.clone()),
+            );
+            self.window.push(receiver, request);
+        }
+    }
+}
+
+fn pair_of<'a>(
+    actors: &'a mut BTreeMap<Key, Backlog>,
+    from: &Key,
+    to: &Key,
+) -> Option<&'a mut PairProgress> {
+    actors.get_mut(from)?.pairs.get_mut(to)
+}

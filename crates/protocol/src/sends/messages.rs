@@ -1,0 +1,180 @@
+//! The requests that a courier makes to actors, and their replies. They travel like calls, so a
+//! reply arrives only when the version behind it is backed up.
+
+use serde::{Deserialize, Serialize};
+
+use crate::blob::Blob;
+use crate::codec;
+use crate::types::Key;
+
+/// The first byte of a reply. A failure begins with another.
+const REPLIED: u8 = 0;
+
+/// A request about sends.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum MailRequest {
+    /// Tell the actor's node about its sends, marks and jobs.
+    Wake,
+    /// Settle the sends whose outcome is stable, and list what is left to do.
+    Collect(Collect),
+    /// Handle a send.
+    Deliver(Delivery),
+    /// Report whether the outbox still has the send of a receiver's mark.
+    Query {
+        /// The receiver.
+        receiver: Key,
+        /// The stream of the mark.
+        stream: u64,
+        /// The number of the mark.
+        number: u64,
+    },
+    /// End the pause of an imported actor.
+    Resume,
+    /// Forget these marks, since their sends are settled. The reply is empty.
+    Forget(Vec<MarkId>),
+}
+
+/// See [`MailRequest::Collect`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Collect {
+    /// The stable outcomes of sends.
+    pub receipts: Vec<Receipt>,
+    /// The receivers for which the courier has a batch already, sorted by the hash of their key.
+    /// Each comes with the number of the last send in that batch.
+    pub busy: Vec<(u64, u64)>,
+    /// Whether the courier wants the marks.
+    pub wants_marks: bool,
+}
+
+/// The outcome of one send. All earlier sends to that receiver were accepted.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Receipt {
+    /// The receiver.
+    pub to: Key,
+    /// The stream of the send.
+    pub stream: u64,
+    /// Its number.
+    pub number: u64,
+    /// Its outcome.
+    pub outcome: ReceiptOutcome,
+}
+
+/// What a receiver has decided about a send.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum ReceiptOutcome {
+    /// The handler has succeeded.
+    Accepted,
+    /// The handler has refused or failed, for this reason.
+    Refused(String),
+    /// The send was not handled. It needs a number above this floor.
+    BelowFloor(u64),
+}
+
+/// Identifies a mark.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct MarkId {
+    /// The sender.
+    pub from: Key,
+    /// Its stream.
+    pub stream: u64,
+    /// The number of its latest send.
+    pub number: u64,
+    /// Whether the sender may have lost state since the mark was written.
+    pub predates_loss: bool,
+}
+
+/// A send on its way to the receiver.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct Delivery {
+    /// The sender.
+    pub from: Key,
+    /// Its stream.
+    pub stream: u64,
+    /// The number of the send.
+    pub number: u64,
+    /// The number of the previous send to this receiver. None if all earlier ones are settled.
+    pub after: Option<u64>,
+    /// The time that the handler sees.
+    pub made_ms: u64,
+    /// The call, as the layer above serializes it.
+    pub call: Blob,
+    /// Whether the sender gets a call if this one is refused.
+    pub has_or_else: bool,
+    /// Whether the sender has had another owner since, whom this send may have crashed.
+    pub is_on_probation: bool,
+    /// Marks that the receiver may forget in the same version.
+    pub forgotten: Vec<MarkId>,
+}
+
+/// The reply to a [`MailRequest`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub enum MailReply {
+    /// What is left to do for the actor.
+    Collected(Collected),
+    /// The outcome of a delivery.
+    Decided(ReceiptOutcome),
+    /// The send was not handled, since the previous one has not been accepted.
+    OutOfOrder,
+    /// A receiver on release 0.2.17 has recorded that it will try the send. Deliver it again.
+    Announced,
+    /// The outbox still has the send.
+    Unsettled,
+    /// The outbox no longer has the send.
+    Settled,
+    /// The actor knows nothing of the send.
+    NeverSent,
+    /// The send is accepted, and should be settled at once, since the receiver has many marks.
+    AcceptedUrgently,
+}
+
+/// See [`MailReply::Collected`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct Collected {
+    /// The next sends to each receiver that is not busy.
+    pub batches: Vec<SendBatch>,
+    /// The old marks, if they are wanted.
+    pub marks: Vec<MarkId>,
+    /// Whether receipts should not wait: sends queue behind a batch, or the outbox is large.
+    pub is_urgent: bool,
+}
+
+/// The oldest sends of an actor to one receiver.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct SendBatch {
+    /// The receiver.
+    pub to: Key,
+    /// In their order. Empty while the mailbox is paused.
+    pub deliveries: Vec<Delivery>,
+    /// How many sends the outbox has for this receiver.
+    pub count: u64,
+    /// When the oldest was made.
+    pub since_ms: u64,
+    /// The number of the last send that was under way when either actor may have lost state, or 0.
+    pub in_doubt: u64,
+}
+
+impl MailRequest {
+    /// The serialized request, after this first byte.
+    pub(crate) fn tagged(&self, tag: u8) -> Blob {
+        tagged(tag, self)
+    }
+}
+
+impl MailReply {
+    /// The outcome that carries this reply.
+    pub fn outcome(&self) -> Blob {
+        tagged(REPLIED, self)
+    }
+
+    /// Parses an outcome. None if the request has failed.
+    pub fn read(outcome: &[u8]) -> Option<Self> {
+        codec::read(outcome.strip_prefix(&[REPLIED])?).ok()
+    }
+}
+
+fn tagged(tag: u8, message: &impl Serialize) -> Blob {
+    let mut bytes = Vec::with_capacity(128);
+    bytes.push(tag);
+    codec::write(message, &mut bytes).expect("our own messages can be serialized");
+    bytes.into()
+}

@@ -1,0 +1,57 @@
+//! The marks that their receivers may forget. They wait for the courier's next delivery to that
+//! receiver, so that forgetting needs no version of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use super::messages::MarkId;
+use crate::types::Key;
+
+/// The needless marks that one courier knows of. Their wait bounds their number.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct NeedlessMarks {
+    /// By the hash of the receiver's key. A mark that reaches another actor matches nothing there.
+    receivers: BTreeMap<u64, MarksOfReceiver>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct MarksOfReceiver {
+    receiver: Key,
+    marks: BTreeSet<MarkId>,
+    ticks_left: u8,
+}
+
+impl NeedlessMarks {
+    pub(super) fn is_empty(&self) -> bool {
+        self.receivers.is_empty()
+    }
+
+    /// Adds a mark that waits for at most that many ticks.
+    pub(super) fn add(&mut self, receiver: Key, mark: MarkId, ticks: u8) {
+        let waiting = self.receivers.entry(receiver.hash());
+        let waiting = waiting.or_insert(MarksOfReceiver {
+            receiver,
+            marks: BTreeSet::new(),
+            ticks_left: ticks,
+        });
+        waiting.marks.insert(mark);
+    }
+
+    pub(super) fn take(&mut self, receiver: &Key) -> Vec<MarkId> {
+        let waiting = self.receivers.remove(&receiver.hash());
+        waiting.into_iter().flat_map(|it| it.marks).collect()
+    }
+
+    /// Counts a tick, and takes the marks whose wait is over.
+    pub(super) fn tick(&mut self) -> Vec<(Key, Vec<MarkId>)> {
+        let mut expired = Vec::new();
+        self.receivers.retain(|_, it| {
+            it.ticks_left -= 1;
+            if it.ticks_left == 0 {
+                expired.push((it.receiver.clone(), Vec::from_iter(take(&mut it.marks))));
+            }
+            it.ticks_left > 0
+        });
+        expired
+    }
+}

@@ -1,0 +1,256 @@
+//! Tests the rules of the mailbox that the model leaves out: limits, poison messages, losses,
+//! and the number of requests.
+
+use super::*;
+use crate::blob::Blob;
+use crate::conditions::ClusterConditions;
+use crate::defect::Planted;
+use crate::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
+use crate::view::{Recovery, View};
+
+fn key(name: &str) -> Key {
+    Key::new(ActorKind(1), name)
+}
+
+fn send(to: &str, bytes: usize) -> QueuedSend {
+    QueuedSend {
+        to: key(to),
+        number: 0,
+        made_ms: 5,
+        epoch: Epoch(1),
+        call: Blob::from(vec![0; bytes]),
+        or_else: None,
+    }
+}
+
+fn commit(mailbox: &mut Mailbox, mark: Option<SenderMark>, sends: Vec<QueuedSend>) {
+    let stream = 7;
+    mailbox.apply(MailChange::Commit(Box::new(Committed {
+        mark,
+        sends,
+        stream,
+        ..Committed::default()
+    })));
+}
+
+fn outbox(sends: Vec<QueuedSend>) -> Mailbox {
+    let mut mailbox = Mailbox::default();
+    commit(&mut mailbox, None, sends);
+    mailbox
+}
+
+/// The first batch of the sender, whose owner has that generation.
+fn batch(sender: &Mailbox, gen_: u64, conditions: &ClusterConditions) -> SendBatch {
+    let mut collected = sender.collect(
+        (&key("a"), Epoch(gen_)),
+        &Collect::default(),
+        0..0,
+        conditions,
+    );
+    collected.batches.remove(0)
+}
+
+fn me() -> NodeId {
+    NodeId::new("a@h", 1)
+}
+
+/// The view of epoch 1, with three members.
+fn view() -> View {
+    let member = |name| Member::new(NodeId::new(name, 1), name);
+    View {
+        members: ["a@h", "b@h", "c@h"].map(member).into(),
+        ..View::alone(ClusterId(1), member("a@h"))
+    }
+}
+
+#[test]
+fn a_full_outbox_takes_sends_to_others_and_those_of_a_sends_handler() {
+    for full in [vec![send("b", 1); 1_000], vec![send("b", 512 * 1024)]] {
+        let mailbox = outbox(full.clone());
+        assert!(!mailbox.has_room(&[send("b", 1)], false));
+        assert!(mailbox.has_room(&[send("c", 1)], false));
+        assert!(mailbox.has_room(&full, true));
+        assert!(!mailbox.has_room(&[full, vec![send("b", 1)]].concat(), true));
+    }
+    for (count, bytes) in [(10_000, 1), (8, 256 * 1024)] {
+        let all = Vec::from_iter((0..count).map(|to| send(&to.to_string(), bytes)));
+        assert!(Mailbox::default().has_room(&all, false));
+        assert!(!outbox(all).has_room(&[send("b", 1)], false));
+    }
+}
+
+#[test]
+fn a_send_is_on_probation_if_its_sender_has_had_another_owner() {
+    let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
+    assert!(!batch(&sender, 1, &calm).deliveries[0].is_on_probation);
+    assert!(batch(&sender, 2, &calm).deliveries[0].is_on_probation);
+}
+
+#[test]
+fn a_send_that_release_0_2_17_has_announced_is_handled() {
+    let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
+    let delivery = &batch(&sender, 2, &calm).deliveries[0];
+    for outcome in [MarkOutcome::Announced, MarkOutcome::Postponed] {
+        let mut receiver = Mailbox::default();
+        commit(
+            &mut receiver,
+            Some(SenderMark::of(delivery, outcome, Epoch(1))),
+            Vec::new(),
+        );
+        assert_eq!(receiver.screen(delivery, Planted::NONE), Screening::Handle);
+    }
+}
+
+#[test]
+fn only_the_sends_from_before_a_loss_are_in_doubt() {
+    let later = QueuedSend {
+        epoch: Epoch(2),
+        ..send("b", 1)
+    };
+    let (sender, calm) = (
+        outbox(vec![send("b", 1), later]),
+        ClusterConditions::default(),
+    );
+    let mut lossy = view().next(&[], None, &[]);
+    assert_eq!(
+        batch(&sender, 2, &calm.next(&me(), &lossy, &[], 0)).in_doubt,
+        0
+    );
+    lossy.recovery = Some(Box::new(Recovery {
+        lost_at: Epoch(2),
+        ..Recovery::default()
+    }));
+    let batch = batch(&sender, 2, &calm.next(&me(), &lossy, &[], 0));
+    assert_eq!(batch.in_doubt, batch.deliveries[0].number);
+}
+
+#[test]
+fn the_members_without_sends_are_named() {
+    let mut view = view();
+    view.members[0].knows_sends = true;
+    let older = ClusterConditions::default()
+        .next(&me(), &view, &[], 0)
+        .without_sends;
+    assert!(older.iter().map(|it| it.as_str()).eq(["b@h", "c@h"]));
+}
+
+/// A courier between the sender `a` and the receiver `b`, whose facts are stable at once.
+struct TwoActors {
+    courier: Courier,
+    sender: Mailbox,
+    receiver: Mailbox,
+}
+
+impl TwoActors {
+    fn new() -> Self {
+        Self {
+            courier: Courier::new(Planted::NONE),
+            sender: Mailbox::default(),
+            receiver: Mailbox::default(),
+        }
+    }
+
+    /// Makes that many sends in one handler. Returns the requests that follow.
+    fn send(&mut self, count: usize) -> Vec<&'static str> {
+        commit(&mut self.sender, None, vec![send("b", 1); count]);
+        let (actor, has_marks) = (key("a"), false);
+        self.step(CourierInput::Wake { actor, has_marks })
+    }
+
+    fn step(&mut self, input: CourierInput) -> Vec<&'static str> {
+        let mut requests = Vec::new();
+        self.courier.handle(input);
+        while let Some(effect) = self.courier.next_effect() {
+            let input = match effect {
+                CourierEffect::Ask {
+                    request, purpose, ..
+                } => {
+                    let (name, reply) = self.serve(request);
+                    requests.push(name);
+                    CourierInput::Answered {
+                        purpose,
+                        since: Epoch(1),
+                        reply: Ok(reply),
+                    }
+                }
+                _ => CourierInput::Stable(Ok(())),
+            };
+            self.courier.handle(input);
+        }
+        requests
+    }
+
+    fn serve(&mut self, request: MailRequest) -> (&'static str, MailReply) {
+        let (actor, epoch) = (key("a"), Epoch(1));
+        match request {
+            MailRequest::Collect(asked) => {
+                self.sender.apply(MailChange::Settle(Box::new(Settlement {
+                    actor: actor.clone(),
+                    receipts: asked.receipts.clone(),
+                    epoch,
+                    now_ms: 5,
+                })));
+                let calm = ClusterConditions::default();
+                let collected = self.sender.collect((&actor, epoch), &asked, 0..0, &calm);
+                ("collect", MailReply::Collected(collected))
+            }
+            MailRequest::Deliver(delivery) => {
+                let arrived = Committed::of(&delivery, MarkOutcome::Accepted, epoch);
+                self.receiver.apply(MailChange::Commit(arrived.into()));
+                ("deliver", self.receiver.acceptance())
+            }
+            MailRequest::Forget(forgotten) => {
+                self.receiver.apply(MailChange::forget(forgotten));
+                ("forget", MailReply::Settled)
+            }
+            other => panic!("without faults, no courier asks {other:?}"),
+        }
+    }
+}
+
+#[test]
+fn under_load_a_send_takes_two_requests_and_an_idle_pair_ends_with_empty_mailboxes() {
+    let mut pair = TwoActors::new();
+    for _ in 0..3 {
+        assert_eq!(pair.send(1), ["collect", "deliver"]);
+        assert_eq!(pair.sender.outbox.len(), 1);
+    }
+    let idle = Vec::from_iter((0..40).flat_map(|_| pair.step(CourierInput::Tick)));
+    assert_eq!(idle, ["collect", "forget"]);
+    assert!(!pair.sender.is_pending() && !pair.receiver.is_pending());
+    assert!(pair.courier.is_idle());
+}
+
+#[test]
+fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
+    let mut pair = TwoActors::new();
+    let requests = pair.send(200);
+    assert_eq!(requests.iter().filter(|it| **it == "deliver").count(), 200);
+
+    let mut pair = TwoActors::new();
+    let marks = (0..300).map(|stream| SenderMark {
+        from: key("c"),
+        stream,
+        number: 1,
+        epoch: Epoch(1),
+        outcome: MarkOutcome::Accepted,
+    });
+    pair.receiver.marks.extend(marks);
+    assert_eq!(pair.send(1), ["collect", "deliver", "collect"]);
+}
+
+#[test]
+fn a_send_behind_a_batch_makes_its_receipt_urgent() {
+    let sender = outbox(vec![send("b", 1); 2]);
+    let is_urgent = |last| {
+        let asked = Collect {
+            busy: vec![(key("b").hash(), last)],
+            ..Collect::default()
+        };
+        let calm = ClusterConditions::default();
+        sender
+            .collect((&key("a"), Epoch(1)), &asked, 0..0, &calm)
+            .is_urgent
+    };
+    assert_eq!([is_urgent(1), is_urgent(2)], [true, false]);
+}

@@ -1,0 +1,837 @@
+//! The backup of a running actor: its serialized state, its timers, its mailbox, its jobs, its
+//! history and its dedup window. The shard replicates it to the keepers, and after a crash nothing
+//! else is left of the actor.
+//!
+//! Rule: **Commit** (retries).
+//!
+//! A change, its reply, and the end of the timer that caused it are committed atomically in one
+//! version. So wherever the actor runs next, it has all three or none. A failure is a reply like
+//! any other, so that no late duplicate of a failed request is executed.
+//!
+//! A request that changed nothing, and whose client gave no id, makes no version. Only the running
+//! actor remembers it, and hands it over in its [`FinalSnapshot`]. The keepers do not need it: if
+//! the owner is lost, the requesting node retransmits the request, and ignores the answer to the
+//! first attempt. For the same reason, a long reply to such a request is not remembered at all.
+//!
+//! This file touches no other state. Its functions take the Unix time as the closure `now_ms`, and
+//! call it only if they need it.
+
+use std::sync::LazyLock;
+
+use smol_str::SmolStr;
+
+use super::super::attempts::{AttemptLog, Evidence, MessageId};
+use super::super::blob::{self, Blob, Raw};
+use super::super::codec::UnknownFields;
+use super::super::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, is_long};
+use super::super::defect::{Defect, Planted};
+use super::super::engine::Request;
+use super::super::history::StoredHistory;
+use super::super::jobs::{JobChange, JobTable};
+use super::super::sends::{MailChange, Mailbox};
+use super::super::snapshot::{
+    self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
+};
+use super::requests;
+use super::schedule::{Schedule, TimerChange, TimerOutcome};
+
+/// From this size in bytes, a state shares the memory of its serialized backup.
+const SHARED_FROM: usize = 1_024;
+
+/// The backup of one running actor.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Backup {
+    dedup: DedupWindow,
+    /// The serialized state. None if no call has succeeded since the actor was created or deleted.
+    state: Option<Blob>,
+    /// Only an actor with a state has timers.
+    timers: Schedule,
+    /// None while all of it is empty, as for most actors.
+    rare: Option<Box<RareFields>>,
+    /// The outcome of the first timer, if the current request fires it.
+    fired: Option<TimerOutcome>,
+    /// The version, as the shard will count it.
+    ver: u64,
+    /// Whether the dedup window has requests that the shard has not seen. They changed nothing.
+    has_unversioned_requests: bool,
+    /// How many replies the dedup window keeps.
+    dedup_len: u8,
+    planted: Planted,
+}
+
+/// The fields of a [`Backup`] that few actors use.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct RareFields {
+    /// None if the actor has never sent or received a send.
+    mailbox: Option<Box<Mailbox>>,
+    /// Only an actor with a state has jobs.
+    jobs: JobTable,
+    /// None if the actor has never emitted an event. Only an actor with a state has a history.
+    history: Option<Box<StoredHistory>>,
+    attempts: AttemptLog,
+    /// Whether the attempts have changed since the last version.
+    has_unversioned_attempts: bool,
+    /// Whether the tasks of the actor's node may differ from the jobs.
+    are_tasks_outdated: bool,
+    /// Unknown fields that a node of a later release has written beside the state.
+    later: UnknownFields,
+}
+
+/// All that a request changes in one version.
+#[derive(Debug, Default)]
+pub struct BackupChange {
+    /// The change of the state.
+    pub state: StateChange,
+    /// The changes of the timers, in order.
+    pub timers: Vec<TimerChange>,
+    /// The change of the mailbox.
+    pub mail: MailChange,
+    /// The changes of the jobs, in order.
+    pub jobs: Vec<JobChange>,
+    /// The change of the history.
+    pub history: Option<Box<HistoryChange>>,
+}
+
+/// The next history of an actor, and the sends to its pages. They follow the request's own sends.
+#[derive(Debug)]
+pub struct HistoryChange {
+    /// The next history.
+    pub next: StoredHistory,
+    /// The sends.
+    pub mail: MailChange,
+    /// By how many bytes the backup grows for new events.
+    pub growth: usize,
+}
+
+/// The change that a request made to the state.
+#[derive(Debug, Default)]
+pub enum StateChange {
+    /// The state is unchanged.
+    #[default]
+    None,
+    /// This is the new state.
+    State(Blob),
+    /// The state is deleted, and its timers, jobs and history with it.
+    Deleted,
+}
+
+/// What an actor knows about a duplicate request, which must not reach its handler again.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Retry {
+    /// The request got this reply.
+    Replied(Blob),
+    /// The request was executed, and its reply is evicted.
+    Executed,
+    /// The request failed, and the reason is evicted.
+    Failed,
+    /// The request may have been executed.
+    Unknown,
+}
+
+/// How a request failed.
+#[derive(Debug)]
+pub enum FailureKind {
+    /// A retry gets the same failure.
+    Final,
+    /// A transient failure: the handler could not reach another actor. A client's retry is
+    /// executed. If a timer made the request, it fires again.
+    Transient,
+    /// The cluster has no memory for the change. A client's retry is executed, and a timer stays
+    /// due, however long that takes.
+    NoRoom,
+    /// The actor crashed, and stops now.
+    Crash,
+}
+
+/// The final snapshot of an actor that is about to stop. It includes the requests that made no
+/// version.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct FinalSnapshot {
+    pub(super) ver: u64,
+    pub(super) data: Blob,
+}
+
+impl Backup {
+    /// Deserializes the backup of version `ver`. The backup of a new actor is empty.
+    ///
+    /// # Errors
+    /// The bytes are not a valid backup.
+    pub fn read(data: &[u8], ver: u64) -> Result<Self, String> {
+        let Snapshot {
+            dedup,
+            content,
+            named,
+            mailbox,
+            jobs,
+            history,
+            attempts,
+            later,
+        } = match data {
+            [] => Snapshot::default(),
+            data => Snapshot::decode(data)?,
+        };
+        let (timer, state) = match content {
+            SnapshotContent::Nothing => (None, None),
+            SnapshotContent::State(state) => (None, Some(state)),
+            SnapshotContent::Timed(timer, state) => (Some(timer), Some(state)),
+        };
+        let rare = RareFields {
+            mailbox,
+            are_tasks_outdated: !jobs.0.is_empty(),
+            jobs,
+            history,
+            attempts,
+            has_unversioned_attempts: false,
+            later,
+        };
+        Ok(Self {
+            dedup,
+            state,
+            timers: Schedule::new(timer, named),
+            rare: (rare != RareFields::default()).then(|| Box::new(rare)),
+            fired: None,
+            ver,
+            has_unversioned_requests: false,
+            dedup_len: DEDUP_WINDOW_LEN as u8,
+            planted: Planted::NONE,
+        })
+    }
+
+    /// Lets a large state share the memory of `data`, the serialized form of this backup, which the
+    /// shard keeps anyway.
+    pub fn share(&mut self, data: &Blob) {
+        if data.len() >= SHARED_FROM {
+            self.state = snapshot::state(data).map(|state| data.slice(state));
+        }
+    }
+
+    /// By how many bytes the state and the timers would grow with this change.
+    pub fn growth(&self, change: &StateChange, timers: &[TimerChange]) -> usize {
+        let before = self.state.as_ref().map_or(0, |state| state.len());
+        let after = match change {
+            StateChange::None => before,
+            StateChange::State(state) => state.len(),
+            StateChange::Deleted => return 0,
+        };
+        // A timer that has fired makes room for the state. The time does not affect the size.
+        let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
+        let next = counts.then(|| self.timers.after(self.fired, timers.to_vec(), 0));
+        let next = next.and_then(Result::ok);
+        let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
+        (after + of_timers.1).saturating_sub(before + of_timers.0)
+    }
+
+    /// For checks: shrinks the dedup window, and plants defects.
+    #[must_use]
+    pub fn for_checks(self, dedup_len: u8, planted: Planted) -> Self {
+        Self {
+            dedup_len,
+            planted,
+            ..self
+        }
+    }
+
+    /// The serialized state. None if no call has succeeded since the actor was created or deleted.
+    pub fn state(&self) -> Option<&Blob> {
+        self.state.as_ref()
+    }
+
+    /// The version, as the shard will count it.
+    pub fn ver(&self) -> u64 {
+        self.ver
+    }
+
+    /// Deduplicates a request: returns what is known of an earlier attempt, or None if the handler
+    /// must run.
+    pub fn deduplicate(&self, request: &Request) -> Option<Retry> {
+        let ids = request.ids();
+        // A transient failure is remembered only under the id from the node.
+        let of_node = || ids.id.and(ids.once).map(|_| Ids { once: None, ..ids });
+        self.known(ids).or_else(|| self.known(of_node()?))
+    }
+
+    /// Whether a [duplicate](Self::deduplicate) has another call than the request with its id.
+    pub fn is_reused(&self, request: &Request) -> bool {
+        self.dedup.is_reused(request.ids())
+    }
+
+    /// The timers, the next one first.
+    pub fn timers(&self) -> &[StoredTimer] {
+        self.timers.all()
+    }
+
+    /// The mailbox. None if the actor has never sent or received a send.
+    pub fn mailbox(&self) -> Option<&Mailbox> {
+        self.rare.as_ref()?.mailbox.as_deref()
+    }
+
+    /// Whether an import has paused the actor: see `import_pause.rs`.
+    pub fn is_paused(&self) -> bool {
+        self.mailbox().is_some_and(|it| it.is_paused)
+    }
+
+    /// The jobs.
+    pub fn jobs(&self) -> &JobTable {
+        static NONE: JobTable = JobTable(Vec::new());
+        self.rare.as_ref().map_or(&NONE, |it| &it.jobs)
+    }
+
+    /// The history. None if the actor has never emitted an event.
+    #[inline]
+    pub fn history(&self) -> Option<&StoredHistory> {
+        self.rare.as_ref()?.history.as_deref()
+    }
+
+    /// The attempts that have not ended.
+    #[inline]
+    pub fn attempts(&self) -> &AttemptLog {
+        static NONE: AttemptLog = AttemptLog(Vec::new());
+        self.rare.as_ref().map_or(&NONE, |it| &it.attempts)
+    }
+
+    /// Replaces the evidence against a message. The outcome of the current request makes a version.
+    pub fn set_evidence(&mut self, id: &MessageId, evidence: Evidence, now_ms: u64) {
+        let rare = self.rare.get_or_insert_default();
+        rare.attempts.set(id, evidence, now_ms);
+        rare.has_unversioned_attempts = true;
+    }
+
+    /// Makes a version with this evidence, which includes the attempt that is about to begin.
+    ///
+    /// # Errors
+    /// The backup would be too large. No version is made.
+    pub fn announce(
+        &mut self,
+        id: &MessageId,
+        evidence: Evidence,
+        now_ms: u64,
+    ) -> Result<Blob, String> {
+        self.set_evidence(id, evidence, now_ms);
+        let data = self.encode(&self.dedup)?;
+        self.ver += 1;
+        Ok(data)
+    }
+
+    /// The jobs, if the node's tasks for them may be outdated. The caller updates those.
+    #[inline]
+    pub fn take_jobs_for_tasks(&mut self) -> Option<&JobTable> {
+        let rare = self.rare.as_mut()?;
+        std::mem::take(&mut rare.are_tasks_outdated).then_some(&rare.jobs)
+    }
+
+    /// Lets the next [`take_jobs_for_tasks`](Self::take_jobs_for_tasks) return the jobs.
+    pub fn set_tasks_outdated(&mut self) {
+        if let Some(rare) = &mut self.rare {
+            rare.are_tasks_outdated |= !rare.jobs.0.is_empty();
+        }
+    }
+
+    /// The names of the timers that are due at `now_ms`, except the one that the current request
+    /// fires.
+    pub fn overdue(&self, now_ms: u64) -> Vec<SmolStr> {
+        let others = self.timers().iter().skip(self.fired.is_some().into());
+        let due = others.filter(|it| it.time() <= now_ms && !it.name.is_empty());
+        due.map(|it| it.name.clone()).collect()
+    }
+
+    /// The timer that a request fires, unless it has already fired, or the actor is paused.
+    pub fn due_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
+        if self.is_paused() && !self.planted.has(Defect::PausedTimerFires) {
+            return None;
+        }
+        let call = request
+            .quarantined()
+            .map_or(request.call(), |(_, call)| call);
+        let timer =
+            requests::time_of(call).and_then(|due| self.timers.fired_by(due, request.made_ms));
+        self.fired = timer.map(|_| TimerOutcome::Unread);
+        timer
+    }
+
+    /// Whether the current request fires a timer.
+    pub fn is_timer_firing(&self) -> bool {
+        self.fired.is_some()
+    }
+
+    /// Ends the due timer, or its current round, since the handler is about to run. The next backup
+    /// records that, even if the handler fails.
+    pub fn end_timer(&mut self) {
+        if self.fired.is_some() && !self.planted.has(Defect::TimerKept) {
+            self.fired = Some(TimerOutcome::Handled);
+        }
+    }
+
+    /// Leaves the due timer as it is. Its home fires it again.
+    pub fn defer_timer(&mut self) {
+        self.fired = None;
+    }
+
+    /// Ends the due timer, even a repeating one, since its call is a poison message.
+    pub fn quarantine_timer(&mut self) {
+        self.fired = self.fired.map(|_| TimerOutcome::Quarantined);
+    }
+
+    /// Ends and returns the timer that a quarantined request would fire. Its call never reaches a
+    /// handler again.
+    pub fn skip_timer(&mut self, request: &Request) -> Option<&StoredTimer> {
+        let blamed = request
+            .quarantined()
+            .and_then(|(_, call)| requests::time_of(call));
+        // A late duplicate must not end the next timer. Only a home of release 0.2.2 sends no exact
+        // time.
+        let is_blamed = |timer: &&StoredTimer| Some(timer.due) == blamed || request.made_ms == 0;
+        self.fired = self
+            .due_timer(request)
+            .filter(is_blamed)
+            .map(|_| TimerOutcome::Quarantined);
+        self.fired.and(self.timers().first())
+    }
+
+    /// The cast with which the actor fires its next named timer, after `request` has fired one and
+    /// made a version. The home alone would fire only one per tick. The time of these casts does
+    /// not advance, so the chain terminates.
+    pub fn next_timer_request(&self, request: &Request) -> Option<Request> {
+        requests::time_of(request.call())?;
+        let next = self.timers().first().filter(|it| !it.name.is_empty())?;
+        (next.due <= request.made_ms).then(|| requests::timer(next.due, request.made_ms))
+    }
+
+    /// Commits the reply and the new state. Returns the new version of the backup, if there is one.
+    ///
+    /// # Errors
+    /// The backup would be too large, or have too many timers. Nothing has changed.
+    pub fn write(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        state: StateChange,
+        timers: Vec<TimerChange>,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        let change = BackupChange {
+            state,
+            timers,
+            ..BackupChange::default()
+        };
+        self.write_with(request, reply, change, now_ms)
+    }
+
+    /// Like [`write`](Self::write), with the other changes of the same version.
+    ///
+    /// # Errors
+    /// As for [`write`](Self::write).
+    pub fn write_with(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        changes: BackupChange,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        self.record(request, reply, changes, false, now_ms)
+    }
+
+    /// Remembers a request that changed nothing, without making a version for the id of its client.
+    pub fn remember_read(&mut self, request: &Request, reply: &[u8], now_ms: impl Fn() -> u64) {
+        if self.dedup.has_expiring_ids() {
+            self.dedup.advance_clock(now_ms());
+        }
+        self.dedup
+            .remember(request.ids(), reply, self.dedup_len.into());
+        self.has_unversioned_requests = true;
+    }
+
+    /// By how many bytes this reply would grow the dedup window, where it may evict others. This
+    /// copies the window.
+    pub fn growth_by_reply(&self, request: &Request, reply: &[u8]) -> usize {
+        let mut dedup = self.dedup.clone();
+        dedup.remember(request.ids(), reply, self.dedup_len.into());
+        dedup
+            .weight_with(0)
+            .saturating_sub(self.dedup.weight_with(0))
+    }
+
+    /// Remembers that a request failed with this reply. Returns the new version of the backup, if
+    /// there is one. If the backup has no room for the reply, a duplicate of the request will be
+    /// executed.
+    pub fn fail(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        failure: FailureKind,
+        now_ms: impl Fn() -> u64,
+    ) -> Option<Blob> {
+        let ends = matches!(failure, FailureKind::Crash);
+        let mut request = request.clone();
+        if let FailureKind::Transient = failure {
+            // The client may retry, but no duplicate of this attempt may be executed.
+            request.once = false;
+            self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
+        } else if let FailureKind::NoRoom = failure {
+            // A keeper may have no room for a version, so none is made, unless an attempt must end.
+            (request.once, self.fired) = (false, None);
+        } else if self.planted.has(Defect::FailureEndsRepeats) {
+            self.quarantine_timer();
+        }
+        let nothing = BackupChange::default();
+        let written = self.record(&request, reply, nothing, ends, now_ms);
+        self.fired = None;
+        written.ok().flatten()
+    }
+
+    /// The final snapshot, if the shard needs one before the actor stops: some requests made no
+    /// version, or some ids may have expired. A passivated actor may never be called again, and
+    /// must not keep expired ids for ever.
+    pub fn final_snapshot(&self, now_ms: impl Fn() -> u64) -> Option<FinalSnapshot> {
+        let data = if self.dedup.has_expiring_ids() {
+            let mut dedup = self.dedup.clone();
+            dedup.advance_clock(now_ms());
+            self.encode(&dedup)
+        } else {
+            self.has_unversioned_requests
+                .then(|| self.encode(&self.dedup))?
+        };
+        let (ver, data) = (self.ver, data.ok()?);
+        Some(FinalSnapshot { ver, data })
+    }
+
+    fn known(&self, ids: Ids) -> Option<Retry> {
+        match self.dedup.lookup(ids, self.planted) {
+            DedupResult::New => None,
+            DedupResult::Replied(reply) => Some(Retry::Replied(reply.into())),
+            DedupResult::Forgotten => Some(match self.dedup.has_failed(ids) {
+                Some(true) => Retry::Failed,
+                Some(false) => Retry::Executed,
+                None => Retry::Unknown,
+            }),
+        }
+    }
+
+    /// Like [`write`](Self::write). If the actor is about to `end`, everything that it remembers
+    /// goes into a version.
+    fn record(
+        &mut self,
+        request: &Request,
+        reply: &[u8],
+        BackupChange {
+            state: change,
+            timers,
+            mail,
+            jobs,
+            history,
+        }: BackupChange,
+        end: bool,
+        now_ms: impl Fn() -> u64,
+    ) -> Result<Option<Blob>, String> {
+        let mut schedule = None;
+        if self.fired.is_some() || !timers.is_empty() {
+            // If our clock is behind the home's, the home would otherwise fire the next round at
+            // once.
+            let now_ms = now_ms().max(self.fired.map_or(0, |_| request.made_ms));
+            let next = self.timers.after(self.fired, timers, now_ms)?;
+            schedule = (next != self.timers).then_some(next);
+        }
+        let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
+        let jobs = jobs.filter(|it| it != self.jobs());
+        let is_changed =
+            schedule.is_some() || !mail.is_none() || jobs.is_some() || history.is_some();
+        let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
+        let ends_attempt = self
+            .rare
+            .as_ref()
+            .is_some_and(|it| it.has_unversioned_attempts);
+        let is_changed = is_changed || ends_attempt;
+        let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
+        let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
+        let (state, makes_version) = match change {
+            StateChange::None if !has_update => {
+                self.fired = None;
+                return Ok(None);
+            }
+            StateChange::None => (self.state.clone(), request.once || is_changed || end),
+            StateChange::State(state) => (Some(state), true),
+            StateChange::Deleted => (None, true),
+        };
+        let of_state = state.as_ref().map_or(0, |state| state.len());
+        let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
+        let of_reply = if is_remembered { reply.len() } else { 0 };
+        let of_dedup = self.dedup.weight_with(of_reply);
+        let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
+        let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
+            + self.attempts().weight()
+            + self.later().len();
+        let of_history = match &history {
+            Some(change) => change.next.weight() + change.mail.growth(),
+            None => self.history().map_or(0, StoredHistory::weight),
+        };
+        let len = of_state + of_timers + of_mail + of_dedup + of_rest + of_history;
+        blob::check_length(len, BACKUP_BYTES_MAX)?;
+        if self.dedup.has_expiring_ids() {
+            self.dedup.advance_clock(now_ms());
+        }
+        if is_remembered {
+            self.dedup
+                .remember(request.ids(), reply, self.dedup_len.into());
+        }
+        self.fired = None;
+        if state.is_none() {
+            self.timers = Schedule::default();
+            if let Some(rare) = &mut self.rare {
+                (rare.jobs, rare.later, rare.are_tasks_outdated) =
+                    (JobTable::default(), UnknownFields::default(), true);
+            }
+        } else {
+            if let Some(schedule) = schedule {
+                self.timers = schedule;
+            }
+            if let Some(jobs) = jobs {
+                let rare = self.rare.get_or_insert_default();
+                (rare.jobs, rare.are_tasks_outdated) = (jobs, true);
+            }
+        }
+        self.change_mailbox(mail);
+        if let Some(change) = history {
+            let HistoryChange { next, mail, .. } = *change;
+            let is_kept = state.is_some() && next.end.number() > 0;
+            self.rare.get_or_insert_default().history = is_kept.then(|| Box::new(next));
+            self.change_mailbox(mail);
+        }
+        // No import would resume a tombstone, since no key scan lists it.
+        if state.is_none() && self.mailbox().is_some_and(|it| !it.is_pending()) {
+            self.change_mailbox(MailChange::Resume);
+        }
+        self.state = state;
+        self.has_unversioned_requests = !makes_version;
+        if !makes_version {
+            return Ok(None);
+        }
+        if let Some(rare) = &mut self.rare {
+            rare.has_unversioned_attempts = false;
+        }
+        self.ver += 1;
+        let data = self.encode(&self.dedup)?;
+        self.share(&data);
+        Ok(Some(data))
+    }
+
+    #[inline]
+    fn change_mailbox(&mut self, change: MailChange) {
+        if !change.is_none() {
+            let rare = self.rare.get_or_insert_default();
+            let is_resume = matches!(change, MailChange::Resume);
+            rare.mailbox.get_or_insert_default().apply(change);
+            // A mailbox that has only held the pause would slow down each later write.
+            rare.mailbox
+                .take_if(|it| is_resume && **it == Mailbox::default());
+        }
+    }
+
+    fn later(&self) -> &UnknownFields {
+        static NONE: LazyLock<UnknownFields> = LazyLock::new(UnknownFields::default);
+        self.rare.as_ref().map_or_else(|| &*NONE, |it| &it.later)
+    }
+
+    /// Serializes the backup with this dedup window.
+    fn encode(&self, dedup: &DedupWindow) -> Result<Blob, String> {
+        let content = match (&self.state, self.timers.unnamed()) {
+            (None, _) => SnapshotContent::Nothing,
+            (Some(state), None) => SnapshotContent::State(Raw(state)),
+            (Some(state), Some(timer)) => SnapshotContent::Timed(timer.clone(), Raw(state)),
+        };
+        let named: Vec<&StoredTimer> = self.timers.named().collect();
+        SnapshotRef {
+            content,
+            dedup,
+            named: &named,
+            mailbox: self.mailbox(),
+            jobs: &self.jobs().0,
+            history: self.history(),
+            attempts: &self.attempts().0,
+            later: self.later(),
+        }
+        .encode()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dedup::Issuer;
+    use crate::delta::Delta;
+    use crate::types::{NodeId, RequestId};
+
+    fn now_ms() -> u64 {
+        1_700_000_000_000
+    }
+
+    fn without_id() -> Request {
+        requests::plain(Blob::from(&[0]))
+    }
+
+    fn with_id(id: u128) -> Request {
+        let payload = [&<[u8; 16]>::from(RequestId(id))[..], &[0]].concat();
+        Request {
+            once: true,
+            ..requests::plain(payload.into())
+        }
+    }
+
+    /// Commits a request with this client id, which changes the state.
+    fn commit(backup: &mut Backup, id: u128, reply: &[u8]) -> Request {
+        let request = with_id(id);
+        let change = StateChange::State(Blob::from(&id.to_le_bytes()));
+        let written = backup.write(&request, reply, change, Vec::new(), now_ms);
+        assert!(written.is_ok_and(|data| data.is_some()));
+        request
+    }
+
+    /// The backup of an actor that has evicted the replies to its first two requests, and those
+    /// requests.
+    fn called_often() -> (Backup, [Request; 2]) {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let (answer, failure) = ([0, 5], [1, 5]);
+        let first = [(1, &answer), (2, &failure)].map(|(id, reply)| commit(&mut backup, id, reply));
+        for id in 3..100 {
+            commit(&mut backup, id, &answer);
+        }
+        (backup, first)
+    }
+
+    #[test]
+    fn a_retry_whose_reply_is_evicted_learns_how_the_call_ended() {
+        let (backup, first) = called_often();
+        let known = first.map(|request| backup.deduplicate(&request));
+        assert_eq!(known, [Some(Retry::Executed), Some(Retry::Failed)]);
+    }
+
+    #[test]
+    fn client_ids_expire_also_when_an_actor_is_passivated() {
+        let (mut backup, [request, _]) = called_often();
+        // As if the latest call had been long ago.
+        backup.dedup.advance_clock(1);
+        let FinalSnapshot { data, ver } = backup
+            .final_snapshot(now_ms)
+            .expect("there is something to forget");
+        let mut passivated = Backup::read(&data, ver).expect("it is whole");
+        assert_eq!((ver, passivated.dedup.has_expiring_ids()), (99, false));
+        let mut active = backup.dedup.clone();
+        assert!(active.has_expiring_ids());
+        active.advance_clock(now_ms());
+        assert_eq!(active, passivated.dedup);
+        // The entries stay, and only they identify a retry now.
+        let known = passivated.dedup.lookup(request.ids(), Planted::NONE);
+        assert_eq!(known, DedupResult::New);
+        commit(&mut passivated, 100, b"");
+        assert!(
+            passivated.dedup.has_expiring_ids(),
+            "the 33rd reply from the end"
+        );
+    }
+
+    #[test]
+    fn a_long_reply_to_a_read_takes_no_memory() {
+        let (mut backup, _) = called_often();
+        let request = Request {
+            id: Some(RequestId(1_000)),
+            ..without_id()
+        };
+        let before = backup.dedup.clone();
+        let mut read = |len| {
+            let reply = vec![0; len];
+            let written = backup.write(&request, &reply, StateChange::None, Vec::new(), now_ms);
+            assert_eq!(written, Ok(None));
+            backup.dedup == before
+        };
+        let short = (1..).take_while(|len| !is_long(*len)).last();
+        let short = short.expect("some replies are short");
+        assert!(read(short + 1));
+        assert!(!read(short));
+    }
+
+    #[test]
+    fn one_changed_letter_of_a_megabyte_costs_a_kilobyte_whoever_calls() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let mut text: Vec<u8> = (0..250_000_u32)
+            .flat_map(|n| n.wrapping_mul(0x9e37_79b9).to_le_bytes())
+            .collect();
+        let (mut before, mut issuer) = (None, Issuer::new(&NodeId::new("a@h", 1), 0));
+        for n in 0..100 {
+            text[n * 9_999] ^= 1;
+            let mut request = match n % 2 {
+                0 => without_id(),
+                _ => with_id(n as u128),
+            };
+            // These requests come from the clients of another node.
+            request.id = (n % 4 < 2).then(|| issuer.issue());
+            let timer = StoredTimer::new(n as u64, 1, Blob::EMPTY);
+            let (state, timer) = (Blob::from(&text[..]), vec![TimerChange::Set(timer)]);
+            let written =
+                backup.write(&request, b"reply", StateChange::State(state), timer, now_ms);
+            let data = written.expect("it has room").expect("it has changed");
+            if let Some(before) = before.replace(data.clone()) {
+                let sent = Delta::between(&before, &data).len();
+                assert!(sent < 1_500, "{sent} bytes for call {n}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_a_later_release_has_added_to_a_state_stays_until_the_state_ends() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        commit(&mut backup, 1, b"");
+        let data = backup.encode(&backup.dedup).expect("it has room");
+        let added = [&data, &b"\0\0\0\0\0more fields"[..]].concat();
+        let mut backup = Backup::read(&added, 1).expect("it is whole");
+        commit(&mut backup, 2, b"");
+        let written = backup.encode(&backup.dedup).expect("it has room");
+        assert!(written.ends_with(b"more fields"));
+        let request = without_id();
+        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
+        let written = deleted.expect("it has room").expect("it has changed");
+        assert!(!written.ends_with(b"more fields"));
+    }
+
+    #[test]
+    fn an_owner_whose_clock_is_behind_sets_the_next_round_by_the_clock_of_the_home() {
+        let (mut backup, hour) = (Backup::read(&[], 0).expect("it is new"), 3_600_000);
+        let timer = StoredTimer {
+            name: "rounds".into(),
+            every: 500,
+            ..StoredTimer::new(hour, 500, Blob::EMPTY)
+        };
+        let (state, timers) = (
+            StateChange::State(Blob::EMPTY),
+            vec![TimerChange::Set(timer)],
+        );
+        backup
+            .write(&without_id(), b"", state, timers, || 0)
+            .expect("it has room");
+        let request = requests::timer(hour, hour + 30);
+        backup.due_timer(&request);
+        backup.end_timer();
+        backup.fail(&request, b"", FailureKind::Final, || 530);
+        assert_eq!(backup.timers()[0].due, hour + 500);
+    }
+
+    #[test]
+    fn a_timer_that_ends_makes_room_for_the_state() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let timers = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
+        let state = StateChange::State(Blob::EMPTY);
+        let written = backup.write(&without_id(), b"", state, timers, || 0);
+        assert!(written.is_ok());
+        let grown = StateChange::State(Blob::from(b"more"));
+        assert_eq!(backup.growth(&grown, &[]), 4);
+        backup.due_timer(&requests::timer(500, 500));
+        backup.end_timer();
+        assert_eq!(backup.growth(&grown, &[]), 0);
+    }
+
+    #[test]
+    fn a_deleted_server_still_knows_what_clients_asked() {
+        let (mut backup, first) = called_often();
+        let request = without_id();
+        let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);
+        assert!(deleted.is_ok_and(|data| data.is_some()));
+        assert!(first.iter().all(|it| backup.deduplicate(it).is_some()));
+    }
+}

@@ -1,0 +1,237 @@
+//! Batching and flow control for the messages between a shard and the same shard on other nodes.
+//!
+//! Rule: **One frame in flight** (frames).
+//!
+//! A frame with requests or copies *asks* for an acknowledgement: it has a number, and the next
+//! such frame waits until the receiver acknowledges it (stop-and-wait). So batches grow with the
+//! load, and a single update never waits. This file owns the outboxes, and only reads the engine.
+
+use std::collections::VecDeque;
+
+use super::super::engine::{Engine, Msg};
+use super::super::types::{Key, NodeId};
+use super::super::view::View;
+use super::effect::Effect;
+use super::frame::{FrameHead, FrameWriter};
+use super::outbox::Outbox;
+use super::repair_pacing;
+
+/// What a shard must know about the links to its peers. The shards of a node share these links, and
+/// their frames are sent in groups.
+pub trait FrameLinks {
+    /// Whether the link can take one more frame.
+    fn has_room(&mut self, _peer: &NodeId) -> bool {
+        true
+    }
+
+    /// Whether the shard may send a frame that asks for an acknowledgement. It may not while frames
+    /// of other shards are unacknowledged.
+    fn may_ask(&mut self, _peer: &NodeId) -> bool {
+        true
+    }
+
+    /// Records that the shard has nothing for a peer that has acknowledged its frame. The frames of
+    /// other shards need not wait for this shard.
+    fn pass(&mut self, _peer: &NodeId) {}
+}
+
+/// Links that take every frame at once.
+#[derive(Debug)]
+pub struct OpenLinks;
+
+impl FrameLinks for OpenLinks {}
+
+/// The outboxes of a shard, one for each peer.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Exchange {
+    /// Sorted by peer. A list, since there are few peers.
+    outboxes: Vec<(NodeId, Outbox)>,
+    cursor: OutboxCursor,
+    /// Whether a tick has passed since all frames were sent. No frame waits longer than that for
+    /// the frames of other shards.
+    is_overdue: bool,
+}
+
+/// The outbox that filled the last frame. The search for the next frame begins there.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct OutboxCursor {
+    at: usize,
+    /// Whether the link let this outbox ask for an acknowledgement. That also holds for its next
+    /// frame, since answers may have filled the last one.
+    may_ask: bool,
+}
+
+impl Exchange {
+    /// The outbox of this peer, which is created if there is none.
+    pub(super) fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
+        self.cursor = OutboxCursor::default();
+        let at = self.outboxes.iter().position(|(id, _)| id == peer);
+        let at = at.unwrap_or_else(|| {
+            let at = self.outboxes.partition_point(|(id, _)| id < peer);
+            self.outboxes.insert(at, (peer.clone(), Outbox::default()));
+            at
+        });
+        &mut self.outboxes[at].1
+    }
+
+    /// Fills a frame for the next peer that may get one.
+    pub(super) fn next_frame(
+        &mut self,
+        engine: &Engine,
+        links: &mut impl FrameLinks,
+        frame: &mut impl FrameWriter,
+    ) -> Option<(&NodeId, FrameHead)> {
+        let mut last = std::mem::take(&mut self.cursor);
+        for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(last.at) {
+            let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
+            let may_ask = outbox.would_ask() && (is_free || links.may_ask(peer));
+            let was_expected = outbox.was_expected();
+            if outbox.is_ready(may_ask)
+                && links.has_room(peer)
+                && let Some(head) = outbox.fill(peer, engine, may_ask, frame)
+            {
+                self.cursor = OutboxCursor { at, may_ask };
+                return Some((peer, head));
+            }
+            if was_expected {
+                links.pass(peer);
+            }
+        }
+        self.is_overdue = false;
+        None
+    }
+
+    /// Counts a tick, and times out the frames that were not acknowledged in time.
+    pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
+        (self.cursor, self.is_overdue) = (OutboxCursor::default(), true);
+        for (peer, outbox) in &mut self.outboxes {
+            if outbox.tick() {
+                effects.push_back(Effect::FrameTimedOut(peer.clone()));
+            }
+        }
+    }
+
+    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and
+    /// the engine retransmits the messages that are still needed.
+    pub(super) fn disconnected(&mut self, peer: &NodeId) {
+        let mut outboxes = self.outboxes.iter_mut();
+        if let Some((_, outbox)) = outboxes.find(|(id, _)| id == peer) {
+            outbox.disconnected();
+        }
+    }
+
+    /// Drops the base versions of a key that were kept for patches, since this node no longer owns
+    /// it.
+    pub(super) fn forget_base(&mut self, key: &Key) {
+        for (_, outbox) in &mut self.outboxes {
+            outbox.forget_base(key);
+        }
+    }
+
+    /// Backpressure on repair: whether the outbox of every peer can take more repair copies.
+    pub(super) fn has_room_for_repair(&self) -> bool {
+        let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.repairs() < repair_pacing::AHEAD_MAX;
+        self.outboxes.iter().all(has_room)
+    }
+
+    /// Clears all outboxes when a view is installed, since their messages belong to the previous
+    /// view.
+    pub(super) fn clear(&mut self) {
+        self.outboxes
+            .iter_mut()
+            .for_each(|(_, outbox)| outbox.clear());
+    }
+
+    /// Forgets the peers that are not in this view.
+    pub(super) fn keep_members(&mut self, view: &View) {
+        self.cursor = OutboxCursor::default();
+        self.outboxes.retain(|(peer, _)| view.contains(peer));
+    }
+
+    pub(super) fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
+        let outboxes = self.outboxes.iter();
+        outboxes.filter_map(|(peer, outbox)| outbox.is_ready(true).then_some(peer))
+    }
+
+    pub(super) fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
+        let outboxes = self.outboxes.iter();
+        outboxes.flat_map(|(peer, outbox)| outbox.answers().map(move |msg| (peer, msg)))
+    }
+
+    pub(super) fn next_message(&mut self) -> Option<(NodeId, Msg)> {
+        let mut outboxes = self.outboxes.iter_mut();
+        outboxes.find_map(|(peer, outbox)| outbox.next_message().map(|msg| (peer.clone(), msg)))
+    }
+
+    /// For models: applies `forget` to each outbox, and drops the outboxes that then equal a new
+    /// one.
+    pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
+        self.cursor = OutboxCursor::default();
+        self.outboxes.retain_mut(|(_, outbox)| {
+            forget(outbox);
+            *outbox != Outbox::default()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::engine::CallAnswer;
+    use super::super::frame::FRAME_BYTES;
+    use super::super::tests::{Pair, member};
+    use super::*;
+    use crate::engine::Copied;
+    use crate::types::Key;
+
+    /// A frame that only counts its bytes.
+    struct Counted(usize);
+
+    impl FrameWriter for Counted {
+        fn push(&mut self, msg: &Msg) {
+            self.0 += 1 + msg.content_bytes();
+        }
+
+        fn copy(&mut self, _: &Key, copied: Copied<'_>) {
+            self.0 += 1 + copied.data.len();
+        }
+
+        fn len(&self) -> usize {
+            self.0
+        }
+    }
+
+    /// A link that lets a shard ask for an acknowledgement once, or never.
+    struct Once(bool);
+
+    impl FrameLinks for Once {
+        fn may_ask(&mut self, _: &NodeId) -> bool {
+            std::mem::take(&mut self.0)
+        }
+    }
+
+    /// For each frame that is sent: whether it asks for an acknowledgement.
+    fn frames(pair: &mut Pair, mut link: Once) -> Vec<bool> {
+        let next = || Some(pair.owner.next_frame(&mut link, &mut Counted(0))?.1.number > 0);
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn a_copy_waits_for_other_shards_until_the_next_tick_at_most() {
+        let mut pair = Pair::new();
+        pair.change();
+        assert!(frames(&mut pair, Once(false)).is_empty());
+        pair.tick();
+        assert_eq!(frames(&mut pair, Once(false)), [true]);
+    }
+
+    #[test]
+    fn a_shard_keeps_its_place_if_answers_fill_its_first_frame() {
+        let mut pair = Pair::new();
+        pair.change();
+        let answer = CallAnswer::Reply(vec![7; FRAME_BYTES].into());
+        pair.owner
+            .out
+            .send(&member("b@h").id, Msg::Reply { token: 1, answer });
+        assert_eq!(frames(&mut pair, Once(true)), [false, true]);
+    }
+}

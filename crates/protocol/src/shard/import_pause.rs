@@ -1,0 +1,141 @@
+//! The pause of an imported actor: none of its timers, sends and jobs runs until the whole import
+//! has succeeded. Otherwise it could reach an actor whose line has not arrived yet. That actor
+//! would start from `init`, and its line would be skipped, or would overwrite the change.
+//!
+//! ```text
+//!   each line: state and pause, in one version ─▶ all lines durable? ─▶ resume each actor
+//! ```
+//!
+//! Rule: **Import pause** (casts, timers, sends and jobs).
+//!
+//! - *The pause is in the backup*, as the flag of the mailbox. So it holds across passivations,
+//!   failovers and cold starts, and it outlives the importing node. Each imported job has the flag
+//!   too, since release 0.2.17 looks for it there.
+//! - *Nothing runs.* No home fires the timers of a paused actor, and the actor ignores a firing
+//!   that was under way. Its courier gets no delivery, and its imported jobs begin no attempt.
+//! - *No send arrives.* Its sender may be an actor that the import is about to replace. Calls and
+//!   casts are handled, since nobody would repeat them.
+//! - *No line can be lost once an actor runs.* The first actor is resumed when all lines are
+//!   durable, and only if the cluster has lost nothing since the import began.
+//!
+//! A member of release 0.2.17 would fire paused timers, so no timer is imported beside one. This
+//! file only reads a backup.
+
+use super::super::sends::MailChange;
+use super::backup::{Backup, BackupChange};
+use super::schedule::TimerChange;
+
+/// The change that ends the pause of an actor. None if nothing is paused.
+pub fn resumption(backup: &Backup) -> Option<BackupChange> {
+    let mut change = BackupChange {
+        jobs: backup.jobs().resumed(),
+        ..BackupChange::default()
+    };
+    if backup.is_paused() {
+        change.mail = MailChange::Resume;
+        // Overdue timers become due now, so the pause uses up none of their time for retries.
+        let timers = backup.timers().iter().cloned();
+        change.timers = timers.map(TimerChange::Set).collect();
+    }
+    (backup.is_paused() || !change.jobs.is_empty()).then_some(change)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::blob::Blob;
+    use super::super::super::defect::Planted;
+    use super::super::super::sends::Mailbox;
+    use super::super::super::snapshot::{self, StoredTimer};
+    use super::super::tests::Pair;
+    use super::super::{Cast, Effect, Input, StateChange, requests};
+    use super::*;
+
+    fn commit(backup: &mut Backup, change: BackupChange, now_ms: u64) -> Blob {
+        let written = backup.write_with(&requests::plain(Blob::EMPTY), b"", change, || now_ms);
+        written.expect("it has room").expect("a version")
+    }
+
+    /// The backup of an imported actor with timers that are due at these times.
+    fn imported(dues: &[u64]) -> (Backup, Blob) {
+        let timer = |due: &u64| {
+            TimerChange::Set(StoredTimer {
+                name: due.to_string().into(),
+                ..StoredTimer::new(*due, u64::MAX, Blob::EMPTY)
+            })
+        };
+        let change = BackupChange {
+            state: StateChange::State(Blob::EMPTY),
+            timers: dues.iter().map(timer).collect(),
+            mail: MailChange::Import(Box::new(Mailbox {
+                is_paused: true,
+                ..Mailbox::default()
+            })),
+            ..BackupChange::default()
+        };
+        let mut backup = Backup::read(&[], 1).expect("it is new");
+        let data = commit(&mut backup, change, 0);
+        (backup, data)
+    }
+
+    fn resume(backup: &mut Backup, now_ms: u64) -> Blob {
+        commit(backup, resumption(backup).expect("it is paused"), now_ms)
+    }
+
+    #[test]
+    fn the_home_counts_a_paused_actor_and_fires_its_timer_only_after_the_pause() {
+        let (mut pair, (mut backup, data)) = (Pair::new(), imported(&[500]));
+        pair.call(requests::plain(Blob::EMPTY), Some(data));
+        pair.settle();
+        assert_eq!(pair.step(Input::Tick { now_ms: 900 }), []);
+        assert_eq!(pair.owner.engine().paused_actors(), 1);
+
+        pair.call(requests::plain(Blob::EMPTY), Some(resume(&mut backup, 900)));
+        pair.settle();
+        let (key, request) = (pair.key.clone(), requests::timer(900, 900));
+        let effects = pair.step(Input::Tick { now_ms: 900 });
+        assert_eq!(effects, [Effect::Cast(Cast { key, request })]);
+        assert_eq!(pair.owner.engine().paused_actors(), 0);
+    }
+
+    #[test]
+    fn a_paused_actor_ignores_a_firing_that_was_under_way() {
+        let fires = |planted| {
+            let backup = Backup::read(&imported(&[500]).1, 2).expect("it is whole");
+            let mut backup = backup.for_checks(1, planted);
+            backup.due_timer(&requests::timer(500, 500)).is_some()
+        };
+        assert!(!fires(Planted::NONE));
+        #[cfg(debug_assertions)]
+        assert!(fires(crate::defect::Defect::PausedTimerFires.into()));
+    }
+
+    #[test]
+    fn overdue_timers_keep_their_order_and_get_their_whole_time_for_retries() {
+        let (mut backup, _) = imported(&[90, 100, 2_000_000]);
+        resume(&mut backup, 1_000_000);
+        let timers = backup.timers().iter().map(|it| (&*it.name, it.time()));
+        assert_eq!(
+            Vec::from_iter(timers),
+            [
+                ("90", 1_000_000),
+                ("100", 1_000_000),
+                ("2000000", 2_000_000)
+            ]
+        );
+    }
+
+    #[test]
+    fn the_end_of_a_pause_and_a_deletion_leave_nothing_of_it() {
+        let (mut backup, data) = imported(&[]);
+        assert!(snapshot::is_paused(&data));
+        assert!(snapshot::is_plain(&resume(&mut backup, 0)));
+        assert!(resumption(&backup).is_none());
+
+        let deletion = BackupChange {
+            state: StateChange::Deleted,
+            ..BackupChange::default()
+        };
+        let data = commit(&mut imported(&[500]).0, deletion, 0);
+        assert!(snapshot::is_tombstone(&data) && !snapshot::is_paused(&data));
+    }
+}

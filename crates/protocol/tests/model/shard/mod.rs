@@ -1,0 +1,323 @@
+//! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints.
+//!
+//! ```text
+//!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
+//!   clients, watchers ─Call──▶ │ Shard × 3 │ ◀──receive_frame── each link at any speed
+//!   actor with a Backup ◀────▶ └───────────┘ ──Cast───────────▶ another actor, which only listens
+//! ```
+//!
+//! The shards run as in production: the model splits no frame, and clears none of their state. So
+//! it can afford only one key and one new view. `model/data/mod.rs` has more views, and messages
+//! that are lost, duplicated or reordered.
+//!
+//! Each configuration asserts how many states it has. `TEST_DEPTH=quick` visits only the first
+//! ones.
+
+#![allow(unreachable_pub, reason = "modules of one test")]
+
+mod checks;
+mod node;
+mod server;
+mod world;
+
+use std::time::Instant;
+
+use statekeeper_protocol::defect::Planted;
+use stateright::{Checker, HasDiscoveries, Model};
+
+use crate::support::depth::at_depth;
+use checks::*;
+use server::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
+use world::Cfg;
+use world::Fate::{Crash, Evict, Join, Leave};
+
+/// Three members without faults.
+const NO_FAULTS: Cfg = Cfg {
+    calls: &[],
+    overlap: true,
+    fates: &[],
+    watchers: 0,
+    passivations: 0,
+    kills: 0,
+    lapses: 0,
+    ticks: 0,
+    planted: Planted::NONE,
+};
+
+const CASTS: Cfg = Cfg {
+    calls: &[AddAndCast, AddAndCast],
+    ..NO_FAULTS
+};
+
+const HANDLER: Cfg = Cfg {
+    calls: &[Add, Tell],
+    ..NO_FAULTS
+};
+
+const TIMER: Cfg = Cfg {
+    calls: &[AddAndSetTimer],
+    ticks: 2,
+    ..NO_FAULTS
+};
+
+const TIMERS: Cfg = Cfg {
+    calls: &[AddAndSetTimers],
+    ..TIMER
+};
+
+const WATCHED: Cfg = Cfg {
+    calls: &[Add],
+    watchers: 1,
+    ..NO_FAULTS
+};
+
+/// The first call creates an owner, the second one leaves a hint, and the third one uses the hint.
+const HINTED: Cfg = Cfg {
+    calls: &[Add, Add, Add],
+    overlap: false,
+    ..NO_FAULTS
+};
+
+/// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
+const STEPS: usize = 6;
+
+/// Whether all states are visited.
+fn is_complete() -> bool {
+    at_depth(false, true, true)
+}
+
+/// Visits the states, or stops at the first violation of one of these invariants.
+fn explore(cfg: Cfg, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
+    let start = Instant::now();
+    let checker = cfg
+        .checker()
+        .threads(1)
+        .target_max_depth(if is_complete() { usize::MAX } else { STEPS })
+        .finish_when(HasDiscoveries::AnyOf(invariants.iter().copied().collect()))
+        .spawn_dfs()
+        .join();
+    let (states, seconds) = (checker.unique_state_count(), start.elapsed().as_secs_f32());
+    println!("{states} states, {seconds:.1} s: {cfg:?}");
+    checker
+}
+
+/// Asserts that every state keeps every invariant, that these cases occur, and the exact number of
+/// states.
+fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
+    let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
+    let checker = explore(cfg, &invariants);
+    let mut found = checker.discoveries();
+    for invariant in invariants {
+        if let Some(path) = found.remove(invariant) {
+            println!("{:?}", path.last_state());
+            panic!("violated: {invariant}, by {:?}", path.into_actions());
+        }
+    }
+    if !is_complete() {
+        return;
+    }
+    for case in cases {
+        assert!(found.contains_key(case), "this never happens: {case}");
+    }
+    assert_eq!(
+        checker.unique_state_count(),
+        states,
+        "the number of states changed"
+    );
+}
+
+#[test]
+fn a_cast_tells_only_of_a_change_that_survives_its_node() {
+    let cases = [CAST_OUTLIVES, CAST_DROPPED];
+    let crash = Cfg {
+        fates: &[Crash],
+        ..CASTS
+    };
+    holds(crash, &cases, 19_166);
+    let alive = Cfg {
+        calls: &[AddAndCast],
+        fates: &[Evict, Leave],
+        ..NO_FAULTS
+    };
+    holds(alive, &cases, 3_957);
+}
+
+#[test]
+fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() {
+    let cfg = Cfg {
+        passivations: 1,
+        kills: 1,
+        lapses: 1,
+        ..CASTS
+    };
+    holds(cfg, &[], 7_324);
+}
+
+#[test]
+fn a_handler_calls_another_server_only_with_a_state_that_survives() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HANDLER
+    };
+    holds(crash, &[HANDLER_WAITS], 14_441);
+    let kill = Cfg {
+        kills: 1,
+        lapses: 1,
+        ..HANDLER
+    };
+    holds(kill, &[HANDLER_WAITS], 1_833);
+}
+
+#[test]
+fn a_handler_stops_waiting_when_its_server_moves() {
+    let cfg = Cfg {
+        fates: &[Leave],
+        ..HANDLER
+    };
+    holds(cfg, &[HANDLER_LEAVES], 19_472);
+}
+
+#[test]
+fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..TIMER
+    };
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 16_163);
+    let join = Cfg {
+        fates: &[Join],
+        ticks: 1,
+        ..TIMER
+    };
+    holds(join, &[], 1_368);
+}
+
+#[test]
+fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
+    let cfg = Cfg {
+        passivations: 1,
+        kills: 1,
+        ..TIMER
+    };
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_096);
+}
+
+#[test]
+fn each_timer_of_a_server_and_each_round_changes_the_state_once() {
+    let kill = Cfg {
+        passivations: 1,
+        kills: 1,
+        ..TIMERS
+    };
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_329);
+}
+
+#[test]
+fn the_round_after_a_failed_one_comes_also_after_a_crash() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ticks: 1,
+        ..TIMERS
+    };
+    holds(crash, &[FIRES_TWICE], 5_773);
+}
+
+#[test]
+fn a_watcher_hears_of_the_last_change_without_polling() {
+    let two_changes = Cfg {
+        calls: &[Add, Add],
+        passivations: 1,
+        ..WATCHED
+    };
+    holds(two_changes, &[NOTIFIED_REMOTELY], 22_410);
+    let two_watchers = Cfg {
+        watchers: 2,
+        ..WATCHED
+    };
+    holds(two_watchers, &[NOTIFIED_REMOTELY], 2_840);
+}
+
+#[test]
+fn a_watcher_follows_its_server_to_another_node() {
+    let cfg = Cfg {
+        fates: &[Crash],
+        ..WATCHED
+    };
+    holds(cfg, &[NOTIFIED_REMOTELY], 23_033);
+}
+
+#[test]
+fn a_call_is_answered_whatever_hint_its_node_has_learned() {
+    let crash = Cfg {
+        fates: &[Crash],
+        ..HINTED
+    };
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 35_442);
+    let moved = Cfg {
+        calls: &[Add, Add, Add, Add],
+        passivations: 1,
+        ..HINTED
+    };
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_056);
+}
+
+/// Each planted defect of these rules violates a check.
+#[cfg(debug_assertions)]
+mod defects {
+    use statekeeper_protocol::defect::Defect;
+
+    use super::*;
+
+    fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
+        let planted = defect.into();
+        let found = explore(Cfg { planted, ..cfg }, &[invariant]).discovery(invariant);
+        assert!(
+            found.is_some() || !is_complete(),
+            "{defect:?} does not violate {invariant}"
+        );
+    }
+
+    #[test]
+    fn a_cast_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(HEARD_KEPT, Defect::CastBeforeBackup, Cfg { fates, ..CASTS });
+    }
+
+    #[test]
+    fn a_call_before_the_backup_tells_of_a_change_that_is_lost() {
+        let fates = &[Crash];
+        violates(
+            HEARD_KEPT,
+            Defect::CastBeforeBackup,
+            Cfg { fates, ..HANDLER },
+        );
+    }
+
+    #[test]
+    fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
+        violates(ONCE, Defect::TimerKept, TIMER);
+    }
+
+    #[test]
+    fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
+        violates(FIRES, Defect::FailureEndsRepeats, TIMERS);
+    }
+
+    #[test]
+    fn a_watched_actor_that_is_passivated_changes_unnoticed() {
+        violates(
+            NOTIFIED,
+            Defect::WatchedPassivates,
+            Cfg {
+                passivations: 1,
+                ..WATCHED
+            },
+        );
+    }
+
+    #[test]
+    fn a_call_that_follows_a_hint_to_a_lost_node_is_never_answered() {
+        let fates = &[Crash];
+        violates(ANSWERED, Defect::HintUnchecked, Cfg { fates, ..HINTED });
+    }
+}

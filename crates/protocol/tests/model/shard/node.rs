@@ -1,0 +1,284 @@
+//! A node: a real shard, its actor, its clients, and the driver between them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
+
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Msg, Request};
+use statekeeper_protocol::shard::{
+    Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
+    ShardFrame, requests,
+};
+use statekeeper_protocol::view::View;
+
+use super::server::{self, Call, Server};
+use crate::model::data::harness::net::{KEY, MAIN, Val, id, index};
+
+/// A whole frame, as the shard has filled it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Frame {
+    head: FrameHead,
+    messages: Vec<Msg>,
+}
+
+/// Who waits for the shard.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Waiter {
+    Client,
+    Watcher,
+    Timer,
+    Handler,
+}
+
+/// Follows the state of the actor. It asks again after a `Changed` and with each new view, but
+/// never polls.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Watcher {
+    /// The state in the last answer.
+    pub knows: Val,
+    /// Whether the watcher has asked since the last notification.
+    has_asked: bool,
+}
+
+/// The observable output of a node.
+#[derive(Debug)]
+pub enum Output {
+    /// A client or a watcher gets this state.
+    Reply(Val),
+    /// Another actor gets this state through a cast.
+    Cast(Val),
+    /// Another actor gets this state through a handler's call.
+    Call(Val),
+    /// The shard reports a broken invariant, or answers a token that is not waiting.
+    Broken,
+}
+
+/// A live node.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Node {
+    pub shard: Shard,
+    pub server: Option<Server>,
+    pub watcher: Option<Watcher>,
+    /// By token.
+    pub waiters: BTreeMap<u64, Waiter>,
+    pub is_leased: bool,
+    me: u8,
+    planted: Planted,
+}
+
+impl Node {
+    pub fn new(me: u8, view: View, planted: Planted) -> Self {
+        let settings = Settings {
+            planted,
+            ..Settings::default()
+        };
+        Self {
+            shard: Shard::new(id(me), view, settings),
+            server: None,
+            watcher: None,
+            waiters: BTreeMap::new(),
+            is_leased: true,
+            me,
+            planted,
+        }
+    }
+
+    /// The installed epoch; 0 for a joiner that has no view of the cluster yet.
+    pub fn epoch(&self) -> u8 {
+        let view = self.shard.engine().view();
+        if view.cluster == MAIN {
+            view.epoch.0 as u8
+        } else {
+            0
+        }
+    }
+
+    pub fn has(&self, waiter: Waiter) -> bool {
+        self.waiters.values().any(|it| *it == waiter)
+    }
+
+    pub fn handle(&mut self, input: Input) {
+        self.shard.handle(self.lease(), input);
+    }
+
+    /// A client makes the call with this number.
+    pub fn call(&mut self, op: u8) {
+        let call = self.call_of(Waiter::Client, server::request(op));
+        self.handle(call);
+    }
+
+    pub fn install(&mut self, view: View) {
+        self.wake_watcher();
+        let (lease, left) = (Leased::of(&view, self.is_leased), Vec::new());
+        self.shard.handle(lease, Input::Install { view, left });
+    }
+
+    /// Offers the actor for passivation. The shard decides.
+    pub fn passivate(&mut self) {
+        if let Some(server) = &self.server {
+            let (key, gen_, snapshot) = (KEY.clone(), server.gen_, server.final_snapshot());
+            self.handle(Input::Passivate {
+                key,
+                gen_,
+                snapshot,
+            });
+        }
+    }
+
+    /// Kills the actor. The next request restarts it.
+    pub fn kill(&mut self) {
+        let Some(server) = self.server.take() else {
+            return;
+        };
+        let (key, gen_, again) = (KEY.clone(), server.gen_, false);
+        if let Some(snapshot) = server.final_snapshot() {
+            let key = key.clone();
+            self.handle(Input::FinalSnapshot {
+                key,
+                gen_,
+                snapshot,
+            });
+        }
+        self.handle(Input::Exited { key, gen_, again });
+    }
+
+    pub fn receive_frame(&mut self, from: u8, frame: &Frame) {
+        let frame = ShardFrame {
+            from: &id(from),
+            cluster: MAIN,
+            head: frame.head.clone(),
+            messages: frame.messages.iter().map(|msg| Ok(FrameMessage::from(msg))),
+        };
+        let Ok(()) = self.shard.receive_frame::<Infallible>(self.lease(), frame);
+    }
+
+    /// The next frame, and its receiver.
+    pub fn next_frame(&mut self) -> Option<(u8, Frame)> {
+        let mut messages = Vec::new();
+        let (to, head) = self.shard.next_frame(&mut OpenLinks, &mut messages)?;
+        Some((index(to), Frame { head, messages }))
+    }
+
+    /// Runs the shard, the actor and the watcher until all of them wait.
+    pub fn work(&mut self, calls: &[Call]) -> Vec<Output> {
+        let (mut outputs, mut inputs) = (Vec::new(), VecDeque::new());
+        loop {
+            let token = self.free_token();
+            if let Some(effect) = self.shard.next_effect() {
+                inputs.extend(self.execute(effect, &mut outputs));
+            } else if let Some(input) = inputs.pop_front() {
+                if let Input::AwaitBackup { token, .. } = input {
+                    self.waiters.insert(token, Waiter::Handler);
+                }
+                self.handle(input);
+            } else if let Some(server) = &mut self.server
+                && let Some(outcome) = server.handle_next(calls, token)
+            {
+                inputs.extend(outcome);
+            } else if !self.has(Waiter::Watcher)
+                && let Some(watcher) = self.watcher.as_mut().filter(|it| !it.has_asked)
+            {
+                watcher.has_asked = true;
+                let request = requests::watch(&id(self.me).name);
+                inputs.push_back(self.call_of(Waiter::Watcher, request));
+            } else if self.shard.next_deadline() == Deadline::Now {
+                self.handle(Input::Repair);
+            } else {
+                return outputs;
+            }
+        }
+    }
+
+    /// Executes an effect. Returns the input that follows from it.
+    fn execute(&mut self, effect: Effect, outputs: &mut Vec<Output>) -> Option<Input> {
+        match effect {
+            Effect::Start {
+                gen_, ver, data, ..
+            } => self.server = Some(Server::start(gen_, ver, &data, self.planted)),
+            Effect::Run { request, .. } => self.server.as_mut()?.queue.push_back(request),
+            Effect::Stop { .. } => self.server = None,
+            Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
+            Effect::Changed(_) => self.wake_watcher(),
+            Effect::Cast(cast) if cast.key == *KEY => {
+                return Some(self.call_of(Waiter::Timer, cast.request));
+            }
+            Effect::Cast(cast) => outputs.push(Output::Cast(Val::decode(cast.request.call()))),
+            Effect::BackedUp { token } | Effect::NotBackedUp { token }
+                if self.waiters.get(&token) != Some(&Waiter::Handler) =>
+            {
+                outputs.push(Output::Broken)
+            }
+            Effect::BackedUp { token } => {
+                self.waiters.remove(&token);
+                let server = self.server.as_mut()?;
+                let ran = server.resume(token)?;
+                outputs.push(Output::Call(server.state()));
+                return Some(ran);
+            }
+            // The handler has ended with its actor.
+            Effect::NotBackedUp { token } => _ = self.waiters.remove(&token),
+            Effect::Progress(epoch, BarrierProgress::Complete) => {
+                return Some(Input::Synced(epoch));
+            }
+            Effect::Broken(_)
+            | Effect::Refused { .. }
+            | Effect::CastsDropped(_)
+            | Effect::Found { .. }
+            | Effect::Listed { .. } => outputs.push(Output::Broken),
+            Effect::Progress(_, BarrierProgress::Sent)
+            | Effect::Readable { .. }
+            | Effect::Stateless { .. }
+            | Effect::FrameTimedOut(_)
+            | Effect::ShowView(_)
+            | Effect::WantView(_)
+            | Effect::Renew(_)
+            | Effect::TurnOver(_) => {}
+        }
+        None
+    }
+
+    fn answer(&mut self, token: u64, answer: &CallAnswer) -> Option<Output> {
+        let is_leaving = self.shard.engine().view().leaving.contains(&id(self.me));
+        match (self.waiters.remove(&token), answer) {
+            (Some(waiter), CallAnswer::Reply(reply)) => {
+                let state = Val::decode(reply);
+                if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {
+                    watcher.knows = state;
+                }
+                Some(Output::Reply(state))
+            }
+            // A leaving node gives up its actors, with the calls that they have handled.
+            (Some(_), CallAnswer::Unknown) if is_leaving => None,
+            _ => Some(Output::Broken),
+        }
+    }
+
+    fn wake_watcher(&mut self) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.has_asked = false;
+        }
+    }
+
+    fn call_of(&mut self, waiter: Waiter, request: Request) -> Input {
+        let token = self.free_token();
+        self.waiters.insert(token, waiter);
+        Input::Call {
+            token,
+            key: KEY.clone(),
+            request,
+            is_inside: waiter == Waiter::Timer,
+        }
+    }
+
+    /// A token that is not in use. A counter would distinguish states that differ only in their
+    /// history.
+    fn free_token(&self) -> u64 {
+        self.waiters
+            .last_key_value()
+            .map_or(0, |(last, _)| last + 1)
+    }
+
+    fn lease(&self) -> Leased {
+        Leased::of(self.shard.engine().view(), self.is_leased)
+    }
+}

@@ -1,0 +1,353 @@
+//! The state of the model, its actions, and their transitions.
+
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::shard::Input;
+use statekeeper_protocol::types::ClusterId;
+use statekeeper_protocol::view::View;
+
+use super::node::{Frame, Node, Output, Waiter, Watcher};
+use super::server::{Call, DUE_MS, state_in};
+use crate::model::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, iter};
+
+/// The three nodes. The number of a node is its rank for the key: 0 is the home.
+const ALL: Set = 0b111;
+
+/// What the second view does to one of the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Fate {
+    /// The node crashes, and the frames that it sent are lost.
+    Crash,
+    /// The node is evicted, and keeps running without a lease.
+    Evict,
+    /// The node hands over its actors.
+    Leave,
+    /// The node joins the two others, and becomes the home.
+    Join,
+}
+
+/// One configuration. In a [`World`], the counts are the remaining budget.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Cfg {
+    /// Clients make these calls, in this order, each at any node.
+    pub calls: &'static [Call],
+    /// Whether a call may begin while frames are in flight.
+    pub overlap: bool,
+    /// One of these may happen, at any time.
+    pub fates: &'static [Fate],
+    /// How many nodes begin to watch the actor.
+    pub watchers: u8,
+    /// How often the actor is passivated.
+    pub passivations: u8,
+    /// How often the actor is killed while its node lives.
+    pub kills: u8,
+    /// How often the actor's node is without a lease for a while.
+    pub lapses: u8,
+    /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
+    /// flight.
+    pub ticks: u8,
+    pub planted: Planted,
+}
+
+/// What can happen, and to which node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Action {
+    /// The oldest frame of a link arrives.
+    Deliver {
+        from: u8,
+        to: u8,
+    },
+    /// All frames arrive, and all that they cause.
+    DeliverAll,
+    Call(u8),
+    Watch(u8),
+    Passivate(u8),
+    Kill(u8),
+    Lapse(u8),
+    Lease(u8),
+    Tick(u8),
+    Decide(Fate, u8),
+    Install(u8),
+}
+
+/// A value that many states share, with its hash.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Shared<T>(u64, Arc<T>);
+
+impl<T: Hash> Shared<T> {
+    fn new(value: T) -> Self {
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
+        value.hash(&mut hasher);
+        Self(hasher.finish(), Arc::new(value))
+    }
+}
+
+impl<T> Hash for Shared<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.0);
+    }
+}
+
+/// The ledger of what the nodes have made observable.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Ledger {
+    /// The changes in replies.
+    pub replied: Set,
+    /// The changes that the other actor has observed.
+    pub heard: Set,
+    /// The states in the casts, in the order in which they were sent.
+    pub casts: Vec<Val>,
+    /// Whether a node without a lease has sent something to the other actor.
+    pub is_unleased: bool,
+    pub is_broken: bool,
+}
+
+/// A state of the model.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct World {
+    pub left: Cfg,
+    /// How many calls were made.
+    pub called: u8,
+    /// The last view that was decided.
+    pub view: Membership,
+    pub epoch: u8,
+    pub ledger: Ledger,
+    nodes: BTreeMap<u8, Shared<Node>>,
+    /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
+    /// sending.
+    mail: Vec<((u8, u8), Shared<Frame>)>,
+    now_ms: u64,
+}
+
+impl World {
+    pub fn first(cfg: Cfg) -> Self {
+        let members = if cfg.fates.contains(&Fate::Join) {
+            ALL & !bit(0)
+        } else {
+            ALL
+        };
+        let view = Membership {
+            members,
+            leaving: 0,
+        };
+        let node = |n: u8| {
+            let view = match has(members, n) {
+                true => view.view(1, 0, 0, 1),
+                false => View::alone(ClusterId(100), MEMBERS[usize::from(n)].clone()),
+            };
+            (n, Shared::new(Node::new(n, view, cfg.planted)))
+        };
+        Self {
+            left: cfg,
+            called: 0,
+            view,
+            epoch: 1,
+            ledger: Ledger::default(),
+            nodes: iter(ALL).map(node).collect(),
+            mail: Vec::new(),
+            now_ms: 0,
+        }
+    }
+
+    /// The live nodes of this set.
+    pub fn nodes(&self, set: Set) -> impl Iterator<Item = (u8, &Node)> {
+        iter(set).filter_map(|n| Some((n, &*self.nodes.get(&n)?.1)))
+    }
+
+    /// The newest state that any member has. The actor continues from it.
+    pub fn state(&self) -> Val {
+        let copies = self.nodes(self.view.members).filter_map(|(_, node)| {
+            let engine = node.shard.engine();
+            let own = engine
+                .owned_state(&KEY)
+                .map(|(gen_, ver, data)| (gen_, ver, &**data));
+            own.or(engine
+                .record(&KEY)
+                .map(|(gen_, ver, data, ..)| (gen_, ver, data)))
+        });
+        copies
+            .max()
+            .map_or(Val::default(), |(.., data)| state_in(data))
+    }
+
+    /// Whether no frame is in flight, and every member has the last view and its lease.
+    pub fn is_quiet(&self) -> bool {
+        let is_ready = |(_, node): (u8, &Node)| node.epoch() == self.epoch && node.is_leased;
+        self.mail.is_empty() && self.nodes(self.view.members).all(is_ready)
+    }
+
+    /// Whether such a waiter waits at one of these nodes.
+    pub fn waits(&self, waiter: Waiter, nodes: Set) -> bool {
+        self.nodes(nodes).any(|(_, node)| node.has(waiter))
+    }
+
+    /// The enabled actions.
+    pub fn choices(&self, acts: &mut Vec<Action>) {
+        // A barrier of three nodes has too many interleavings. So its frames arrive all at once,
+        // between any two other events.
+        if self.epoch > 1 && self.view.members == ALL {
+            acts.extend(self.mail.first().map(|_| Action::DeliverAll));
+        } else {
+            acts.extend(
+                self.mail
+                    .iter()
+                    .map(|&((from, to), _)| Action::Deliver { from, to }),
+            );
+            acts.dedup();
+        }
+        let left = &self.left;
+        let may_begin = left.overlap || self.mail.is_empty();
+        let may_call = may_begin && usize::from(self.called) < left.calls.len();
+        for (n, node) in self.nodes(ALL) {
+            let is_member = has(self.view.members, n);
+            let serves = has(self.view.active(), n) && node.epoch() > 0;
+            let has_server = is_member && node.server.is_some();
+            let may_watch = left.watchers > 0 && node.watcher.is_none();
+            let is_home = self.view.home() == Some(n) && node.shard.engine().servers() > 0;
+            let all = [
+                (Action::Call(n), serves && may_call),
+                (Action::Watch(n), serves && may_begin && may_watch),
+                (Action::Passivate(n), has_server && left.passivations > 0),
+                (Action::Kill(n), has_server && left.kills > 0),
+                (Action::Lapse(n), has_server && left.lapses > 0),
+                (Action::Lease(n), is_member && !node.is_leased),
+                (Action::Tick(n), is_home && left.ticks > 0),
+                (Action::Install(n), is_member && node.epoch() < self.epoch),
+            ];
+            acts.extend(
+                all.into_iter()
+                    .filter_map(|(action, may)| may.then_some(action)),
+            );
+            let fates = left
+                .fates
+                .iter()
+                .filter(|fate| (**fate == Fate::Join) != is_member);
+            acts.extend(fates.map(|fate| Action::Decide(*fate, n)));
+        }
+    }
+
+    pub fn apply(&mut self, action: Action) {
+        match action {
+            Action::Deliver { from, to } => {
+                let at = self.mail.partition_point(|(link, _)| *link < (from, to));
+                let (_, frame) = self.mail.remove(at);
+                self.step(to, |node| node.receive_frame(from, &frame.1));
+            }
+            Action::DeliverAll => self.deliver_all(),
+            Action::Call(n) => {
+                let op = self.called;
+                self.called += 1;
+                self.step(n, |node| node.call(op));
+            }
+            Action::Watch(n) => {
+                self.left.watchers -= 1;
+                self.step(n, |node| node.watcher = Some(Watcher::default()));
+            }
+            Action::Passivate(n) => {
+                let passivations = |w: &Self| w.nodes[&n].1.shard.engine().passivations() as u8;
+                let before = passivations(self);
+                self.step(n, Node::passivate);
+                self.left.passivations -= passivations(self) - before;
+            }
+            Action::Kill(n) => {
+                self.left.kills -= 1;
+                self.step(n, Node::kill);
+            }
+            Action::Lapse(n) => {
+                self.left.lapses -= 1;
+                self.step(n, |node| node.is_leased = false);
+            }
+            Action::Lease(n) => self.step(n, |node| {
+                node.is_leased = true;
+                node.handle(Input::Leased);
+            }),
+            Action::Tick(n) => {
+                self.left.ticks -= 1;
+                self.tick(bit(n));
+            }
+            Action::Decide(fate, n) => self.decide(fate, n),
+            Action::Install(n) => {
+                let view = self.view.view(self.epoch, 0, 0, 1);
+                self.step(n, |node| node.install(view));
+            }
+        }
+    }
+
+    /// All members get a tick, and everything that they send arrives.
+    pub fn pass_time(&mut self) {
+        self.tick(self.view.members);
+        self.deliver_all();
+    }
+
+    fn deliver_all(&mut self) {
+        for _ in 0..1_000 {
+            let Some(&((from, to), _)) = self.mail.first() else {
+                return;
+            };
+            self.apply(Action::Deliver { from, to });
+        }
+        panic!("the nodes never fall silent: {self:?}");
+    }
+
+    fn tick(&mut self, nodes: Set) {
+        self.now_ms += DUE_MS;
+        let now_ms = self.now_ms;
+        for n in iter(nodes) {
+            self.step(n, |node| node.handle(Input::Tick { now_ms }));
+        }
+    }
+
+    fn decide(&mut self, fate: Fate, n: u8) {
+        self.left.fates = &[];
+        self.epoch += 1;
+        match fate {
+            Fate::Crash => {
+                self.view = self.view.without(bit(n));
+                self.nodes.remove(&n);
+                self.mail.retain(|((from, to), _)| *from != n && *to != n);
+            }
+            Fate::Evict => {
+                self.view = self.view.without(bit(n));
+                self.step(n, |node| node.is_leased = false);
+            }
+            Fate::Leave => self.view.leaving |= bit(n),
+            Fate::Join => self.view.members |= bit(n),
+        }
+    }
+
+    /// Applies an event at a node. The node does everything that follows from it, and sends its
+    /// frames.
+    fn step(&mut self, n: u8, event: impl FnOnce(&mut Node)) {
+        let mut node = Arc::unwrap_or_clone(self.nodes.remove(&n).expect("the node lives").1);
+        event(&mut node);
+        for output in node.work(self.left.calls) {
+            self.ledger.record(output, node.is_leased);
+        }
+        while let Some((to, frame)) = node.next_frame() {
+            if self.nodes.contains_key(&to) {
+                let at = self.mail.partition_point(|(link, _)| *link <= (n, to));
+                self.mail.insert(at, ((n, to), Shared::new(frame)));
+            }
+        }
+        self.nodes.insert(n, Shared::new(node));
+    }
+}
+
+impl Ledger {
+    fn record(&mut self, output: Output, is_leased: bool) {
+        if let Output::Cast(state) = output {
+            self.casts.push(state);
+        }
+        match output {
+            Output::Reply(state) => self.replied |= state.operations(),
+            Output::Cast(state) | Output::Call(state) => {
+                self.heard |= state.operations();
+                self.is_unleased |= !is_leased;
+            }
+            Output::Broken => self.is_broken = true,
+        }
+    }
+}

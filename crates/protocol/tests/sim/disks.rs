@@ -1,0 +1,454 @@
+//! The simulated disks of the nodes, and their writer threads. A disk lags, may be full or hang,
+//! and loses the tail that was not fsynced. A replaced store stays as a previous store until a
+//! durable manifest supersedes it.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use statekeeper_protocol::durability::{
+    Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary,
+};
+use statekeeper_protocol::engine::{CheckpointEnd, RecordSink, RecoveredRecords};
+use statekeeper_protocol::types::{ActorKind, Epoch, Key, StoreId};
+use statekeeper_protocol::{SHARDS, membership, shard};
+
+use super::calls::shard_of;
+use super::cluster::{Cluster, Event};
+use super::invariants::HungDisks;
+use super::network::Place;
+use super::workflows::{NodeEvent, ShutdownStep};
+
+/// A log with this many entries is compacted.
+const COMPACT_AT: usize = 60;
+
+/// How often a writer that hangs looks whether its disk works again, in milliseconds.
+const HUNG_POLL_MS: u64 = 100;
+
+/// An entry of a disk's log.
+#[derive(Clone, Debug)]
+enum Entry {
+    Record(Key, Epoch, u64, Vec<u8>),
+    Removal(Key),
+    Manifest(Manifest),
+}
+
+/// The store at one place.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    pub id: StoreId,
+    log: Vec<Entry>,
+    /// How many entries survive a power loss.
+    synced: usize,
+    /// The logs of the previous stores that have records. No node reads stores that were set aside,
+    /// so those are dropped here.
+    previous: Vec<Vec<Entry>>,
+    pub is_full: bool,
+    has_refused: bool,
+    /// The longest duration of a step of the writer.
+    pub lag: u64,
+    /// The incarnation whose checkpoint was fsynced last, and when that checkpoint began.
+    pub complete: (u64, u64),
+}
+
+impl Disk {
+    pub fn new(id: StoreId) -> Self {
+        Self {
+            id,
+            log: Vec::new(),
+            synced: 0,
+            previous: Vec::new(),
+            is_full: false,
+            has_refused: false,
+            lag: 5,
+            complete: (0, 0),
+        }
+    }
+
+    /// Loses some of the entries that are not fsynced.
+    pub fn lose_power(&mut self, random: u64) {
+        let unsynced = (self.log.len() - self.synced) as u64;
+        self.log
+            .truncate(self.synced + (random % (unsynced + 1)) as usize);
+    }
+
+    /// Opens the store, and returns what a process finds in it.
+    pub fn open(&mut self) -> StoreInfo {
+        self.synced = self.log.len();
+        StoreInfo::new(self.id, self.found())
+    }
+
+    /// The last manifest that is fsynced.
+    pub fn manifest(&self) -> Option<&Manifest> {
+        last_manifest(&self.log[..self.synced])
+    }
+
+    /// Begins a new store with that manifest.
+    fn replace(&mut self, manifest: Manifest, sets_aside: bool) {
+        let old = std::mem::replace(&mut self.log, vec![Entry::Manifest(manifest)]);
+        if old.iter().any(|it| matches!(it, Entry::Record(..))) {
+            self.previous.push(old);
+        }
+        self.previous.retain(|_| !sets_aside);
+        (self.synced, self.has_refused) = (1, false);
+    }
+
+    fn found(&self) -> StoreSummary {
+        let purged =
+            |log: &Vec<Entry>| last_manifest(log).map_or(Epoch(0), |manifest| manifest.purged);
+        let mut found = StoreSummary {
+            has_refused: self.has_refused,
+            previous: self.previous.iter().map(purged).min(),
+            ..StoreSummary::default()
+        };
+        for entry in &self.log {
+            match entry {
+                Entry::Record(_, gen_, ..) => {
+                    (found.generation, found.has_records) = (found.generation.max(*gen_), true);
+                }
+                Entry::Manifest(manifest) => found.manifest = manifest.clone(),
+                Entry::Removal(_) => {}
+            }
+        }
+        for entry in self.previous.iter().flatten() {
+            if let Entry::Record(_, gen_, ..) = entry {
+                found.generation = found.generation.max(*gen_);
+            }
+        }
+        found
+    }
+}
+
+fn last_manifest(log: &[Entry]) -> Option<&Manifest> {
+    log.iter().rev().find_map(|it| match it {
+        Entry::Manifest(manifest) => Some(manifest),
+        Entry::Record(..) | Entry::Removal(_) => None,
+    })
+}
+
+/// The records of a log, for each shard.
+fn recovered(log: &[Entry]) -> Vec<RecoveredRecords> {
+    let mut recovered = vec![RecoveredRecords::default(); SHARDS];
+    for entry in log {
+        match entry {
+            Entry::Record(key, gen_, ver, data) => {
+                recovered[shard_of(key)].put(key, *gen_, *ver, data)
+            }
+            Entry::Removal(key) => recovered[shard_of(key)].remove(key),
+            Entry::Manifest(_) => {}
+        }
+    }
+    recovered
+}
+
+/// A batch. One record fills it, so that a shard often needs several.
+struct Batch(Vec<Entry>);
+
+impl RecordSink for Batch {
+    fn put(&mut self, kind: ActorKind, name: &str, gen_: Epoch, ver: u64, data: &[u8]) {
+        let key = Key::new(kind, name);
+        self.0.push(Entry::Record(key, gen_, ver, data.to_vec()));
+    }
+
+    fn remove(&mut self, kind: ActorKind, name: &str) {
+        self.0.push(Entry::Removal(Key::new(kind, name)));
+    }
+
+    fn is_full(&self) -> bool {
+        !self.0.is_empty()
+    }
+}
+
+/// The state of the thread that writes the disk of a process.
+#[derive(Debug, Default)]
+pub struct Writer {
+    orders: VecDeque<Effect>,
+    in_progress: Option<RunningCheckpoint>,
+    last_checkpoint: Option<Checkpoint>,
+    /// The manifest of the new store, and whether the old records are set aside.
+    to_clear: Option<(Manifest, bool)>,
+    /// The compaction in progress, and its first entry.
+    compaction: Option<(Compaction, usize)>,
+    has_records: bool,
+    recovered: Vec<RecoveredRecords>,
+    /// The recovered records of each previous store.
+    previous: Vec<Vec<RecoveredRecords>>,
+    is_scheduled: bool,
+    /// Until then the thread is blocked in its next step.
+    pub hangs_until: u64,
+}
+
+impl Writer {
+    /// Whether a checkpoint is in progress.
+    pub fn is_checkpointing(&self) -> bool {
+        self.in_progress.is_some()
+    }
+}
+
+/// A checkpoint in progress.
+#[derive(Debug)]
+struct RunningCheckpoint {
+    checkpoint: Checkpoint,
+    began: u64,
+    /// The shards that have begun the checkpoint, and the outcome of each that has finished.
+    shards: BTreeMap<usize, Option<CheckpointEnd>>,
+    /// Whether the manifest is written, and only the fsync is left.
+    has_manifest: bool,
+}
+
+impl Cluster {
+    /// Executes an effect of the durability protocol.
+    pub(super) fn interpret_disks(&mut self, p: u64, effect: Effect) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        match effect {
+            Effect::Read | Effect::Clear { .. } | Effect::Checkpoint(_) => {
+                if matches!(effect, Effect::Checkpoint(_)) {
+                    self.checker.hung_disks.checkpoint_begins(p, self.now);
+                }
+                process.writer.orders.push_back(effect);
+                if !std::mem::replace(&mut process.writer.is_scheduled, true) {
+                    // The inputs that the membership gave the shards earlier arrive first.
+                    self.pass(p, Event::Disk(p));
+                }
+            }
+            Effect::Restore {
+                has_disk,
+                has_previous,
+                has_memory,
+                off_disk,
+            } => {
+                let mut recovered = std::mem::take(&mut process.writer.recovered);
+                recovered.retain(|_| has_disk);
+                recovered.resize(SHARDS, RecoveredRecords::default());
+                let previous = std::mem::take(&mut process.writer.previous);
+                for previous in previous.into_iter().filter(|_| has_previous) {
+                    let both = recovered.iter_mut().zip(previous);
+                    both.for_each(|(records, previous)| records.merge(previous));
+                    self.count("previous stores merged");
+                }
+                for (at, records) in recovered.into_iter().enumerate() {
+                    let records = Box::new(records.for_shard(&off_disk, has_memory));
+                    self.tell_shard(p, at, shard::Input::Restore(records));
+                }
+                self.count(match (has_disk, has_memory) {
+                    (_, true) => "survivors that recover from disks",
+                    (true, false) => "stores that count",
+                    (false, false) => "stores that do not count",
+                });
+            }
+            Effect::Purged(epoch) => self.tell_shards(p, &shard::Input::Purged(epoch)),
+            Effect::Durable(is_on_disk) if self.plan.has_workflows => {
+                self.on_durable(p, is_on_disk)
+            }
+            Effect::Durable(is_on_disk) => process.is_durable = Some(is_on_disk),
+            Effect::Stalled => {
+                let disk = self.disks.entry(process.place);
+                disk.and_modify(|disk| disk.has_refused = true);
+                self.count("stalled disks");
+            }
+            Effect::AwaitDrained if self.plan.has_workflows => {
+                self.after_on(p, 0, NodeEvent::Shutdown(ShutdownStep::Drain));
+            }
+            Effect::End(mode) if self.plan.has_workflows => {
+                self.after_on(p, 0, NodeEvent::Shutdown(ShutdownStep::End(mode)));
+            }
+            Effect::AwaitDrained | Effect::End(_) => {
+                self.checker.violate("a node stops without being asked to")
+            }
+        }
+    }
+
+    /// Takes one step of the writer.
+    pub(super) fn write_disk(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        if process.writer.hangs_until > self.now {
+            return self.after(HUNG_POLL_MS, Event::Disk(p));
+        }
+        let place = process.place;
+        let answer = match process.writer.in_progress.is_some() {
+            true => self.continue_checkpoint(p, place),
+            false => match process.writer.orders.pop_front() {
+                Some(order) => self.begin_order(p, place, order),
+                None => return process.writer.is_scheduled = false,
+            },
+        };
+        if let Some(answer) = answer {
+            if !matches!(answer, Input::Read(_)) {
+                self.checker.hung_disks.checkpoint_ends(p);
+            }
+            self.members(p, membership::Input::Disk(answer));
+        }
+        let Some(process) = self.processes.get(&p) else {
+            return;
+        };
+        let lag = self.rng.between(0, self.disks[&place].lag + 1);
+        let delay = lag.max(process.passed.saturating_sub(self.now) + 1);
+        self.after(delay, Event::Disk(p));
+    }
+
+    /// Checks that a member has given its disk up, if that has hung for long enough.
+    pub(super) fn check_hung_disk(&mut self, p: u64) {
+        let is_due = self.checker.hung_disks.is_due(p, self.now);
+        let Some(process) = self.processes.get(&p).filter(|_| is_due) else {
+            return;
+        };
+        let mut statuses = process.members.standings(process.clock(self.now));
+        statuses.retain(|it| it.node == process.id().name && it.behind.is_some());
+        if let Some(own) = statuses.pop() {
+            self.count("ticks with a disk that is given up");
+            self.checker.judge(HungDisks::reports(p, own.is_given_up));
+        }
+    }
+
+    /// Executes the orders that a leaving process has given its writer, and gives the last
+    /// checkpoint the final manifest. A disk that hangs gets neither.
+    pub(super) fn finish_writes(&mut self, p: u64) {
+        while let Some(process) = self.processes.get_mut(&p) {
+            let (place, writer) = (process.place, &mut process.writer);
+            if writer.hangs_until > self.now {
+                writer.last_checkpoint = None;
+                return self.checker.effects.memory_is_lost(self.now);
+            } else if writer.in_progress.is_some() {
+                self.continue_checkpoint(p, place);
+            } else if let Some(order) = writer.orders.pop_front() {
+                self.begin_order(p, place, order);
+            } else {
+                let members = &process.members;
+                if let (Some(last), Some(manifest)) =
+                    (&mut writer.last_checkpoint, members.manifest())
+                {
+                    (last.incarnation, last.manifest) =
+                        (members.me().id.incarnation, manifest.clone());
+                }
+                return;
+            }
+        }
+    }
+
+    /// Writes the last checkpoint of a leaving process.
+    pub(super) fn close_disk(&mut self, p: u64) {
+        let Some(process) = self.processes.get_mut(&p) else {
+            return;
+        };
+        let (place, last) = (process.place, process.writer.last_checkpoint.take());
+        let Some(mut checkpoint) = last else { return };
+        let recorded = self.disks[&place]
+            .manifest()
+            .map_or(0, |manifest| manifest.changes);
+        (checkpoint.number, checkpoint.manifest.changes) = (
+            checkpoint.number + 1,
+            checkpoint.manifest.changes.max(recorded),
+        );
+        let mut answer = self.begin_order(p, place, Effect::Checkpoint(Box::new(checkpoint)));
+        while answer.is_none() {
+            answer = self.continue_checkpoint(p, place);
+        }
+    }
+
+    fn begin_order(&mut self, p: u64, place: Place, order: Effect) -> Option<Input> {
+        let (writer, disk) = (
+            &mut self.processes.get_mut(&p)?.writer,
+            self.disks.get_mut(&place)?,
+        );
+        if let Effect::Clear {
+            manifest,
+            sets_aside,
+        } = &order
+        {
+            let was_aside = writer.to_clear.as_ref().is_some_and(|(_, it)| *it);
+            writer.to_clear = Some(((**manifest).clone(), *sets_aside || was_aside));
+        }
+        if let Some((manifest, sets_aside)) = writer.to_clear.take_if(|_| !disk.is_full) {
+            disk.replace(manifest, sets_aside);
+            writer.compaction = None;
+        }
+        if matches!(order, Effect::Read) {
+            disk.synced = disk.log.len();
+            // A full disk still has the old store, and is read as if that were replaced.
+            let mut read = disk.clone();
+            if let Some((manifest, _)) = writer.to_clear.clone() {
+                read.replace(manifest, false);
+                read.has_refused = true;
+            }
+            writer.recovered = recovered(&read.log);
+            writer.previous = read.previous.iter().map(|log| recovered(log)).collect();
+            return Some(Input::Read(Some(Box::new(read.found()))));
+        }
+        let Effect::Checkpoint(checkpoint) = order else {
+            return None;
+        };
+        writer.last_checkpoint = Some((*checkpoint).clone());
+        if disk.is_full {
+            disk.has_refused = true;
+            return Some(Input::NotWritten);
+        }
+        if writer.compaction.is_none() && disk.log.len() >= COMPACT_AT {
+            writer.compaction = Some((Compaction::begin(checkpoint.number, false), disk.log.len()));
+        }
+        writer.in_progress = Some(RunningCheckpoint {
+            checkpoint: *checkpoint,
+            began: self.now,
+            shards: BTreeMap::new(),
+            has_manifest: false,
+        });
+        None
+    }
+
+    /// Lets one shard fill one batch, or writes the manifest, or fsyncs.
+    fn continue_checkpoint(&mut self, p: u64, place: Place) -> Option<Input> {
+        let (process, disk) = (self.processes.get_mut(&p)?, self.disks.get_mut(&place)?);
+        let writer = &mut process.writer;
+        let mut in_progress = writer.in_progress.take()?;
+        if disk.is_full {
+            disk.has_refused = true;
+            return Some(Input::NotWritten);
+        }
+        let RunningCheckpoint {
+            checkpoint, shards, ..
+        } = &mut in_progress;
+        if let Some(at) = (0..SHARDS).find(|at| shards.get(at).is_none_or(Option::is_none)) {
+            let (shard, mut batch) = (&mut process.shards[at].shard, Batch(Vec::new()));
+            if !shards.contains_key(&at) {
+                shard.begin_checkpoint(
+                    checkpoint,
+                    writer.compaction.map(|(compaction, _)| compaction.walk()),
+                );
+            }
+            if !shard.engine().is_checkpointing(checkpoint.number) {
+                return Some(Input::NotWritten);
+            }
+            shards.insert(at, shard.copy_next(&mut batch));
+            writer.has_records |= !batch.0.is_empty();
+            disk.log.append(&mut batch.0);
+            writer.in_progress = Some(in_progress);
+            return None;
+        }
+        let ends: Vec<CheckpointEnd> = shards.values().flatten().copied().collect();
+        let holds = ends.iter().any(|end| end.oldest_held.is_some());
+        let written = checkpoint.written(writer.has_records, holds);
+        if !std::mem::replace(&mut in_progress.has_manifest, true) {
+            disk.log.push(Entry::Manifest(written.manifest));
+            writer.in_progress = Some(in_progress);
+            return None;
+        }
+        disk.has_refused = false;
+        disk.previous
+            .retain(|_| !written.manifest.supersedes_previous());
+        let has_ended = |(compaction, _): &mut (Compaction, usize)| {
+            compaction.ends_with(in_progress.checkpoint.number, &ends)
+        };
+        let compacted = writer.compaction.take_if(has_ended);
+        disk.log.drain(..compacted.map_or(0, |(_, first)| first));
+        (disk.synced, disk.complete) = (
+            disk.log.len(),
+            (in_progress.checkpoint.incarnation, in_progress.began),
+        );
+        writer.has_records = false;
+        if compacted.is_some() {
+            self.count("compactions");
+        }
+        Some(Input::Written(Box::new(written)))
+    }
+}

@@ -1,0 +1,164 @@
+//! S1 and J1 of `docs/ARCHITECTURE.md`, and I2 and I3 for the calls beside them: in the final
+//! states, each send, timer and job has exactly one effect, and each effect has its cause.
+//!
+//! Each fact of a handler follows the last fact of the state that the handler saw. So the facts
+//! form a tree, and a final state names the branch that has survived all rollbacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use statekeeper_protocol::types::Key;
+
+use super::super::workflows::messages::{Call, Kind, Message};
+use super::Verdict;
+use super::poison::Poison;
+
+/// Identifies a fact. 0 precedes all facts.
+pub type FactId = usize;
+
+/// An effect of a handler.
+#[derive(Debug)]
+pub enum Fact {
+    Handled(Message),
+    /// It has made a send, a timer or a job.
+    Made {
+        call: Call,
+        to: Key,
+        has_or_else: bool,
+    },
+}
+
+/// The outcome of a call, as its client knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CallEnd {
+    Acknowledged,
+    Durable,
+    Refused,
+}
+
+#[derive(Debug, Default)]
+pub struct Effects {
+    /// Each fact, with the one before it.
+    facts: Vec<(FactId, Fact)>,
+    ids: u64,
+    /// The calls with a known outcome, and when each began.
+    calls: BTreeMap<Message, (u64, CallEnd)>,
+    dropped_jobs: BTreeSet<Message>,
+    /// When a node last lost its memory without a handover, and when the nodes last needed their
+    /// disks.
+    lost_at: Option<u64>,
+    recovered_at: Option<u64>,
+}
+
+impl Effects {
+    /// An id for a message or an event.
+    pub fn new_id(&mut self) -> u64 {
+        self.ids += 1;
+        self.ids
+    }
+
+    pub fn record(&mut self, previous: FactId, fact: Fact) -> FactId {
+        self.facts.push((previous, fact));
+        self.facts.len()
+    }
+
+    pub fn call_ends(&mut self, message: Message, began: u64, end: CallEnd) {
+        self.calls.insert(message, (began, end));
+    }
+
+    pub fn job_is_dropped(&mut self, message: Message) {
+        self.dropped_jobs.insert(message);
+    }
+
+    pub fn memory_is_lost(&mut self, now: u64) {
+        self.lost_at = Some(now);
+    }
+
+    pub fn recovers_from_disks(&mut self, now: u64) {
+        self.recovered_at = Some(now);
+    }
+
+    /// Whether a change that was not durable, and was made after that time, may be gone.
+    pub fn may_have_rolled_back(&self, since: u64) -> bool {
+        self.lost_at.min(self.recovered_at) >= Some(since)
+    }
+
+    /// Checks the final states, given as the last fact of each actor. Without `allows_rollbacks`,
+    /// no acknowledged call may be missing.
+    pub fn verdict(
+        &self,
+        ends: impl Iterator<Item = (Key, FactId)>,
+        poison: &Poison,
+        allows_rollbacks: bool,
+    ) -> Verdict {
+        let (mut handled, mut made) = (BTreeMap::new(), Vec::new());
+        for (key, last) in ends {
+            for (at, fact) in self.branch(last) {
+                match fact {
+                    Fact::Handled(message) if handled.insert(*message, at).is_some() => {
+                        return Err(format!("effects: {message:?} has taken effect twice"));
+                    }
+                    Fact::Handled(_) => {}
+                    Fact::Made {
+                        call,
+                        to,
+                        has_or_else,
+                    } => made.push((key.clone(), to, call, *has_or_else)),
+                }
+            }
+        }
+        // By sender and receiver: where the last send so far has taken effect.
+        let mut latest = BTreeMap::new();
+        for (from, to, call, has_or_else) in made {
+            let message = call.message;
+            let or_else = Message(Kind::OrElse, message.1);
+            let (effect, has_failed) = (handled.remove(&message), handled.remove(&or_else));
+            let may_fail = match message.0 {
+                Kind::Job => self.dropped_jobs.contains(&message),
+                _ => call.refuses || poison.is_quarantined(message),
+            };
+            let wrong = match (effect, has_failed) {
+                (Some(_), Some(_)) => "has taken effect, and so has its or_else call",
+                (None, _) if !may_fail => "is lost",
+                (None, None) if has_or_else && !poison.is_quarantined(or_else) => {
+                    "has failed without its or_else call"
+                }
+                (Some(at), None)
+                    if message.0 == Kind::Send && latest.insert((from, to), at) > Some(at) =>
+                {
+                    "has overtaken an earlier send"
+                }
+                _ => continue,
+            };
+            return Err(format!("effects: {message:?} {wrong}"));
+        }
+        if let Some(message) = handled.keys().find(|it| it.0 != Kind::Request) {
+            return Err(format!(
+                "effects: {message:?} has survived without its cause"
+            ));
+        }
+        for (message, (began, end)) in &self.calls {
+            let may_be_gone = allows_rollbacks && self.may_have_rolled_back(*began);
+            match (end, handled.contains_key(message)) {
+                (CallEnd::Refused, true) => {
+                    return Err(format!("I3: {message:?} was refused, and has taken effect"));
+                }
+                (CallEnd::Acknowledged, false) if may_be_gone => {}
+                (CallEnd::Acknowledged | CallEnd::Durable, false) => {
+                    return Err(format!(
+                        "I2: {message:?} of {began} was {end:?}, and is lost"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// The facts up to this one, the oldest first.
+    fn branch(&self, last: FactId) -> impl Iterator<Item = (FactId, &Fact)> {
+        let previous = |at: &FactId| Some(self.facts[at.checked_sub(1)?].0);
+        let ids = std::iter::successors(Some(last), previous).filter(|at| *at > 0);
+        let ids = Vec::from_iter(ids).into_iter().rev();
+        ids.map(|at| (at, &self.facts[at - 1].1))
+    }
+}

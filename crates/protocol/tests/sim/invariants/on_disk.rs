@@ -1,0 +1,171 @@
+//! D1 of `docs/ARCHITECTURE.md`: what has reached the disks of its owner and its keepers is never
+//! rolled back. So a state does not get older, a deleted actor does not return, and no version is
+//! used twice. An acknowledged change is rolled back only when the nodes recover from disks that
+//! missed it. A call whose key was unavailable is not executed.
+//!
+//! If a store was harmed, or an operator has acted, the disks may lose data. Then every member
+//! reports the loss until an operator accepts it. A node may report it a moment after another one
+//! has answered. So this invariant collects such losses, and checks them at the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use statekeeper_protocol::outage::ReportedLoss;
+use statekeeper_protocol::types::Epoch;
+
+use super::{OpId, Verdict};
+
+/// A state that a client has read.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    pub key: usize,
+    /// When the client asked.
+    pub at: u64,
+    pub log: Vec<OpId>,
+    /// The operations that were seen before an acknowledged deletion.
+    pub deleted: BTreeSet<OpId>,
+}
+
+#[derive(Debug, Default)]
+pub struct OnDisk {
+    /// For each key, the latest state that is on its disks.
+    floors: BTreeMap<usize, Seen>,
+    /// For each key, the last state that was read, and the changes that were acknowledged since.
+    acknowledged: BTreeMap<usize, Vec<Seen>>,
+    /// Until when a disk may have missed what its node had in memory.
+    missed_until: u64,
+    /// The value of `missed_until` when the nodes last recovered from their disks.
+    excused_until: u64,
+    /// For each key, until when each deletion that was sent may be executed.
+    deletions: BTreeMap<usize, BTreeMap<OpId, u64>>,
+    /// The operations whose keys were unavailable.
+    rejected: BTreeSet<OpId>,
+    /// The latest epoch in which a client was answered, and when.
+    answered: (Epoch, u64),
+    /// Violations, each of which is excused if a loss is reported after its time.
+    wrong: Vec<(u64, String)>,
+    /// When a loss was last reported.
+    pub reported_at: Option<u64>,
+    /// When an operator last accepted a loss.
+    pub accepted_at: Option<u64>,
+}
+
+impl OnDisk {
+    pub fn is_written(&mut self, seen: Seen) {
+        let floor = self.floors.entry(seen.key).or_default();
+        if floor.at <= seen.at {
+            *floor = seen;
+        }
+    }
+
+    /// A client's write or deletion is acknowledged.
+    pub fn is_acknowledged(&mut self, change: Seen) {
+        let changes = self.acknowledged.entry(change.key).or_default();
+        changes.push(change);
+    }
+
+    /// A client learns that its key is unavailable.
+    pub fn is_rejected(&mut self, key: usize, op: OpId) {
+        self.rejected.insert(op);
+        self.deletions.entry(key).or_default().remove(&op);
+    }
+
+    /// That deletion may be executed until then.
+    pub fn may_delete(&mut self, key: usize, op: OpId, until: u64) {
+        self.deletions.entry(key).or_default().insert(op, until);
+    }
+
+    /// A node dies, or its disk is too slow for its last checkpoint: a disk may lack the changes
+    /// until then.
+    pub fn may_miss_changes(&mut self, until: u64) {
+        self.missed_until = self.missed_until.max(until);
+    }
+
+    /// Checks a read. `may_lose`: whether a store was harmed, or an operator has acted.
+    pub fn reads(&mut self, now: &Seen, may_lose: bool) -> Verdict {
+        let Seen { key, at, log, .. } = now;
+        if let Some(op) = log.iter().find(|op| self.rejected.contains(op)) {
+            return Err(format!(
+                "disks: key {key} was unavailable, and has operation {op}"
+            ));
+        }
+        let acknowledged = self.acknowledged.insert(*key, vec![now.clone()]);
+        let floor = self.floors.get(key);
+        let lost =
+            floor.and_then(|it| Some((it.at, self.lacks(now, it, log.starts_with(&it.log))?)));
+        match lost {
+            Some((_, what)) if !may_lose => {
+                return Err(format!("disks: {what}, which was on disk"));
+            }
+            Some(lost) => self.wrong.push(lost),
+            None => {}
+        }
+        let owed = acknowledged.iter().flatten();
+        let mut owed = owed.filter(|it| it.at > self.excused_until && !may_lose);
+        let lost =
+            owed.find_map(|it| self.lacks(now, it, it.log.iter().all(|op| log.contains(op))));
+        lost.map_or(Ok(()), |what| {
+            Err(format!("disks: a stale read at {at}: {what}"))
+        })
+    }
+
+    /// An owner answers in that epoch.
+    pub fn answers(&mut self, epoch: Epoch, now: u64) {
+        self.answered = self.answered.max((epoch, now));
+    }
+
+    /// A cluster recovers from its disks in that epoch.
+    pub fn restores(&mut self, epoch: Epoch) {
+        self.excused_until = self.missed_until;
+        let (latest, at) = std::mem::take(&mut self.answered);
+        if epoch < latest {
+            let what =
+                format!("clients have seen epoch {latest}, and the cluster goes on in {epoch}");
+            self.wrong.push((at, what));
+        }
+    }
+
+    /// Checks the `reports` of all members after healing. `may_lose`: whether the stores may lack
+    /// data.
+    pub fn verdict(&self, reports: &[&[ReportedLoss]], may_lose: bool) -> Verdict {
+        let is_reported = reports.iter().any(|it| !it.is_empty());
+        if reports.windows(2).any(|two| two[0] != two[1]) {
+            return Err(format!(
+                "disks: the members report different losses: {reports:?}"
+            ));
+        }
+        if is_reported && !may_lose {
+            return Err(format!(
+                "disks: all stores are there, and {:?} is reported",
+                reports[0]
+            ));
+        }
+        for (at, what) in &self.wrong {
+            if self.reported_at < Some(*at) || !may_lose {
+                return Err(format!("disks: {what}, and no node has reported a loss"));
+            }
+            if !is_reported && self.accepted_at < Some(*at) {
+                return Err(format!("disks: {what}, and the report has ended by itself"));
+            }
+        }
+        Ok(())
+    }
+
+    /// What the state `now` has rolled back of an `earlier` one. `has_log`: whether it has the
+    /// earlier state's operations.
+    fn lacks(&self, now: &Seen, earlier: &Seen, has_log: bool) -> Option<String> {
+        let (Seen { key, at, log, .. }, since) = (now, earlier.at);
+        if let Some(op) = log.iter().find(|op| earlier.deleted.contains(op)) {
+            return Some(format!(
+                "key {key} has operation {op} at {at} after its deletion by {since}"
+            ));
+        }
+        let mut deletions = self.deletions.get(key).into_iter().flatten();
+        let is_lost = !has_log && !deletions.any(|(_, until)| *until >= since);
+        is_lost.then(|| {
+            format!(
+                "key {key} has {log:?} at {at}, and had {:?} at {since}",
+                earlier.log
+            )
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! A run of a cluster with disks. In addition to the usual faults, the power fails, disks lag and
+//! fill up, and stores are lost or swapped for old copies.
+
+use statekeeper_protocol::defect::Planted;
+use statekeeper_protocol::membership::OnPossibleLoss;
+use statekeeper_protocol::types::{NodeId, StoreId};
+
+use super::cluster::{Cluster, Event, FaultEnd};
+use super::disk_clients::Run;
+use super::disks::Disk;
+use super::network::Place;
+use super::run::{Counts, Failure, judged};
+
+/// How many keys there are.
+const KEYS: usize = 8;
+
+/// One run.
+pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
+    let mut cluster = Cluster::new(seed, planted, traced);
+    let plan = &mut cluster.plan;
+    plan.nodes = [3, 3, 4, 5][(seed / 2 % 4) as usize];
+    plan.fault_pace = plan.fault_pace.max(1_000) * 2;
+    plan.on_possible_loss = match seed % 2 {
+        0 => OnPossibleLoss::Refuse,
+        _ => OnPossibleLoss::Continue,
+    };
+    let mut run = Run::new(cluster, KEYS);
+    (run.harms_stores, run.swaps_stores) = (!seed.is_multiple_of(3), seed % 3 == 2);
+    let end = run.simulate();
+    judged(run.cluster, end)
+}
+
+impl Run {
+    fn simulate(&mut self) -> Result<(), String> {
+        self.form()?;
+        self.cluster.after(1_500, Event::Fault);
+        let end = self.cluster.now + 25_000;
+        while self.cluster.now < end {
+            let pause = self.cluster.rng.between(100, 5_000);
+            self.pass(pause)?;
+            self.fault()?;
+        }
+        self.heal()
+    }
+
+    fn fault(&mut self) -> Result<(), String> {
+        let cluster = &mut self.cluster;
+        let places: Vec<Place> = cluster.disks.keys().copied().collect();
+        let place = cluster.rng.pick(&places).unwrap_or_default();
+        let until = cluster.now + cluster.rng.between(500, 16_000);
+        match cluster.rng.between(0, 10) {
+            0..=2 => self.lose_power(),
+            3 => {
+                // The power fails again while the nodes restart, or just after a view change.
+                let views = |cluster: &Cluster| cluster.counts.get("views installed").copied();
+                self.lose_power();
+                let wanted = views(&self.cluster).unwrap_or(0) + self.cluster.rng.between(1, 16);
+                self.pass_until(6_000, |cluster| views(cluster) >= Some(wanted))?;
+                let soon = self.cluster.rng.between(0, 200);
+                self.pass(soon)?;
+                self.lose_power();
+            }
+            4 | 5 => self.lag(place, until),
+            6 if self.harms_stores => {
+                cluster.log_fault(|| format!("the disk at {place} is full until {until}"));
+                cluster.count("full disks");
+                cluster.is_harmed = true;
+                cluster
+                    .disks
+                    .entry(place)
+                    .and_modify(|disk| disk.is_full = true);
+                self.disk_fault_ends.push((until, place));
+            }
+            _ => {
+                self.copies.insert(place, cluster.disks[&place].clone());
+                self.files.clone_from(&cluster.files);
+            }
+        }
+        Ok(())
+    }
+
+    /// The disk at that place is slow until then.
+    pub(super) fn lag(&mut self, place: Place, until: u64) {
+        let cluster = &mut self.cluster;
+        cluster.log_fault(|| format!("the disk at {place} lags until {until}"));
+        cluster.disks.entry(place).and_modify(|disk| disk.lag = 250);
+        cluster.checker.on_disk.may_miss_changes(until);
+        self.disk_fault_ends.push((until, place));
+    }
+
+    /// A power loss: all nodes stop at once, and restart in any order. Meanwhile a store may be
+    /// harmed.
+    pub(super) fn lose_power(&mut self) {
+        let cluster = &mut self.cluster;
+        cluster.count("power losses");
+        let running = Vec::from_iter(cluster.processes.values().map(|p| (p.number, p.place)));
+        for (p, place) in &running {
+            cluster.kill(*p, true);
+            let delay = cluster.rng.between(10, 2_000);
+            cluster.after(delay, Event::FaultEnd(FaultEnd::Boot(*place)));
+            if cluster.rng.percent(50) {
+                let earlier = self.files.get(place).cloned().unwrap_or_default();
+                cluster.files.insert(*place, earlier);
+            }
+        }
+        for disk in cluster.disks.values_mut() {
+            disk.lose_power(cluster.rng.next_u64());
+        }
+        let harms = self.harms_stores && cluster.rng.percent(50);
+        let Some((_, place)) = cluster.rng.pick(&running).filter(|_| harms) else {
+            return;
+        };
+        let copy = self.copies.get(&place).filter(|_| self.swaps_stores);
+        let (what, disk) = match copy {
+            Some(copy) => ("stores swapped for old copies", copy.clone()),
+            None => ("stores lost", Disk::new(StoreId(cluster.rng.next_u64()))),
+        };
+        cluster.log_fault(|| format!("{what}: {place}"));
+        cluster.count(what);
+        cluster.is_harmed = true;
+        cluster.disks.insert(place, disk);
+        let name = NodeId::new(format!("n{place}@h"), 0).name;
+        cluster.after(2_500, Event::FaultEnd(FaultEnd::ForgetStore(name)));
+    }
+}

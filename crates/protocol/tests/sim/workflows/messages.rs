@@ -1,0 +1,181 @@
+//! The calls of the simulated application, and how requests and their outcomes are serialized.
+
+use serde::{Deserialize, Serialize};
+use statekeeper_protocol::blob::Blob;
+use statekeeper_protocol::codec;
+use statekeeper_protocol::engine::Request;
+use statekeeper_protocol::history::{HistoryQuery, HistorySlice};
+use statekeeper_protocol::jobs::JobRequest;
+use statekeeper_protocol::sends::MailRequest;
+use statekeeper_protocol::shard::requests;
+use statekeeper_protocol::types::{ActorKind, Key, RequestId};
+
+use crate::sim::calls::{decode, encode};
+
+/// The first bytes of a client's call, and of a job's request. The protocol uses neither.
+const CALL: u8 = 100;
+const JOB: u8 = 101;
+
+/// The first byte of a query about a history, and the length of the header of its reply: see
+/// `engine/committed_read.rs`.
+const HISTORY_READ: u8 = 17;
+const HISTORY_HEADER_BYTES: usize = 6;
+
+/// The first bytes of outcomes. The dedup window reads the lowest bit.
+const REPLIED: u8 = 0;
+const FAILED: u8 = 1;
+
+/// The type name of the application's actors.
+pub const ACCOUNT: &str = "account";
+
+/// How many actors the application has. The first one gets the bursts of calls.
+pub const ACCOUNTS: usize = 6;
+
+/// The key of the actor with that number.
+pub fn account(n: usize) -> Key {
+    Key::new(ActorKind::of(ACCOUNT), n.to_string())
+}
+
+/// How a call reaches its handler.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Kind {
+    Request,
+    Send,
+    /// The `or_else` call of the send with the same id.
+    OrElse,
+    Timer,
+    /// The attempts of a job, and its last call.
+    Job,
+}
+
+/// Identifies a message. A handler that runs again makes messages with new ids.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Message(pub Kind, pub u64);
+
+/// A call, or the input of a job.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Call {
+    pub message: Message,
+    /// For how long the handler runs. 0 stands for microseconds, in which no fault can occur.
+    pub ms: u64,
+    /// The handler kills its node.
+    pub is_poison: bool,
+    /// The handler fails for good.
+    pub refuses: bool,
+    /// Until this Unix time the handler fails with a temporary error.
+    pub busy_until_ms: u64,
+    pub work: Work,
+}
+
+/// A handler's work besides recording its call.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Work {
+    None,
+    /// Makes this many sends to one actor.
+    Send(u8),
+    Timer,
+    Job,
+    /// Emits this many events.
+    Emit(u8),
+    /// Makes a poison message of this kind.
+    Poison(Kind),
+}
+
+impl Call {
+    /// A call that succeeds within microseconds, and does nothing else.
+    pub fn plain(message: Message) -> Self {
+        Self {
+            message,
+            ms: 0,
+            is_poison: false,
+            refuses: false,
+            busy_until_ms: 0,
+            work: Work::None,
+        }
+    }
+
+    /// The request of a client, with or without an id of its own.
+    pub fn request(&self, has_id: bool) -> Request {
+        let payload = match has_id {
+            true => encode(&(RequestId(self.message.1.into()), CALL, self)),
+            false => encode(&(CALL, self)),
+        };
+        Request {
+            once: has_id,
+            ..requests::plain(payload)
+        }
+    }
+}
+
+/// The operation that a request asks of an actor.
+#[derive(Debug)]
+pub enum Operation {
+    Call(Call),
+    Mail(MailRequest),
+    Job(JobRequest),
+    Timer,
+    History,
+}
+
+impl Operation {
+    /// Parses a request, even a quarantined one.
+    pub fn of(request: &Request) -> Self {
+        match request.quarantined().map_or(request.call(), |it| it.1) {
+            [CALL, call @ ..] => Self::Call(decode(call)),
+            [JOB, asked @ ..] => Self::Job(codec::read(asked).expect("a request of a job")),
+            [HISTORY_READ, ..] => Self::History,
+            other if requests::time_of(other).is_some() => Self::Timer,
+            other => Self::Mail(requests::mail_of(other).expect("a request about sends")),
+        }
+    }
+}
+
+/// Why an actor has no reply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Failure {
+    Final,
+    Transient,
+    Quarantined,
+    /// The request is a duplicate, and its reply is evicted.
+    Forgotten,
+}
+
+impl Failure {
+    pub fn outcome(self) -> Blob {
+        encode(&(FAILED, self))
+    }
+
+    /// The failure in an outcome, if it has one.
+    pub fn of(outcome: &[u8]) -> Option<Self> {
+        outcome.strip_prefix(&[FAILED]).map(decode)
+    }
+}
+
+/// The outcome with this reply.
+pub fn replied(reply: &impl Serialize) -> Blob {
+    tagged(REPLIED, reply)
+}
+
+/// The reply in an outcome that is no failure.
+pub fn reply_in<T: serde::de::DeserializeOwned>(outcome: &[u8]) -> T {
+    codec::read(&outcome[1..]).expect("a reply")
+}
+
+pub fn job_request(asked: &JobRequest) -> Request {
+    requests::plain(tagged(JOB, asked))
+}
+
+pub fn history_request(query: HistoryQuery) -> Request {
+    requests::plain(tagged(HISTORY_READ, &query))
+}
+
+/// The reply to a [`history_request`].
+pub fn slice_in(outcome: &[u8]) -> HistorySlice {
+    codec::read(&outcome[HISTORY_HEADER_BYTES..]).expect("a slice")
+}
+
+fn tagged(tag: u8, value: &impl Serialize) -> Blob {
+    let mut bytes = vec![tag];
+    codec::write(value, &mut bytes).expect("it encodes");
+    bytes.into()
+}
