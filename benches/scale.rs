@@ -28,9 +28,9 @@
 //! # What limits repair
 //!
 //! CPU time: repair is paced so that clients keep about half of it
-//! (`crates/protocol/src/shard/repair_pacing.rs`). Its largest part is the sweep over all slots after the
-//! view change, which is bound by memory latency. A shard sweeps a few slots at a time, so that
-//! clients do not wait for all of it (`crates/protocol/src/engine/slots/sweep.rs`).
+//! (`crates/protocol/src/shard/repair_pacing.rs`). Its largest part is the sweep over all slots
+//! after the view change, which is bound by memory latency. A shard sweeps a few slots at a time,
+//! so that clients do not wait for all of it (`crates/protocol/src/engine/slots/sweep.rs`).
 //!
 //! The nodes share the cores, so each gets its share of threads, at least one. With more
 //! (`--threads`), threads of different nodes preempt each other, and a node's work migrates between

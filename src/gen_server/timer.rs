@@ -1,5 +1,5 @@
-//! The API with which a handler sets and cancels its actor's timers. `protocol/src/shard/schedule.rs`
-//! stores them.
+//! The API with which a handler sets and cancels its actor's timers.
+//! `protocol/src/shard/schedule.rs` stores them.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};

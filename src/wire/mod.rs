@@ -13,13 +13,14 @@
 //! # How to change a message
 //!
 //! A cluster is upgraded node by node, so nodes of two adjacent releases talk to each other.
-//! `protocol/src/codec/mod.rs` describes the serialization. `tests/wire` has recordings of what each
-//! release sends, and `wire/tests/recorded.rs` checks that we read all of them.
+//! `protocol/src/codec/mod.rs` describes the serialization. `tests/wire` has recordings of what
+//! each release sends, and `wire/tests/recorded.rs` checks that we read all of them.
 //!
-//! **A new field** comes last in its struct, and may be omitted: `protocol/src/codec/mod.rs` shows how.
-//! Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes store
-//! or forward such a struct without losing anything. A type that they forward without a `later` (a
-//! `NodeId`, the `ClusterConfig`, a dedup window) gets no new field: put the field next to it.
+//! **A new field** comes last in its struct, and may be omitted: `protocol/src/codec/mod.rs` shows
+//! how. Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes
+//! store or forward such a struct without losing anything. A type that they forward without a
+//! `later` (a `NodeId`, the `ClusterConfig`, a dedup window) gets no new field: put the field next
+//! to it.
 //!
 //! **A new variant** comes last in its enum, but before a variant that serde skips. Old nodes do
 //! not know it:

@@ -1,5 +1,5 @@
-//! Rebalancing policy: decides which actors move, and where to. `engine/moves.rs` performs the
-//! move.
+//! Rebalancing policy: decides which actors move, and where to. `engine/queues/moves.rs` performs
+//! the move.
 //!
 //! Rule: **Rebalancing** (placement).
 //!

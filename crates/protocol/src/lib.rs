@@ -27,66 +27,67 @@
 //!   that spreads the copies further.
 //! - **Sites** (`site.rs`). A machine and a zone are failure domains: their nodes may be lost
 //!   together.
-//! - **Lineage** (`engine/layout.rs`). A home has *authority* over a key if it was the home in the
-//!   last view whose barrier it completed, and in every view since.
+//! - **Lineage** (`engine/epoch/layout.rs`). A home has *authority* over a key if it was the home
+//!   in the last view whose barrier it completed, and in every view since.
 //! - **Rebalancing** (`balance.rs`). An actor that is nearly always called through one node moves
 //!   to that node. Busy actors with mixed callers move to even the load.
-//! - **Move** (`engine/moves.rs`). To migrate an actor, its owner defers new requests until it can
-//!   passivate the actor. The home reserves the key for the target, which claims the key when the
-//!   deferred requests arrive.
+//! - **Move** (`engine/queues/moves.rs`). To migrate an actor, its owner defers new requests until
+//!   it can passivate the actor. The home reserves the key for the target, which claims the key
+//!   when the deferred requests arrive.
 //!
 //! # Memory
 //!
 //! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each
 //!   member that will store the state has reported room for it.
-//! - **Full members** (`engine/room.rs`). A keeper refuses the copies that do not fit, so the
+//! - **Full members** (`engine/epoch/room.rs`). A keeper refuses the copies that do not fit, so the
 //!   barrier stays incomplete and the cluster is *degraded*. A read then needs only so many copies
 //!   that their loss would be reported, and a newcomer is still admitted.
 //!
 //! # Owner
 //!
-//! - **Replication** (`engine/owner.rs`). The owner passes a request to the actor, and sends the
-//!   new state to every keeper in a *Put*, under a version number. It replies when every keeper has
-//!   that version *and* the node has a lease. Meanwhile the actor handles further requests
-//!   (pipelining). A client on the owner's node may call the actor directly; the outcome counts
-//!   only once the shard has recorded it. The actor answers a read by itself if all keepers have
-//!   the version that it read, and the node has a lease in their view. A sole active member answers
-//!   no client, unless it is configured to have no backups.
-//! - **Delegated reply** (`engine/delegation.rs`). With one keeper, an owner with a lease sends the
-//!   reply to a forwarded write after the copy. The keeper passes it on to the caller if it has
-//!   that version.
-//! - **Committed read** (`engine/committed_read.rs`). The owner answers a request for the committed
-//!   state from its snapshot, without the actor. The reply waits for the keepers and the lease.
-//! - **Keeper** (`engine/keeper.rs`). A keeper stores the newest state. States are ordered first by
-//!   *generation*, the epoch of their owner's grant, and then by version. A keeper passes an
-//!   ownerless copy on to the members where it belongs, in a *Hold*. The sender of a Hold already
-//!   has that copy, so it is not sent back.
-//! - **Restart** (`engine/server.rs`). When an actor exits, its successor starts from the latest
-//!   state, and gets the requests that were not handled.
-//! - **Pending requests** (`engine/pending.rs`). A shard counts its pending requests, held replies
-//!   and locate queries, and limits them by quotas.
+//! - **Replication** (`engine/replication/owner.rs`). The owner passes a request to the actor, and
+//!   sends the new state to every keeper in a *Put*, under a version number. It replies when every
+//!   keeper has that version *and* the node has a lease. Meanwhile the actor handles further
+//!   requests (pipelining). A client on the owner's node may call the actor directly; the outcome
+//!   counts only once the shard has recorded it. The actor answers a read by itself if all keepers
+//!   have the version that it read, and the node has a lease in their view. A sole active member
+//!   answers no client, unless it is configured to have no backups.
+//! - **Delegated reply** (`engine/replication/delegation.rs`). With one keeper, an owner with a
+//!   lease sends the reply to a forwarded write after the copy. The keeper passes it on to the
+//!   caller if it has that version.
+//! - **Committed read** (`engine/replication/committed_read.rs`). The owner answers a request for
+//!   the committed state from its snapshot, without the actor. The reply waits for the keepers and
+//!   the lease.
+//! - **Keeper** (`engine/replication/keeper.rs`). A keeper stores the newest state. States are
+//!   ordered first by *generation*, the epoch of their owner's grant, and then by version. A keeper
+//!   passes an ownerless copy on to the members where it belongs, in a *Hold*. The sender of a Hold
+//!   already has that copy, so it is not sent back.
+//! - **Restart** (`engine/replication/server.rs`). When an actor exits, its successor starts from
+//!   the latest state, and gets the requests that were not handled.
+//! - **Pending requests** (`engine/queues/pending.rs`). A shard counts its pending requests, held
+//!   replies and locate queries, and limits them by quotas.
 //!
 //! # Directory
 //!
-//! - **Claim** (`engine/routing.rs`). A node that knows the owner of a key sends a request there.
-//!   Otherwise the request waits, and the node claims the key from its home.
-//! - **Grant** (`engine/directory.rs`). Only a home with authority answers a claim: it names the
-//!   owner, or grants the key. A grant does not acknowledge a copy; the new owner confirms the
+//! - **Claim** (`engine/calls/routing.rs`). A node that knows the owner of a key sends a request
+//!   there. Otherwise the request waits, and the node claims the key from its home.
+//! - **Grant** (`engine/home/directory.rs`). Only a home with authority answers a claim: it names
+//!   the owner, or grants the key. A grant does not acknowledge a copy; the new owner confirms the
 //!   grant with a Put. Only a node that hosts the actor type gets a grant. To any other claimant
 //!   the home names the first host in the ranking, which then claims the key. A home without room
 //!   refuses an actor that does not exist yet.
-//! - **Key recovery** (`engine/key_recovery.rs`). A home without authority asks all members what
-//!   they have of one key, and gains authority over that key when all have reported. So a failover
-//!   does not wait for the copies of all keys. A member that reports nothing does not own the key,
-//!   even if a record of an earlier epoch names it.
+//! - **Key recovery** (`engine/home/key_recovery.rs`). A home without authority asks all members
+//!   what they have of one key, and gains authority over that key when all have reported. So a
+//!   failover does not wait for the copies of all keys. A member that reports nothing does not own
+//!   the key, even if a record of an earlier epoch names it.
 //! - **Hints** (`shard/hints.rs`). A node caches which member owned a key recently, and forwards
 //!   requests there without a claim. A hint may be wrong in any way: a receiver that does not own
 //!   the key follows no hint of its own, but asks the home.
-//! - **Locate** (`engine/locate.rs`). A home with authority and a lease reports where an actor is.
-//!   In a degraded cluster the home first runs a key recovery, and the owner answers too.
-//! - **Key scan** (`engine/key_scan.rs`). The members list or count the keys of a range together,
-//!   within one view. Each covers the keys whose home it is. For an export they also list the
-//!   backups.
+//! - **Locate** (`engine/home/locate.rs`). A home with authority and a lease reports where an actor
+//!   is. In a degraded cluster the home first runs a key recovery, and the owner answers too.
+//! - **Key scan** (`engine/home/key_scan.rs`). The members list or count the keys of a range
+//!   together, within one view. Each covers the keys whose home it is. For an export they also list
+//!   the backups.
 //!
 //! # Views
 //!
@@ -100,32 +101,34 @@
 //!   at its address, it has sent a farewell, its guardian has witnessed the end of its process, an
 //!   operator vouches for its end, or it has lost the lock on its membership record. Members pass
 //!   this knowledge on.
-//! - **Failure detection** (`membership/failure_detector.rs`). A node suspects the members that are
-//!   silent or refuse connections. After a node has been without a quorum, it evicts only known
-//!   dead members for one suspicion timeout: its own links were broken, not those of the others.
-//! - **Next view** (`membership/desired_view.rs`). In order of priority, a node wants to evict
-//!   members, drop leavers, change the cluster config, admit a joiner, restore from the stores, end
-//!   a loss or an outage, mark itself as leaving, and advance only the epoch.
-//! - **Proposer's turn** (`membership/turn.rs`). A proposer lets a rival finish. Then the proposers
-//!   take turns by rank, which prevents livelock.
-//! - **Guarded vote** (`membership/vote.rs`). A proposer names the members that it wants to evict
-//!   as early as its *Prepare*. Acceptors stop ponging these members at once. They vote when their
-//!   lease promises to these members have expired, and do not wait for a member that is known dead.
-//!   So the cluster keeps serving while an eviction waits.
-//! - **Gossip** (`membership/gossip.rs`). Decided views spread from node to node. A member that
-//!   learns of its own eviction asks for confirmation before it drops its data.
+//! - **Failure detection** (`membership/liveness/failure_detector.rs`). A node suspects the members
+//!   that are silent or refuse connections. After a node has been without a quorum, it evicts only
+//!   known dead members for one suspicion timeout: its own links were broken, not those of the
+//!   others.
+//! - **Next view** (`membership/views/desired_view.rs`). In order of priority, a node wants to
+//!   evict members, drop leavers, change the cluster config, admit a joiner, restore from the
+//!   stores, end a loss or an outage, mark itself as leaving, and advance only the epoch.
+//! - **Proposer's turn** (`membership/views/turn.rs`). A proposer lets a rival finish. Then the
+//!   proposers take turns by rank, which prevents livelock.
+//! - **Guarded vote** (`membership/views/vote.rs`). A proposer names the members that it wants to
+//!   evict as early as its *Prepare*. Acceptors stop ponging these members at once. They vote when
+//!   their lease promises to these members have expired, and do not wait for a member that is known
+//!   dead. So the cluster keeps serving while an eviction waits.
+//! - **Gossip** (`membership/views/gossip.rs`). Decided views spread from node to node. A member
+//!   that learns of its own eviction asks for confirmation before it drops its data.
 //! - **Cluster config** (`membership/cluster_config.rs`). The view carries the settings in force:
 //!   the lease, the promise, the number of backups and the policy after a loss. When all active
 //!   members were started with the same new config, a view that changes nothing else adopts it.
-//! - **Copies left** (`membership/copies.rs`). No data is lost if the backups cover all members
-//!   that have vanished since the last complete barrier.
-//! - **Possible loss** (`membership/loss.rs`). If data may be lost, the members report it. If the
-//!   cluster config requires it, they refuse to serve until an operator accepts the loss. If all
-//!   members have disks, the view carries the report, and opens an outage or waits for the stores.
-//! - **Forget** (`membership/forget.rs`). An operator's `forget` declares a node dead (manual
-//!   downing), unless the node is still heard.
-//! - **Leave** (`membership/leave.rs`). A leaver whose barrier is complete sends a farewell, so
-//!   that the other members need not wait for its lease to expire.
+//! - **Copies left** (`membership/recovery/copies.rs`). No data is lost if the backups cover all
+//!   members that have vanished since the last complete barrier.
+//! - **Possible loss** (`membership/recovery/loss.rs`). If data may be lost, the members report it.
+//!   If the cluster config requires it, they refuse to serve until an operator accepts the loss. If
+//!   all members have disks, the view carries the report, and opens an outage or waits for the
+//!   stores.
+//! - **Forget** (`membership/operator/forget.rs`). An operator's `forget` declares a node dead
+//!   (manual downing), unless the node is still heard.
+//! - **Leave** (`membership/operator/leave.rs`). A leaver whose barrier is complete sends a
+//!   farewell, so that the other members need not wait for its lease to expire.
 //! - **Membership validation** (`membership/validate.rs`). The membership refuses messages that no
 //!   correct node sends.
 //!
@@ -140,16 +143,16 @@
 //!   used before the sweep reaches it is reconciled first.
 //! - **Repair** (`engine/slots/repair.rs`). A shard sends the missing copies in small batches
 //!   (re-replication), and retransmits them until they are acknowledged.
-//! - **Barrier** (`engine/barrier.rs`). When all its copies are acknowledged, a node sends *Done*
-//!   to all members. A Done reports whether its sender has the receiver's Done; if not, the
+//! - **Barrier** (`engine/epoch/barrier.rs`). When all its copies are acknowledged, a node sends
+//!   *Done* to all members. A Done reports whether its sender has the receiver's Done; if not, the
 //!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The
 //!   node then has authority over all keys whose home it is. Only then does it drop surplus
 //!   records, unless it is full.
-//! - **Parked messages** (`engine/parked.rs`). A message of a later epoch is buffered until its
-//!   view is installed.
-//! - **Quiesce** (`engine/leave.rs`). A leaver refuses its clients, starts no request of a peer,
-//!   and then gives up all its actors. While slow handlers delay that, it moves the actors that
-//!   peers wait for.
+//! - **Parked messages** (`engine/queues/parked.rs`). A message of a later epoch is buffered until
+//!   its view is installed.
+//! - **Quiesce** (`engine/replication/leave.rs`). A leaver refuses its clients, starts no request
+//!   of a peer, and then gives up all its actors. While slow handlers delay that, it moves the
+//!   actors that peers wait for.
 //!
 //! # Bootstrap
 //!
@@ -157,31 +160,32 @@
 //! members are left for a quorum, a node *leads*: it bootstraps a cluster, or continues its own. At
 //! each start and after each eviction, a node begins a new *incarnation*, without data.
 //!
-//! - **Discovery** (`membership/discovery.rs`). Nodes exchange the node names that they know, and
-//!   dial all of them. A member of a serving cluster forgets the names that nobody has met, and
-//!   after a timeout those of former members. A forgotten node returns like a newcomer, which dials
-//!   the others itself.
-//! - **Hello** (`membership/hello.rs`). Nodes without a common view exchange *hellos*. A node
-//!   resends its whole hello when it changes, and at intervals.
-//! - **Bootstrap** (`membership/bootstrap.rs`). A leader asks all nodes that it knows twice. First
-//!   each reports that it is in no cluster; then each follows the leader, still in the same
-//!   incarnation. The first view after a loss has a later epoch than any that the dead members can
-//!   have decided. Nodes that come and go under new names are configured with the number of nodes
-//!   that bootstrap a cluster, and ask only the nodes that they are linked to.
-//! - **Join** (`membership/join.rs`). Each incarnation asks only one node to admit it, and ends if
-//!   that node is lost. An evicted node rejoins when it is linked to all members, or else after a
-//!   backoff that doubles with each consecutive eviction: a broken link must not keep changing the
-//!   view.
-//! - **Admission** (`membership/admission.rs`). A newcomer is admitted when all live members can
-//!   reach it. A view admits one newcomer. Only a new cluster, which has no actors, admits a group.
-//! - **Membership record** (`membership/record.rs`). A node persists whom it follows and which view
-//!   it is in before it announces either. It waits for no stopped node on its own machine, and asks
-//!   all running ones that were in its cluster.
-//! - **Two clusters** (`membership/foreign.rs`). A node belongs to the cluster that it was in last,
-//!   until it leaves permanently or no other node of that cluster is left. Nodes of two clusters
-//!   may meet, but accept no names, epochs or invitations from each other.
-//! - **Connect** (`membership/connect.rs`). An operator's `connect` succeeds once the peer is in
-//!   the view, and otherwise reports why it is not.
+//! - **Discovery** (`membership/joining/discovery.rs`). Nodes exchange the node names that they
+//!   know, and dial all of them. A member of a serving cluster forgets the names that nobody has
+//!   met, and after a timeout those of former members. A forgotten node returns like a newcomer,
+//!   which dials the others itself.
+//! - **Hello** (`membership/joining/hello.rs`). Nodes without a common view exchange *hellos*. A
+//!   node resends its whole hello when it changes, and at intervals.
+//! - **Bootstrap** (`membership/joining/bootstrap.rs`). A leader asks all nodes that it knows
+//!   twice. First each reports that it is in no cluster; then each follows the leader, still in the
+//!   same incarnation. The first view after a loss has a later epoch than any that the dead members
+//!   can have decided. Nodes that come and go under new names are configured with the number of
+//!   nodes that bootstrap a cluster, and ask only the nodes that they are linked to.
+//! - **Join** (`membership/joining/join.rs`). Each incarnation asks only one node to admit it, and
+//!   ends if that node is lost. An evicted node rejoins when it is linked to all members, or else
+//!   after a backoff that doubles with each consecutive eviction: a broken link must not keep
+//!   changing the view.
+//! - **Admission** (`membership/joining/admission.rs`). A newcomer is admitted when all live
+//!   members can reach it. A view admits one newcomer. Only a new cluster, which has no actors,
+//!   admits a group.
+//! - **Membership record** (`membership/joining/record.rs`). A node persists whom it follows and
+//!   which view it is in before it announces either. It waits for no stopped node on its own
+//!   machine, and asks all running ones that were in its cluster.
+//! - **Two clusters** (`membership/joining/foreign.rs`). A node belongs to the cluster that it was
+//!   in last, until it leaves permanently or no other node of that cluster is left. Nodes of two
+//!   clusters may meet, but accept no names, epochs or invitations from each other.
+//! - **Connect** (`membership/operator/connect.rs`). An operator's `connect` succeeds once the peer
+//!   is in the view, and otherwise reports why it is not.
 //!
 //! # Lease
 //!
@@ -189,22 +193,22 @@
 //!   was *sent*. The ponger promises not to vote the pinger out for a time G > L. A node has a
 //!   lease while pongs from a strict majority of the members count. It counts itself, unless it has
 //!   voted on the next view. A new view may change L and G, but shortens no promise.
-//! - **Heartbeat** (`membership/heartbeat.rs`). A pong is piggybacked on the ponger's next
+//! - **Heartbeat** (`membership/liveness/heartbeat.rs`). A pong is piggybacked on the ponger's next
 //!   heartbeat, unless the pinger needs it earlier.
-//! - **Serving** (`membership/serving.rs`). A node answers clients while it has a lease, unless it
-//!   is alone, or an operator has yet to accept a possible loss.
+//! - **Serving** (`membership/liveness/serving.rs`). A node answers clients while it has a lease,
+//!   unless it is alone, or an operator has yet to accept a possible loss.
 //! - **Lease of one view** (`shard/input.rs`). A shard answers only if the view that it has
 //!   installed is the view of the lease.
 //!
 //! # Passivation
 //!
-//! - **Passivation** (`engine/passivation.rs`). An idle actor is passivated when its keepers have
-//!   its state and the barrier is complete; only a home that is short of memory may do so earlier.
-//!   The owner turns the actor into an ownerless record with the next version, and drops its own
-//!   record, if that is surplus, only when the first `backups + 1` members have it. So a key has at
-//!   most one owner *at a time*, and versions order two owners of one epoch. A claim carries its
-//!   sender's count of passivations as a fencing token, and the grant repeats it: a grant from
-//!   before a passivation is void.
+//! - **Passivation** (`engine/replication/passivation.rs`). An idle actor is passivated when its
+//!   keepers have its state and the barrier is complete; only a home that is short of memory may do
+//!   so earlier. The owner turns the actor into an ownerless record with the next version, and
+//!   drops its own record, if that is surplus, only when the first `backups + 1` members have it.
+//!   So a key has at most one owner *at a time*, and versions order two owners of one epoch. A
+//!   claim carries its sender's count of passivations as a fencing token, and the grant repeats it:
+//!   a grant from before a passivation is void.
 //! - **Deleted actors** (`shard/deleted.rs`). A deleted actor is an actor without a state. It is
 //!   backed up like any other, and is passivated without an idle timeout.
 //! - **Tombstones** (`engine/slots/tombstones.rs`). The record of a deleted actor, its *tombstone*,
@@ -212,9 +216,10 @@
 //!
 //! # Retries
 //!
-//! - **Backpressure** (`engine/backpressure.rs`). A retry replaces its first attempt if that is
-//!   still pending. A shard refuses a request if too many are pending, in the shard or for the key.
-//! - **Forwarding** (`engine/forwards.rs`). Only the client's node forwards a request. It
+//! - **Backpressure** (`engine/calls/backpressure.rs`). A retry replaces its first attempt if that
+//!   is still pending. A shard refuses a request if too many are pending, in the shard or for the
+//!   key.
+//! - **Forwarding** (`engine/calls/forwards.rs`). Only the client's node forwards a request. It
 //!   retransmits the request until it is answered, also under a new view. Any other node redirects
 //!   to the owner. So there are no forwarding loops, and the client's node always knows which node
 //!   has its request. The requests of one key are in flight to one node at a time, so a move keeps
@@ -224,9 +229,9 @@
 //! - **Dedup window** (`dedup/mod.rs`). An actor stores, with its state, the replies to requests
 //!   that may be retried. It evicts the replies to a node's older requests, and does not execute
 //!   late duplicates of those requests.
-//! - **Reply cache** (`engine/reply_cache.rs`). A node keeps each reply to a forwarded request
-//!   until the caller's node acknowledges it, and answers retransmissions from it. A leaver waits
-//!   for these acknowledgements, and so do the actors of a shard whose cache is full.
+//! - **Reply cache** (`engine/queues/reply_cache.rs`). A node keeps each reply to a forwarded
+//!   request until the caller's node acknowledges it, and answers retransmissions from it. A leaver
+//!   waits for these acknowledgements, and so do the actors of a shard whose cache is full.
 //! - **Anti-replay window** (`dedup/anti_replay.rs`). An active actor knows exactly which of a
 //!   node's latest ids it has evicted. So it executes a request that later ones have overtaken.
 //! - **Ids of clients** (`dedup/old_ids.rs`). A client's id (an idempotency key) is remembered for
@@ -238,16 +243,17 @@
 //!   a lost node is *on probation*. Its actor backs up each *attempt* before the handler runs. Only
 //!   an attempt whose node has crashed or hung is evidence, and after three such nodes the message
 //!   is *quarantined*: no handler gets it again.
-//! - **Probation of requests** (`engine/poison.rs`). The client's node retries the requests of a
-//!   lost node one at a time, once all copies are in place again.
+//! - **Probation of requests** (`engine/calls/poison.rs`). The client's node retries the requests
+//!   of a lost node one at a time, once all copies are in place again.
 //!
 //! # Casts, timers, sends and jobs
 //!
 //! - **Casts** (`shard/casts.rs`). A handler's casts and calls to other actors are held back until
 //!   all keepers have the state behind them, and the node has a lease (output commit). They are
 //!   dropped if the node gives up the actor first, or if too many are held back.
-//! - **Timers** (`engine/timers.rs`). An actor can schedule a call to itself. The due time is in
-//!   its backup, and the home of its key fires the timer until a backup records that it has fired.
+//! - **Timers** (`engine/calls/timers.rs`). An actor can schedule a call to itself. The due time is
+//!   in its backup, and the home of its key fires the timer until a backup records that it has
+//!   fired.
 //! - **Schedule** (`shard/schedule.rs`). The timers of an actor fire one after the other, and none
 //!   blocks the others. A repeating timer gets its next round even if its handler fails.
 //! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast.
@@ -304,14 +310,14 @@
 //!   outstanding casts in several phases, so that chains of casts complete.
 //! - **Recovery plan** (`durability/recovery_plan.rs`). The manifests of the stores determine which
 //!   stores are restored, who is missing, and whether data may be lost.
-//! - **Cold start** (`membership/cold_start.rs`). After a full shutdown or a power loss, and
-//!   instead of a possible loss, a view *waits* for the stores. The next view restores from all of
-//!   them at once, in an epoch beyond any that a client can have seen.
-//! - **Outages** (`membership/outages.rs`). If more disks are missing than the backups cover, a
-//!   majority continues in an *outage*. It ends only when the stores return, or when an operator or
-//!   a configured timeout gives them up.
-//! - **Proof** (`engine/proof.rs`). During an outage, a key is served only if the members can prove
-//!   that they have its latest version, or that it never existed.
+//! - **Cold start** (`membership/recovery/cold_start.rs`). After a full shutdown or a power loss,
+//!   and instead of a possible loss, a view *waits* for the stores. The next view restores from all
+//!   of them at once, in an epoch beyond any that a client can have seen.
+//! - **Outages** (`membership/recovery/outages.rs`). If more disks are missing than the backups
+//!   cover, a majority continues in an *outage*. It ends only when the stores return, or when an
+//!   operator or a configured timeout gives them up.
+//! - **Proof** (`engine/epoch/proof.rs`). During an outage, a key is served only if the members can
+//!   prove that they have its latest version, or that it never existed.
 //!
 //! # Frames
 //!
@@ -323,12 +329,12 @@
 //!   counts in one epoch only.
 //! - **Repair pacing** (`shard/repair_pacing.rs`). A frame has about as many repair copies as
 //!   messages that clients wait for.
-//! - **Patches** (`engine/patch.rs`). A keeper gets only the changes to a large state (delta
-//!   replication).
+//! - **Patches** (`engine/replication/patch.rs`). A keeper gets only the changes to a large state
+//!   (delta replication).
 //! - **Early frames** (`shard/early.rs`). A frame from another cluster is buffered until a view of
 //!   that cluster is installed.
-//! - **Shard validation** (`engine/validate.rs`). A shard accepts only messages that a correct
-//!   member can have sent in the installed epoch.
+//! - **Shard validation** (`engine/epoch/validate.rs`). A shard accepts only messages that a
+//!   correct member can have sent in the installed epoch.
 
 pub mod agreement;
 pub mod attempts;

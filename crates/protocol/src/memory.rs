@@ -18,8 +18,8 @@
 //! of all members add up to half of the room, since reports arrive late. A member that sends no
 //! report runs an older release, and sets no limit.
 //!
-//! [`MemoryLedger`] owns the credits. `engine/room.rs` describes what a shard does about a full
-//! member.
+//! [`MemoryLedger`] owns the credits. `engine/epoch/room.rs` describes what a shard does about a
+//! full member.
 
 use serde::{Deserialize, Serialize};
 

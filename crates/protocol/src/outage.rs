@@ -8,9 +8,9 @@
 //!        ─▶ an operator or an option gives the missing stores up ────▶ ends as a possible loss
 //! ```
 //!
-//! This file has the data. `membership/outages.rs` opens and ends an outage, `engine/proof.rs`
-//! decides which keys wait meanwhile, and `durability/recovery_plan.rs` judges the stores that come
-//! back.
+//! This file has the data. `membership/recovery/outages.rs` opens and ends an outage,
+//! `engine/epoch/proof.rs` decides which keys wait meanwhile, and `durability/recovery_plan.rs`
+//! judges the stores that come back.
 
 use serde::{Deserialize, Serialize};
 

@@ -58,7 +58,7 @@ pub enum SnapshotContent<B> {
     Timed(StoredTimer, B),
 }
 
-/// A call that an actor has scheduled for itself: see `engine/timers.rs`.
+/// A call that an actor has scheduled for itself: see `engine/calls/timers.rs`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct StoredTimer {
     /// The due time, as Unix time in milliseconds. This must be the first field, for [`due`].

@@ -34,7 +34,7 @@ pub struct View {
 }
 
 /// A view's record of lost members, and of the stores of its members: see
-/// `membership/cold_start.rs`.
+/// `membership/recovery/cold_start.rs`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Recovery {
     /// Whether the members serve nothing because they wait for stores.

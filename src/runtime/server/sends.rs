@@ -1,5 +1,6 @@
 //! Handles the sends that arrive at an actor, and answers its courier. The rules are in
-//! `protocol/src/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers too.
+//! `protocol/src/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers
+//! too.
 
 use serde::Serialize;
 

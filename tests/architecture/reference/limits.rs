@@ -14,7 +14,7 @@ const LIMITS: &str = "
 | Size of a serialized state | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | State size without an alarm | node/alarms/limits.rs | STATE_NEAR |
 | Nesting of arrays | encoding.rs | DEPTH_MAX |
-| Mailbox | protocol/src/engine/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
+| Mailbox | protocol/src/engine/calls/backpressure.rs | waiting_max / SHARDS / KEY_SHARE |
 | Time for a call | config/mod.rs | call_timeout |
 | Named timers | protocol/src/shard/schedule.rs | TIMERS_MAX |
 | Possible poison messages | protocol/src/attempts.rs | MESSAGES_MAX |
@@ -44,7 +44,7 @@ const LIMITS: &str = "
 | Time for [Server::retry_for] | gen_server/retry.rs | RETRIES_MAX |
 | Queued requests | config/mod.rs | waiting_max |
 | Queued bytes | config/mod.rs | waiting_bytes_max |
-| Unacknowledged replies | protocol/src/engine/reply_cache.rs | waiting_bytes_max / SHARE |
+| Unacknowledged replies | protocol/src/engine/queues/reply_cache.rs | waiting_bytes_max / SHARE |
 | Active actors | config/mod.rs | awake_max |
 | Actors and replicas | config/mod.rs | actors_max |
 | Memory in use | protocol/src/memory.rs | PASSIVATE |

@@ -29,8 +29,8 @@
 //! later id was never executed, however many requests of other nodes were. A request with an
 //! earlier id may have been executed: it is not executed again, and its outcome is unknown. Two
 //! rules spare a node's own retransmissions that outcome while no node is lost. The reply to one
-//! that was executed is in the reply cache (`engine/reply_cache.rs`). One that was overtaken, and
-//! never executed, is recognised by `dedup/anti_replay.rs`.
+//! that was executed is in the reply cache (`engine/queues/reply_cache.rs`). One that was
+//! overtaken, and never executed, is recognised by `dedup/anti_replay.rs`.
 //!
 //! *Client ids outlive their replies.* A first attempt can sit in the input of a hung node, while
 //! the client is answered elsewhere and never asks again. When the node resumes, the attempt is new

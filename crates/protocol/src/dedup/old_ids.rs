@@ -8,8 +8,8 @@
 //! ```
 //! All of this is replicated to the keepers with each change of the state. So an id takes only 8
 //! bytes, and most of these bytes stay in place at the end of the snapshot, where the patch of a
-//! large snapshot omits them (`engine/patch.rs`). Batches are closed and evicted rarely, since that
-//! shifts the bytes behind them.
+//! large snapshot omits them (`engine/replication/patch.rs`). Batches are closed and evicted
+//! rarely, since that shifts the bytes behind them.
 //!
 //! *Time* comes from the nodes that own the actor. Their clocks may be skewed or jump, so only
 //! elapsed time counts. A clock that is ahead shortens the retention of the current ids by its

@@ -9,7 +9,7 @@
 //!
 //! No reply waits for a disk, unless the call is durable. No disk is read while the cluster serves.
 //! When too few copies are left in memory, the members recover from their stores:
-//! `membership/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
+//! `membership/recovery/cold_start.rs` decides when, from the recovery plan ([`RecoveryPlan`]).
 //!
 //! [`Durability`] owns the rules, and calls them in order. It is driven by the membership, or by
 //! the driver of a solo node.

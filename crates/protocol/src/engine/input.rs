@@ -3,9 +3,9 @@
 use super::super::blob::Blob;
 use super::super::types::{ActorKind, Epoch, Key, NodeId};
 use super::super::view::View;
+use super::epoch::room::Room;
 use super::messages::Msg;
 use super::request::{REQUEST_BYTES, Request};
-use super::room::Room;
 use super::selection::Selection;
 
 /// The outcome of a request at its actor.

@@ -25,70 +25,47 @@
 //! | subject | files |
 //! | --- | --- |
 //! | dispatch of inputs, and the order of the rules | `machine/` |
-//! | the path of a request | `backpressure.rs`, `routing.rs`, `forwards.rs`, `poison.rs`, `timers.rs` |
-//! | the home of a key | `directory.rs`, `key_recovery.rs`, `locate.rs`, `key_scan.rs` |
-//! | the owner and its keepers | `owner.rs`, `delegation.rs`, `committed_read.rs`, `server.rs`, `keeper.rs`, `patch.rs`, `passivation.rs`, `leave.rs` |
+//! | the path of a request | `calls/` |
+//! | the home of a key | `home/` |
+//! | the owner and its keepers | `replication/` |
 //! | the slots, and their missing copies | `slots/` |
-//! | queues and their limits | `pending.rs`, `reply_cache.rs`, `unrouted.rs`, `parked.rs`, `moves.rs` |
+//! | queues and their limits | `queues/` |
 //! | the inputs from the driver | `input.rs` |
-//! | the view | `layout.rs`, `proof.rs`, `room.rs`, `barrier.rs`, `context.rs`, `validate.rs` |
+//! | the view | `epoch/` |
 //! | types and containers, without rules | `effect.rs`, `messages.rs`, `request.rs`, `selection.rs`, `containers/` |
 
-mod backpressure;
-mod barrier;
-mod committed_read;
+mod calls;
 mod containers;
-mod context;
-mod delegation;
-mod directory;
 mod effect;
-mod forwards;
+mod epoch;
+mod home;
 mod input;
-mod keeper;
-mod key_recovery;
-mod key_scan;
-mod layout;
-mod leave;
-mod locate;
 mod machine;
 mod messages;
-mod moves;
-mod owner;
-mod parked;
-mod passivation;
-mod patch;
-mod pending;
-mod poison;
-mod proof;
-mod reply_cache;
+mod queues;
+mod replication;
 mod request;
-mod room;
-mod routing;
 mod selection;
-mod server;
 mod slots;
 #[cfg(test)]
 mod tests;
-mod timers;
-mod unrouted;
-mod validate;
 
-pub use backpressure::key_max;
-pub(crate) use committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
+pub use calls::backpressure::key_max;
+pub use calls::timers::Due;
 pub(super) use containers::bases::Bases;
 pub(super) use containers::index::Index;
 pub(crate) use containers::queue::Queue;
 pub use effect::{BarrierProgress, Effect, Effects};
+pub use epoch::proof::Proof;
+pub use epoch::room::Room;
+pub(crate) use home::key_scan::SCANS_MAX;
 pub use input::{Input, Ran};
-pub(crate) use key_scan::SCANS_MAX;
 pub use machine::Engine;
 pub use messages::{Copied, DelegatedReply, Msg, Patch, Record, Report};
-pub use pending::Origin;
-pub use proof::Proof;
+pub use queues::pending::Origin;
+pub(crate) use replication::committed_read::{COMMITTED_READ, HISTORY_READ, history_reply};
 pub use request::{CallAnswer, Located, REQUEST_BYTES, Request};
-pub use room::Room;
 pub use selection::{ListedBackup, Page, Selection};
 pub use slots::{
     CheckpointEnd, CompactionShare, Holdings, PREFETCHED, RecordSink, RecoveredRecords, SLOT_BYTES,
 };
-pub use timers::Due;

@@ -1,7 +1,7 @@
 //! The fixture that the tests of all rules share. Each test stands beside its rule, states it in
 //! one sentence, and drives a whole engine by inputs.
 
-use super::backpressure::KEY_SHARE;
+use super::calls::backpressure::KEY_SHARE;
 use super::{BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Ran, Report, Request};
 use crate::blob::Blob;
 use crate::placement::Placement;

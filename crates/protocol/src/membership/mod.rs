@@ -18,22 +18,22 @@
 //!
 //! | question | file |
 //! | --- | --- |
-//! | When does a node ping and pong? | `heartbeat.rs` |
-//! | Until when does it answer clients? | `serving.rs` |
-//! | Which members are suspected, and which are known dead? | `failure_detector.rs`, `dead.rs` |
-//! | Which view comes next, and when does a node propose it? | `desired_view.rs`, `turn.rs` |
-//! | When does a node vote? | `vote.rs` |
-//! | How does a node learn of a view, or of its eviction? | `gossip.rs` |
+//! | When does a node ping and pong? | `liveness/heartbeat.rs` |
+//! | Until when does it answer clients? | `liveness/serving.rs` |
+//! | Which members are suspected, and which are known dead? | `liveness/failure_detector.rs`, `dead.rs` |
+//! | Which view comes next, and when does a node propose it? | `views/desired_view.rs`, `views/turn.rs` |
+//! | When does a node vote? | `views/vote.rs` |
+//! | How does a node learn of a view, or of its eviction? | `views/gossip.rs` |
 //! | Which cluster config is in force? | `cluster_config.rs` |
-//! | What may be lost with members that vanish? | `loss.rs`, `copies.rs` |
-//! | When does an outage begin and end? | `outages.rs` |
-//! | When does a cluster restore from its members' stores? | `cold_start.rs` |
-//! | Which nodes does a node discover, dial and persist? | `discovery.rs`, `record.rs` |
-//! | What do nodes without a common view exchange? | `hello.rs` |
-//! | Which nodes belong to another cluster? | `foreign.rs` |
-//! | When may a node bootstrap a cluster, or continue without a majority? | `bootstrap.rs` |
-//! | Whom does a node ask to join, and whom does a member admit? | `join.rs`, `admission.rs` |
-//! | What do an operator's commands do? | `connect.rs`, `forget.rs`, `leave.rs` |
+//! | What may be lost with members that vanish? | `recovery/loss.rs`, `recovery/copies.rs` |
+//! | When does an outage begin and end? | `recovery/outages.rs` |
+//! | When does a cluster restore from its members' stores? | `recovery/cold_start.rs` |
+//! | Which nodes does a node discover, dial and persist? | `joining/discovery.rs`, `joining/record.rs` |
+//! | What do nodes without a common view exchange? | `joining/hello.rs` |
+//! | Which nodes belong to another cluster? | `joining/foreign.rs` |
+//! | When may a node bootstrap a cluster, or continue without a majority? | `joining/bootstrap.rs` |
+//! | Whom does a node ask to join, and whom does a member admit? | `joining/join.rs`, `joining/admission.rs` |
+//! | What do an operator's commands do? | `operator/connect.rs`, `operator/forget.rs`, `operator/leave.rs` |
 //! | Which messages are invalid? | `validate.rs` |
 //!
 //! The other files have no rule: `interface.rs` defines the inputs and effects, `messages.rs` the
@@ -52,36 +52,20 @@ pub use interface::{
 pub use machine::Members;
 pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
 
-mod admission;
-mod bootstrap;
 mod cluster_config;
-mod cold_start;
 mod commands;
-mod connect;
-mod copies;
 mod dead;
-mod desired_view;
-mod discovery;
 mod facts;
-mod failure_detector;
-mod foreign;
-mod forget;
-mod gossip;
-mod heartbeat;
-mod hello;
 mod interface;
-mod join;
-mod leave;
+mod joining;
 mod links;
-mod loss;
+mod liveness;
 mod machine;
 mod messages;
-mod outages;
-mod record;
+mod operator;
+mod recovery;
 mod rng;
-mod serving;
 #[cfg(test)]
 mod tests;
-mod turn;
 mod validate;
-mod vote;
+mod views;

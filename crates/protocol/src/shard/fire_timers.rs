@@ -1,5 +1,5 @@
-//! Fires timers: calls the actors whose timers are due. `engine/timers.rs` determines which those
-//! are.
+//! Fires timers: calls the actors whose timers are due. `engine/calls/timers.rs` determines which
+//! those are.
 //!
 //! Rule: **Timer firing** (casts, timers, sends and jobs).
 //!

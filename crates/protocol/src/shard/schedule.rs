@@ -152,7 +152,7 @@ impl Schedule {
             TimerOutcome::Unfinished => may_retry(&timer, now),
             TimerOutcome::Handled | TimerOutcome::Quarantined => false,
         };
-        // `engine/timers.rs` sees only the first timer, and would never correct the others.
+        // `engine/calls/timers.rs` sees only the first timer, and would never correct the others.
         self.0.iter_mut().for_each(|other| correct_skew(other, now));
         self.0.sort_by_key(|timer| timer.due);
         self.spread();

@@ -3,8 +3,8 @@
 
 use super::Engine;
 use crate::defect::Planted;
-use crate::engine::patch::Patches;
-use crate::engine::pending::{HeldReply, PendingRequest};
+use crate::engine::queues::pending::{HeldReply, PendingRequest};
+use crate::engine::replication::patch::Patches;
 use crate::engine::slots::Slot;
 #[cfg(test)]
 use crate::engine::slots::Slots;

@@ -2,11 +2,11 @@
 
 use super::Engine;
 use crate::defect::Defect;
-use crate::engine::barrier::Barrier;
 use crate::engine::effect::Effects;
-use crate::engine::key_recovery::KeyRecoveries;
-use crate::engine::leave;
-use crate::engine::proof::Proof;
+use crate::engine::epoch::barrier::Barrier;
+use crate::engine::epoch::proof::Proof;
+use crate::engine::home::key_recovery::KeyRecoveries;
+use crate::engine::replication::leave;
 use crate::engine::slots::RecoveredRecords;
 use crate::types::Key;
 use crate::view::View;

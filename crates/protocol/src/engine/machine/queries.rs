@@ -3,10 +3,12 @@
 
 use super::Engine;
 use crate::blob::Blob;
+use crate::engine::calls::timers;
 use crate::engine::containers::bases::Bases;
+use crate::engine::home::directory;
 use crate::engine::messages::{Copied, Patch, Record};
+use crate::engine::replication::{leave, owner, passivation};
 use crate::engine::slots::{Holdings, Own};
-use crate::engine::{directory, leave, owner, passivation, timers};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use crate::view::View;
 

@@ -1,14 +1,14 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
-use crate::engine::delegation;
 use crate::engine::effect::{Effect, Effects};
-use crate::engine::key_recovery;
+use crate::engine::epoch::validate::{self, RejectReason};
+use crate::engine::home::key_recovery;
 use crate::engine::messages::{Copied, DelegatedReply, Msg, Patch};
-use crate::engine::pending::Origin;
+use crate::engine::queues::pending::Origin;
+use crate::engine::replication::delegation;
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{PREFETCHED, Slot};
-use crate::engine::validate::{self, RejectReason};
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {

@@ -3,14 +3,15 @@
 use super::Engine;
 use crate::blob::Blob;
 use crate::defect::Defect;
+use crate::engine::calls::poison;
+use crate::engine::calls::timers::{self, Due};
 use crate::engine::effect::Effects;
+use crate::engine::epoch::room::Room;
 use crate::engine::input::{Input, Ran};
-use crate::engine::pending::{Origin, PendingRequest};
+use crate::engine::queues::pending::{Origin, PendingRequest};
+use crate::engine::replication::{owner, passivation, server};
 use crate::engine::request::{CallAnswer, Request};
-use crate::engine::room::Room;
 use crate::engine::slots::{Slot, Swept};
-use crate::engine::timers::{self, Due};
-use crate::engine::{owner, passivation, poison, server};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The retransmission timeout: for how many ticks a message may stay unanswered before it is sent

@@ -16,7 +16,7 @@ use crate::engine::containers::table::SlotTable;
 use crate::engine::containers::timers::TimerIndex;
 use crate::engine::containers::wake_ups::WakeUpIndex;
 use crate::engine::effect::Effects;
-use crate::engine::pending::{HeldReply, PendingRequest};
+use crate::engine::queues::pending::{HeldReply, PendingRequest};
 use crate::snapshot;
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 

@@ -30,9 +30,9 @@ use std::sync::Arc;
 
 use super::containers::table::{SlotRole, SlotTable, Tagged};
 use super::containers::timers::TimerIndex;
-use super::context::StepContext;
 use super::effect::Effects;
-use super::layout::ViewDiff;
+use super::epoch::context::StepContext;
+use super::epoch::layout::ViewDiff;
 use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::Defect;

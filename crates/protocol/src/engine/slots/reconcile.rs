@@ -16,8 +16,8 @@
 use super::slot::{Own, Rec, Slot};
 use crate::defect::Defect;
 use crate::engine::containers::table::SlotRole;
-use crate::engine::context::StepContext;
-use crate::engine::layout::Growth;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::layout::Growth;
 use crate::placement::TopRanked;
 use crate::types::{Key, NodeId};
 

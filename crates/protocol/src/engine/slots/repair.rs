@@ -26,8 +26,8 @@ use super::inventory::{Inventory, Stored};
 use super::prefetch::{PREFETCHED, prefetch_keys};
 use super::slot::{Acks, Own, Slot};
 use crate::defect::Defect;
-use crate::engine::context::StepContext;
 use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
 use crate::types::{Epoch, Key, NodeId};
 

@@ -4,8 +4,8 @@
 //! The last of the first `backups + 1` members was not a keeper, so its disk gets the record only
 //! with its next checkpoint. If all these members vanish before that, and that store returns alone,
 //! the [outage](crate::outage) takes it for a witness of the latest version
-//! (`engine/proof.rs`). So this node reinserts the record when it installs the outage. The key
-//! stays unavailable, but the members have its latest version.
+//! (`engine/epoch/proof.rs`). So this node reinserts the record when it installs the outage. The
+//! key stays unavailable, but the members have its latest version.
 //!
 //! [`Retained`] owns the records. It holds about one second's worth.
 

@@ -10,8 +10,8 @@ use crate::defect::Defect;
 use crate::engine::containers::lagging::Listed;
 use crate::engine::containers::queue::Queue;
 use crate::engine::containers::table::{SlotRole, Tagged};
-use crate::engine::context::StepContext;
-use crate::engine::pending::{HeldReply, PendingRequest};
+use crate::engine::epoch::context::StepContext;
+use crate::engine::queues::pending::{HeldReply, PendingRequest};
 use crate::snapshot::{is_stateless, is_tombstone};
 use crate::types::{Epoch, Key, NodeId};
 

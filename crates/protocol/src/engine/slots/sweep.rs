@@ -31,9 +31,9 @@ use super::repair::Repair;
 use super::slot::{InstallStamp, Own, Slot};
 use super::tombstones::Tombstones;
 use crate::defect::Defect;
-use crate::engine::context::StepContext;
 use crate::engine::effect::{Effect, Effects};
-use crate::engine::layout::Growth;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::layout::Growth;
 use crate::types::{Key, KeyRef};
 
 /// The batch size: how many buckets one step of a sweep visits.

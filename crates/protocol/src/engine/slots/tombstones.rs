@@ -35,8 +35,8 @@ use super::inventory::Inventory;
 use super::slot::Slot;
 use crate::defect::Defect;
 use crate::engine::containers::table::{SlotRole, Tagged};
-use crate::engine::context::StepContext;
 use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
 use crate::types::{Epoch, Key};
 

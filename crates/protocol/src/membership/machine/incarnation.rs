@@ -3,16 +3,16 @@
 
 use super::{Evicted, Members};
 use crate::defect::Defect;
-use crate::membership::bootstrap::BootstrapState;
 use crate::membership::facts::Facts;
-use crate::membership::foreign::Clusters;
-use crate::membership::forget;
-use crate::membership::hello;
 use crate::membership::interface::{CommandFailure, Effect};
-use crate::membership::join;
-use crate::membership::leave::{self, LeaveConditions, PendingLeave};
+use crate::membership::joining::bootstrap::BootstrapState;
+use crate::membership::joining::foreign::Clusters;
+use crate::membership::joining::hello;
+use crate::membership::joining::join;
+use crate::membership::joining::record;
 use crate::membership::messages::{Hello, Role};
-use crate::membership::record;
+use crate::membership::operator::forget;
+use crate::membership::operator::leave::{self, LeaveConditions, PendingLeave};
 use crate::membership::validate;
 use crate::types::{ClusterId, Epoch, Millis, NodeId};
 use crate::view::View;

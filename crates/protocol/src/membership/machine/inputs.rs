@@ -4,18 +4,18 @@
 use super::Members;
 use crate::codec::NotKnown;
 use crate::defect::Defect;
-use crate::membership::connect;
 use crate::membership::dead;
-use crate::membership::discovery::NAMES_MAX;
-use crate::membership::gossip;
-use crate::membership::hello::HELLO_HEARTBEATS;
 use crate::membership::interface::{CommandFailure, Effect, Input, Neighbour, answer, refused};
-use crate::membership::join::{self, JOIN_HEARTBEATS};
-use crate::membership::leave::PendingLeave;
+use crate::membership::joining::discovery::NAMES_MAX;
+use crate::membership::joining::hello::HELLO_HEARTBEATS;
+use crate::membership::joining::join::{self, JOIN_HEARTBEATS};
+use crate::membership::joining::record;
 use crate::membership::messages::{JoinRefusal, Msg, Role};
-use crate::membership::outages::{self, LossCommand};
-use crate::membership::record;
+use crate::membership::operator::connect;
+use crate::membership::operator::leave::PendingLeave;
+use crate::membership::recovery::outages::{self, LossCommand};
 use crate::membership::validate;
+use crate::membership::views::gossip;
 use crate::types::{Epoch, Member, Millis, NodeId, NodeName};
 
 /// The interval, in heartbeats, at which an [`Effect::Identify`] is retried.

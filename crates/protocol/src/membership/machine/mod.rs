@@ -6,29 +6,29 @@
 //! proposal to install, `incarnation` runs the lifecycle of an incarnation, `stores` drives
 //! durability, and `report` answers the driver's queries.
 
-use super::admission::Admission;
-use super::bootstrap::{Bootstrap, BootstrapState};
 use super::cluster_config::{EffectiveConfig, Timings};
-use super::cold_start::{ColdStart, VisibleStores};
-use super::connect::Connects;
-use super::desired_view::ViewPlanner;
-use super::discovery::Contacts;
 use super::facts::Facts;
-use super::failure_detector::FailureDetector;
-use super::foreign::{Clusters, ForeignPeers};
-use super::forget::Forgets;
-use super::gossip::Outvoted;
-use super::heartbeat::{Heartbeat, Pinger};
-use super::hello::Hellos;
 use super::interface::MembershipRecord;
-use super::join::JoinState;
-use super::leave::PendingLeave;
-use super::loss::Losses;
-use super::outages::Outages;
+use super::joining::admission::Admission;
+use super::joining::bootstrap::{Bootstrap, BootstrapState};
+use super::joining::discovery::Contacts;
+use super::joining::foreign::{Clusters, ForeignPeers};
+use super::joining::hello::Hellos;
+use super::joining::join::JoinState;
+use super::liveness::failure_detector::FailureDetector;
+use super::liveness::heartbeat::{Heartbeat, Pinger};
+use super::liveness::serving::Serving;
+use super::operator::connect::Connects;
+use super::operator::forget::Forgets;
+use super::operator::leave::PendingLeave;
+use super::recovery::cold_start::{ColdStart, VisibleStores};
+use super::recovery::loss::Losses;
+use super::recovery::outages::Outages;
 use super::rng::Rng;
-use super::serving::Serving;
-use super::turn::ProposerTurn;
-use super::vote::Vote;
+use super::views::desired_view::ViewPlanner;
+use super::views::gossip::Outvoted;
+use super::views::turn::ProposerTurn;
+use super::views::vote::Vote;
 use crate::defect::Planted;
 use crate::durability::{Durability, StoreInfo};
 use crate::lease::Lease;

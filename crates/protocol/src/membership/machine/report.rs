@@ -2,8 +2,8 @@
 
 use super::Members;
 use crate::durability::{self, DiskStatus};
-use crate::membership::discovery::NEVER_MET;
 use crate::membership::interface::Status;
+use crate::membership::joining::discovery::NEVER_MET;
 use crate::membership::messages::Role;
 use crate::outage::ReportedLoss;
 use crate::types::{Member, Millis, NodeId, NodeName};

@@ -2,10 +2,10 @@
 
 use super::Members;
 use crate::durability::{self, Absence, Manifest, ShutdownMode, StoreInfo};
-use crate::membership::admission::twin_of;
 use crate::membership::interface::{Effect, StoreWait};
+use crate::membership::joining::admission::twin_of;
 use crate::membership::messages::Role;
-use crate::membership::{cold_start, outages};
+use crate::membership::recovery::{cold_start, outages};
 use crate::types::{Member, NodeId, NodeName};
 use crate::view::View;
 

@@ -13,11 +13,11 @@
 //! | shipped | abstract |
 //! | --- | --- |
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
-//! | `Outage`, `View` | `CopyTracker`, `Losses::judge`, `membership/outages.rs` and `ColdStart::next_view`, reimplemented in `cluster.rs` |
+//! | `Outage`, `View` | `CopyTracker`, `Losses::judge`, `membership/recovery/outages.rs` and `ColdStart::next_view`, reimplemented in `cluster.rs` |
 //! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
 //! | `Durability` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
-//! The tests in `src/membership/outages.rs` and `src/engine/proof.rs`
+//! The tests in `src/membership/recovery/outages.rs` and `src/engine/epoch/proof.rs`
 //! run the shipped membership and engine.
 //!
 //! Each change is durable when it is acknowledged, so the last second loses nothing. The copies

@@ -17,7 +17,7 @@ const CALL: u8 = 100;
 const JOB: u8 = 101;
 
 /// The first byte of a query about a history, and the length of the header of its reply: see
-/// `engine/committed_read.rs`.
+/// `engine/replication/committed_read.rs`.
 const HISTORY_READ: u8 = 17;
 const HISTORY_HEADER_BYTES: usize = 6;
 

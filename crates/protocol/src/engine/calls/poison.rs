@@ -1,0 +1,883 @@
+//! The probation of requests. A request that a node had when it died may be the cause: endless
+//! recursion, exhausted memory, or a panic that aborts the process. So the client's node holds it
+//! back, and marks it as a possible poison message. Its actor then collects the evidence: see
+//! `attempts.rs`.
+//!
+//! ```text
+//!   its node dies ──▶ waits until all copies are in place ──▶ sent to another node ──▶ answered
+//!                       ▲                                      └─ dies as well ─┐
+//!                       └───────────────────────────────────────────────────────┘
+//! ```
+//! Requests on probation are sent one at a time, so that two of them do not crash two nodes at
+//! once. The next one follows when the previous one is answered, or after 0.3 seconds. One second
+//! after the first request, all remaining ones are sent together, since their clients would time
+//! out.
+//!
+//! Why a poison request costs no state:
+//!
+//! - *We know which node had it.* Only the client's node forwards a request. A node that does not
+//!   own the actor names the owner ([`CallAnswer::Elsewhere`]), and forwards nothing.
+//! - *One node may be lost.* A request on probation is sent only when all shards of this node have
+//!   completed the barrier of this view. Then every state has all its copies. (Two requests that
+//!   are sent together may crash two nodes at once. This is as bad as any loss of two nodes.)
+//! - *Most requests on probation are harmless.* They are executed once, like any retransmitted
+//!   request: the actor deduplicates them by their ids.
+//!
+//! An actor on release 0.2.17 collects no evidence. While such a node is a member, the client's
+//! node itself [quarantines](Request::quarantine) a request after its second death, and so does the
+//! home of a timer. The actor still gets that request, since its dedup window may have the reply.
+//!
+//! Rule: **Probation of requests** (retries).
+//!
+//! [`Probation`] owns the requests that wait on probation, the current trial, and the latest member
+//! losses. [`TrialRunner`] sends those requests through the [`Router`].
+
+use std::collections::VecDeque;
+
+use super::forwards::{Forwarded, Forwards, Outbound, Returned};
+use super::routing::Router;
+use crate::codec;
+use crate::dedup::DedupResult;
+use crate::defect::Defect;
+use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::epoch::layout::Layout;
+use crate::engine::queues::pending::{Origin, PendingRequest};
+use crate::engine::request::{CallAnswer, Request};
+use crate::engine::slots::Slots;
+use crate::snapshot::Snapshot;
+use crate::types::{Epoch, Key, NodeId, NodeName};
+
+/// Beside release 0.2.17, a request is quarantined when this many nodes have died while they had
+/// it.
+const DEATHS_MAX: usize = 2;
+
+/// The timeout of a trial, in ticks. The next request then follows, or all others would wait for a
+/// slow handler. Most calls that crash a process do so at once.
+const TRIAL_TICKS: u64 = 3;
+
+/// This many ticks after the first trial, all remaining requests are sent together. The shards of a
+/// node take turns, so the last request is sent after at most five seconds. The default timeout of
+/// a client is ten seconds.
+const TURN_TICKS: u64 = 10;
+
+/// The requests of this node's clients that another node had when it died. They count as pending
+/// requests, whose number is limited.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Probation {
+    /// The requests that were not sent yet.
+    waiting: VecDeque<Outbound>,
+    /// Whether all copies are in place in this view.
+    is_synced: bool,
+    /// The request that was sent last. None once it is answered.
+    trial: Option<Trial>,
+    /// The tick at which the first request was sent. None once no other request waits.
+    since: Option<u64>,
+    /// The nodes that are missing from this view because they left gracefully.
+    left: Vec<NodeId>,
+    /// The latest losses of members, the oldest first.
+    losses: VecDeque<MemberLoss>,
+}
+
+/// The loss of a member. Further losses before the barrier count as the same loss: no request on
+/// probation was sent in between.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct MemberLoss {
+    name: NodeName,
+    /// When `timers` noticed the loss, in milliseconds since 1970.
+    noticed: Option<u64>,
+}
+
+/// The request on probation that was sent last.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Trial {
+    key: Key,
+    /// The token under which it was forwarded.
+    token: u64,
+    /// The tick at which it was sent.
+    since: u64,
+}
+
+impl Probation {
+    /// Records, just before a view is installed, which nodes are missing from it because they left
+    /// gracefully.
+    pub(crate) fn record_leavers(&mut self, left: Vec<NodeId>) {
+        self.left = left;
+    }
+
+    /// Whether requests wait on probation, or the last one sent may still crash its node.
+    pub(crate) fn is_in_progress(&self, forwards: &Forwards, tick: u64) -> bool {
+        !self.waiting.is_empty() || self.is_trying(forwards, tick)
+    }
+
+    /// Whether a request for `key` waits on probation, or is on trial. A cancelled request does not
+    /// count: no answer will end its trial.
+    pub(crate) fn has(&self, key: &Key, forwards: &Forwards) -> bool {
+        let trial = self.trial.iter().filter(|it| forwards.has(it.token));
+        let trial = trial.map(|it| &it.key);
+        let mut keys = self
+            .waiting
+            .iter()
+            .map(|outbound| &outbound.key)
+            .chain(trial);
+        keys.any(|of| of == key)
+    }
+
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &PendingRequest> {
+        self.waiting.iter().map(|outbound| &outbound.pending)
+    }
+
+    /// Removes a request that its client has cancelled.
+    pub(crate) fn withdraw(&mut self, token: u64) -> Option<PendingRequest> {
+        let at = self.requests().position(|p| p.token() == Some(token))?;
+        self.waiting.remove(at).map(|outbound| outbound.pending)
+    }
+
+    /// Records `now` as the time of the losses that have no time yet.
+    pub(crate) fn date_losses(&mut self, now: u64) {
+        for loss in &mut self.losses {
+            loss.noticed.get_or_insert(now);
+        }
+    }
+
+    /// The members that were lost at this time or later. Without a time, all that are remembered.
+    pub(crate) fn lost_since(&self, time: Option<u64>) -> Vec<NodeName> {
+        let since = self.losses.iter().filter(|loss| time <= loss.noticed);
+        since.map(|loss| loss.name.clone()).collect()
+    }
+
+    pub(crate) fn forget_losses(&mut self) {
+        self.losses.clear();
+    }
+
+    /// Records a new view, in which copies may be missing.
+    fn hold(&mut self, layout: &Layout) {
+        (self.is_synced, self.trial, self.since) = (false, None, None);
+        let Some(lost) = layout.active_before().find(|id| self.has_died(layout, id)) else {
+            return;
+        };
+        let was_complete = layout.has_changed_once();
+        match self.losses.back_mut().filter(|_| !was_complete) {
+            Some(last) => last.noticed = None,
+            None => self.losses.push_back(MemberLoss {
+                name: lost.name.clone(),
+                noticed: None,
+            }),
+        }
+        if self.losses.len() > DEATHS_MAX {
+            self.losses.pop_front();
+        }
+    }
+
+    /// Whether this member of the previous view counts as dead. A member that left gracefully does
+    /// not: no request has crashed it. A member that stopped without a handover does, since a
+    /// request may have caused an internal failure.
+    fn has_died(&self, layout: &Layout, id: &NodeId) -> bool {
+        !layout.view().contains(id) && !self.left.contains(id)
+    }
+
+    /// Whether the next request must wait for the one on trial, which may still crash its node.
+    fn is_trying(&self, forwards: &Forwards, tick: u64) -> bool {
+        let Some(trial) = &self.trial else {
+            return false;
+        };
+        let is_late = self.since.is_some_and(|since| tick >= since + TURN_TICKS);
+        // If the connection to its node has ended, that node may be dead, and copies may be
+        // missing. The next view decides that.
+        forwards.is_disconnected(trial.token) || !is_late && tick < trial.since + TRIAL_TICKS
+    }
+}
+
+/// The poison message rule, with everything that it may touch.
+pub(crate) struct TrialRunner<'a> {
+    pub(crate) probation: &'a mut Probation,
+    pub(crate) router: Router<'a>,
+}
+
+impl TrialRunner<'_> {
+    /// Takes back all requests that we forwarded in the previous view, and holds those on probation
+    /// until all copies are in place.
+    pub(crate) fn install(&mut self, out: &mut dyn Effects) {
+        let layout = &self.router.cx.layout;
+        self.probation.hold(layout);
+        for forwarded in self.router.forwards.recall(layout.view()) {
+            self.reconsider(forwarded, out);
+        }
+    }
+
+    /// Accepts the call of a timer that may have crashed the nodes in `dead`.
+    pub(crate) fn accept(
+        &mut self,
+        token: u64,
+        key: Key,
+        dead: Vec<NodeName>,
+        request: Request,
+        out: &mut dyn Effects,
+    ) {
+        if self.router.leave.is_quiescing() || !self.router.pending_requests.has_room_for(&request)
+        {
+            // The home fires the timer again a moment later.
+            return out.answer(token, CallAnswer::Overloaded);
+        }
+        let pending = self
+            .router
+            .pending_requests
+            .enter(Origin::Local(token), request);
+        let outbound = Outbound { key, pending, dead };
+        if self.is_poison(&outbound) {
+            return self.quarantine(outbound, out);
+        }
+        self.probation.waiting.push_back(outbound);
+        self.try_next(out);
+    }
+
+    /// Takes back forwarded requests, since this node was named as their owner.
+    pub(crate) fn take_back(&mut self, returned: Returned, out: &mut dyn Effects) {
+        for (token, request) in returned {
+            let key = self.router.slots.touch(self.router.cx, &request.key, out);
+            // A member that is short of memory yields to the first host, and would redirect to this
+            // node for ever.
+            let gives_way = !self.router.cx.room.short.is_empty();
+            if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
+                self.router.retry(&key, request.pending, None, out);
+                self.end_trial(token, out);
+            } else {
+                // The actor was just passivated here, and its home does not know yet. The possible
+                // poison message is retried later.
+                self.probation.waiting.push_back(request);
+            }
+        }
+    }
+
+    /// Records that all shards of this node have completed the barrier of `epoch`, and starts to
+    /// send the requests on probation.
+    pub(crate) fn synced(&mut self, epoch: Epoch, out: &mut dyn Effects) {
+        let cx = self.router.cx;
+        if epoch == cx.layout.epoch() && cx.barrier.is_complete() {
+            self.probation.is_synced = true;
+            self.try_next(out);
+        }
+    }
+
+    /// Sends the next request on probation, if its turn has come.
+    pub(crate) fn try_next(&mut self, out: &mut dyn Effects) {
+        let cx = self.router.cx;
+        while self.probation.is_synced
+            && cx.layout.serves()
+            && !self.probation.is_trying(self.router.forwards, cx.tick)
+        {
+            let Some(outbound) = self.probation.waiting.pop_front() else {
+                self.probation.since = None;
+                return;
+            };
+            self.probation.since.get_or_insert(cx.tick);
+            self.send(outbound, out);
+        }
+    }
+
+    /// Records that the request forwarded with this token is answered. If it was on trial, the next
+    /// one follows.
+    pub(crate) fn end_trial(&mut self, token: u64, out: &mut dyn Effects) {
+        let trial = &mut self.probation.trial;
+        if trial.take_if(|trial| trial.token == token).is_some() {
+            self.try_next(out);
+        }
+    }
+
+    /// Answers the clients of all requests on probation if this node is alone, since that may last.
+    /// A node that only lacks a quorum keeps these requests, as it keeps its forwarded ones.
+    pub(crate) fn refuse(&mut self, out: &mut dyn Effects) {
+        if !self.router.cx.layout.serves() {
+            for Outbound { pending, .. } in std::mem::take(&mut self.probation.waiting) {
+                self.router
+                    .pending_requests
+                    .finish(pending, CallAnswer::Unknown, out);
+            }
+        }
+    }
+
+    /// Takes back a request that we forwarded in the previous view. If its node is still a member,
+    /// that node gets it again.
+    fn reconsider(&mut self, forwarded: Forwarded, out: &mut dyn Effects) {
+        let (cx, to, mut request) = (self.router.cx, forwarded.to, forwarded.outbound);
+        request.pending.mark_as_retry();
+        // A quarantined request cannot crash a node.
+        let is_harmless = !forwarded.has_left || request.pending.request().is_quarantined();
+        if self.probation.has_died(&cx.layout, &to) && !is_harmless {
+            request.dead.push(to.name.clone());
+            if !counts_deaths(cx) {
+                request.pending.put_on_probation();
+            }
+        }
+        if request.dead.is_empty() {
+            return self
+                .router
+                .retransmit(request.key, request.pending, to, out);
+        }
+        if self.is_poison(&request) {
+            return self.quarantine(request, out);
+        }
+        if cx.planted.has(Defect::PoisonRetriedAtOnce) {
+            return self.send(request, out);
+        }
+        self.probation.waiting.push_back(request);
+    }
+
+    /// Whether a request has crashed so many nodes that no handler may get it any more.
+    fn is_poison(&self, outbound: &Outbound) -> bool {
+        outbound.dead.len() >= DEATHS_MAX
+            && counts_deaths(self.router.cx)
+            && !self.router.cx.planted.has(Defect::PoisonRetriedForever)
+    }
+
+    /// Quarantines a poison message, and routes it to its actor.
+    fn quarantine(&mut self, outbound: Outbound, out: &mut dyn Effects) {
+        let mut pending = outbound.pending;
+        self.router
+            .pending_requests
+            .quarantine(&mut pending, &outbound.dead);
+        self.router.retry(&outbound.key, pending, None, out);
+    }
+
+    /// Sends a request on probation to another node, which handles it or names the owner. The
+    /// client is on this node, which must survive to answer. The request runs here only if no other
+    /// node can have the actor.
+    fn send(&mut self, outbound: Outbound, out: &mut dyn Effects) {
+        let (cx, router) = (self.router.cx, &mut self.router);
+        let key = router.slots.touch(cx, &outbound.key, out);
+        let Some(to) = other_host(&cx.layout, &key).filter(|_| !router.slots.is_owned(key)) else {
+            return router.retry(&key, outbound.pending, None, out);
+        };
+        let (key, since) = (key.to_key(), cx.tick);
+        let token = router
+            .forwards
+            .send(cx, router.pending_requests, to, outbound, out);
+        self.probation.trial = Some(Trial { key, token, since });
+    }
+}
+
+/// Whether deaths alone quarantine a request or a timer, since not all actors collect evidence.
+pub(crate) fn counts_deaths(cx: &StepContext) -> bool {
+    !cx.layout.view().is_upgraded() || cx.planted.has(Defect::BlamedWithoutAttempt)
+}
+
+/// The answer to a quarantined request if this node is the last one. It serves nobody, so the actor
+/// cannot report the crash. The local state is the only one left. If that state does not include
+/// the request, the request was never executed.
+pub(crate) fn final_answer(
+    cx: &StepContext,
+    slots: &Slots,
+    key: &Key,
+    request: &Request,
+) -> Option<CallAnswer> {
+    let is_last = cx.barrier.is_complete() && cx.layout.view().members.len() == 1;
+    if !is_last || !request.is_quarantined() {
+        return None;
+    }
+    let Snapshot { dedup, .. } = match slots.snapshot(key) {
+        None | Some([]) => Snapshot::default(),
+        Some(data) => codec::read(data).ok()?,
+    };
+    let is_new = dedup.lookup(request.ids(), cx.planted) == DedupResult::New;
+    is_new.then(|| CallAnswer::Quarantined(Box::new((key.clone(), request.clone()))))
+}
+
+/// The first other node in the ranking of `key` that hosts its actor type.
+fn other_host(layout: &Layout, key: &Key) -> Option<NodeId> {
+    let placement = layout.placement();
+    let can_host = |id: &&NodeId| *id != layout.me() && placement.hosts(id, key.kind());
+    placement.ranked(key).find(can_host).cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests what happens to a call whose node died while it had the call.
+
+    use std::collections::BTreeSet;
+
+    use crate::defect::Planted;
+    use crate::engine::tests::*;
+    use crate::engine::{
+        BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Report, Request, Room,
+    };
+    use crate::types::{Epoch, NodeName, PROTOCOL_LEVEL, RequestId};
+
+    const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
+
+    /// The shard of e in a view of a, b, c, d and e, which rank in this order. It has forwarded
+    /// these requests to b, with the tokens 1, 2, and so on. The clients' tokens are the numbers of
+    /// the requests.
+    fn with_requests_at_b(numbers: &[u64]) -> Fixture {
+        let mut shard = Fixture::in_view("e@h", view(1, &ALL), ranked(&ALL));
+        let pending_max = PENDING_MAX.max(numbers.len());
+        shard.engine = Engine::new(id("e@h"), view(1, &ALL), 1, pending_max, 0);
+        for n in numbers {
+            let request = Request {
+                payload: data("call"),
+                ..request(u128::from(*n))
+            };
+            shard.ask_with(Some("b@h"), *n, request);
+        }
+        shard
+    }
+
+    fn install(shard: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
+        shard.step(Input::Install(view(epoch, members)))
+    }
+
+    /// Completes the barrier of the view in all shards of the node.
+    fn sync(shard: &mut Fixture, members: &[&str]) -> Vec<Effect> {
+        let mut effects = shard.done_by(members);
+        let epoch = shard.engine.epoch();
+        effects.extend(shard.step(Input::Synced(epoch)));
+        effects
+    }
+
+    /// The tokens and the requests that were forwarded, with their receivers.
+    fn forwards(effects: &[Effect]) -> Vec<(&str, u64, &Request)> {
+        let sent = effects.iter().filter_map(|effect| match effect {
+            Effect::Send {
+                to,
+                msg: Msg::Forward { token, request, .. },
+            } => Some((to.name.as_str(), *token, request)),
+            _ => None,
+        });
+        sent.collect()
+    }
+
+    fn answer(shard: &mut Fixture, from: &str, token: u64, answer: CallAnswer) -> Vec<Effect> {
+        shard.hear(from, Msg::Reply { token, answer })
+    }
+
+    #[test]
+    fn a_request_that_was_with_a_dead_node_waits_until_all_copies_are_in_place() {
+        let mut shard = with_requests_at_b(&[7]);
+        let survivors = ["a@h", "c@h", "d@h", "e@h"];
+        let effects = install(&mut shard, 2, &survivors);
+        assert_eq!(forwards(&effects), []);
+        assert_eq!(answers(&effects), []);
+        // A later request is routed at once.
+        let effects = shard.ask(8, request(8));
+        assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+        // This shard has its copies in place, but other shards may not.
+        let effects = shard.done_by(&["a@h", "c@h", "d@h"]);
+        assert!(has_progress(&effects, BarrierProgress::Complete));
+        assert_eq!(forwards(&effects), []);
+        let effects = shard.step(Input::Synced(Epoch(1)));
+        assert_eq!(effects, [], "that was the view before");
+        let effects = shard.step(Input::Synced(Epoch(2)));
+        let [("a@h", token, request)] = forwards(&effects)[..] else {
+            panic!("it goes to one more node: {effects:?}");
+        };
+        assert!(request.again && request.id == Some(RequestId(7)));
+        let effects = answer(&mut shard, "a@h", token, CallAnswer::Reply(data("seven")));
+        assert_eq!(answers(&effects), [reply(7, "seven")]);
+    }
+
+    #[test]
+    fn a_request_on_probation_avoids_the_node_of_its_client_if_another_one_can_run_it() {
+        let names = ["a@h", "b@h", "c@h"];
+        // The key would be owned by its home, which is the client's node.
+        let mut shard = Fixture::of("a@h");
+        shard.ask_with(Some("b@h"), 7, request(7));
+        install(&mut shard, 2, &["a@h", "c@h"]);
+        let effects = sync(&mut shard, &["c@h"]);
+        assert!(matches!(forwards(&effects)[..], [("c@h", ..)]));
+        // If that node names this one as the owner, the request runs here.
+        let token = forwards(&effects)[0].1;
+        shard.ask(8, request(8));
+        let effects = answer(&mut shard, "c@h", token, CallAnswer::Elsewhere(id("a@h")));
+        assert_eq!(runs(&effects), 1);
+
+        // Nobody else hosts the type.
+        let mut hosted = hosted_by(&["a@h", "b@h"]);
+        let mut shard = Fixture::in_view("a@h", hosted.clone(), ranked(&names));
+        shard.ask_with(Some("b@h"), 7, request(7));
+        hosted.epoch = Epoch(2);
+        hosted.members.retain(|member| member.id != id("b@h"));
+        shard.step(Input::Install(hosted));
+        assert_eq!(runs(&sync(&mut shard, &["c@h"])), 1);
+    }
+
+    #[test]
+    fn a_request_on_probation_runs_locally_if_the_other_node_is_short_of_memory() {
+        let mut shard = Fixture::of("a@h");
+        let short = vec![id("c@h")];
+        shard.step(Input::Room(Box::new(Room {
+            short,
+            ..Room::default()
+        })));
+        shard.ask_with(Some("b@h"), 7, request(7));
+        install(&mut shard, 2, &["a@h", "c@h"]);
+        let token = forwards(&sync(&mut shard, &["c@h"]))[0].1;
+        let owner = id("a@h");
+        let named = Msg::OwnerIs {
+            key: shard.key.clone(),
+            owner: owner.clone(),
+        };
+        assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&named]);
+        assert_eq!(
+            runs(&answer(
+                &mut shard,
+                "c@h",
+                token,
+                CallAnswer::Elsewhere(owner)
+            )),
+            1
+        );
+    }
+
+    #[test]
+    fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_request() {
+        let mut shard = with_requests_at_b(&[7]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
+        // The request is quarantined now, and need not wait.
+        let effects = install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+        assert!(matches!(
+            sent_to("c@h", &effects)[..],
+            [Msg::Claim { .. }, ..]
+        ));
+        let key = shard.key.clone();
+        let owner = id("d@h");
+        let effects = shard.hear("c@h", Msg::OwnerIs { key, owner });
+        let [("d@h", _, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.quarantined(), Some(("b@h, a@h", &b"call"[..])));
+        assert!(request.again && request.id == Some(RequestId(7)));
+        // If one more node dies meanwhile, the request is not blamed.
+        let effects = install(&mut shard, 4, &["c@h", "e@h"]);
+        assert!(matches!(
+            sent_to("c@h", &effects)[..],
+            [Msg::Claim { .. }, ..]
+        ));
+    }
+
+    #[test]
+    fn among_upgraded_members_a_request_is_marked_and_no_death_quarantines_it() {
+        let after_two_deaths = |planted: Planted| {
+            let upgraded = |epoch, names: &[&str]| {
+                let mut view = view(epoch, names);
+                view.members
+                    .iter_mut()
+                    .for_each(|it| it.level = PROTOCOL_LEVEL);
+                Input::Install(view)
+            };
+            let mut shard = with_requests_at_b(&[7]);
+            shard.engine.plant(planted);
+            shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
+            sync(&mut shard, &["a@h", "c@h", "d@h"]);
+            shard.step(upgraded(3, &["c@h", "d@h", "e@h"]));
+            let effects = sync(&mut shard, &["c@h", "d@h"]);
+            let marked = forwards(&effects).into_iter().map(|it| it.2);
+            marked
+                .filter(|it| it.is_on_probation && !it.is_quarantined())
+                .count()
+        };
+        assert_eq!(after_two_deaths(Planted::NONE), 1);
+        #[cfg(debug_assertions)]
+        assert_eq!(
+            after_two_deaths(crate::defect::Defect::BlamedWithoutAttempt.into()),
+            0
+        );
+    }
+
+    #[test]
+    fn requests_on_probation_are_sent_one_at_a_time() {
+        let mut shard = with_requests_at_b(&[7, 8, 9]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        let [("a@h", first, _)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        let effects = answer(&mut shard, "a@h", first, CallAnswer::Reply(data("7")));
+        let [("a@h", second, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.id, Some(RequestId(8)));
+        // A slow handler does not block the last request for ever.
+        let ticks: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
+        let third = |(_, token, request): &(&str, u64, &Request)| {
+            *token != second && request.id == Some(RequestId(9))
+        };
+        assert!(forwards(&ticks).iter().any(third), "{ticks:?}");
+    }
+
+    /// Their clients time out after ten seconds, and the other shards wait for this shard's turn to
+    /// end.
+    #[test]
+    fn a_thousand_slow_requests_on_probation_are_all_sent_after_a_second() {
+        let numbers = Vec::from_iter(1..=1_000);
+        let mut shard = with_requests_at_b(&numbers);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        let mut tried = BTreeSet::new();
+        let mut record = |effects: &[Effect]| {
+            let ids = forwards(effects).into_iter().map(|(.., r)| r.id);
+            tried.extend(ids);
+            tried.len()
+        };
+        assert_eq!(record(&sync(&mut shard, &["a@h", "c@h", "d@h"])), 1);
+        let mut counts = (0..10).map(|_| record(&shard.step(Input::Tick)));
+        let before_last = counts.by_ref().take(9).last();
+        assert!(before_last < Some(5), "first, each is alone");
+        assert_eq!(counts.next(), Some(numbers.len()));
+        (0..3).for_each(|_| drop(shard.step(Input::Tick)));
+        assert!(
+            !shard.engine.has_requests_on_probation(),
+            "it is the next shard's turn"
+        );
+        // After another death, the requests are again sent one at a time.
+        install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
+        assert_eq!(forwards(&sync(&mut shard, &["a@h", "d@h"])).len(), 1);
+    }
+
+    #[test]
+    fn no_trial_follows_one_whose_node_may_be_dead() {
+        let mut shard = with_requests_at_b(&[7, 8]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        shard.engine.unlinked(&id("a@h"));
+        let is_next = |(.., request): &(&str, u64, &Request)| request.id == Some(RequestId(8));
+        let ticks: Vec<Effect> = (0..20).flat_map(|_| shard.step(Input::Tick)).collect();
+        assert!(!forwards(&ticks).iter().any(is_next), "{ticks:?}");
+        // The node is alive: only its connection was lost.
+        let effects = shard.step(Input::Linked);
+        assert!(forwards(&effects).iter().any(is_next), "{effects:?}");
+    }
+
+    #[test]
+    fn the_death_of_the_second_node_quarantines_only_the_requests_that_it_had() {
+        let mut shard = with_requests_at_b(&[7, 8]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["c@h", "d@h"]);
+        let [("c@h", _, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.id, Some(RequestId(8)));
+        assert_eq!(request.quarantined(), None);
+    }
+
+    #[test]
+    fn a_request_on_probation_waits_again_after_another_death() {
+        let mut shard = with_requests_at_b(&[7]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        // The node that has the request survives, but copies are missing again.
+        let effects = install(&mut shard, 3, &["a@h", "d@h", "e@h"]);
+        assert_eq!(forwards(&effects), []);
+        let effects = sync(&mut shard, &["a@h", "d@h"]);
+        let [("a@h", _, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.quarantined(), None);
+    }
+
+    #[test]
+    fn a_node_that_leaves_properly_has_died_with_nothing() {
+        let mut shard = with_requests_at_b(&[7]);
+        let effects = shard.step(Input::Install(leaving(2, &ALL, &["b@h"])));
+        assert!(matches!(
+            sent_to("a@h", &effects)[..],
+            [Msg::Claim { .. }, ..]
+        ));
+    }
+
+    /// The previous view does not mark a node as leaving if too few others would stay to hold all
+    /// copies.
+    #[test]
+    fn a_request_on_probation_goes_to_a_third_node_if_the_second_leaves_gracefully() {
+        let mut shard = with_requests_at_b(&[7]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        shard.engine.record_leavers(vec![id("a@h")]);
+        install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["c@h", "d@h"]);
+        let [("c@h", _, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.quarantined(), None);
+    }
+
+    #[test]
+    fn a_timer_is_not_on_probation_after_graceful_leaves() {
+        let names = ["a@h", "b@h", "c@h", "d@h"];
+        let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+        for (epoch, gone) in [(2, 1), (3, 2)] {
+            shard.engine.record_leavers(vec![id(names[gone - 1])]);
+            install(&mut shard, epoch, &names[gone..]);
+            shard.done_by(&["b@h", "d@h"]);
+        }
+        // The actor's timer was due at time 5.
+        shard.put("d@h", 3, 1, "\u{2}\u{3}\u{5}\0\0");
+        let due = shard.engine.due_timers(5_000).pop();
+        assert_eq!(due.expect("the timer is due").dead, []);
+    }
+
+    #[test]
+    fn a_cancelled_request_on_probation_is_forgotten() {
+        let mut shard = with_requests_at_b(&[7]);
+        install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        let key = shard.key.clone();
+        shard.step(Input::Cancel { key, token: 7 });
+        assert_eq!(forwards(&sync(&mut shard, &["a@h", "c@h", "d@h"])), []);
+    }
+
+    #[test]
+    fn a_quarantined_request_keeps_the_id_of_its_client() {
+        let once = RequestId(5);
+        let payload = [&<[u8; 16]>::from(once)[..], b"call"].concat();
+        let request = || Request {
+            payload: payload.clone().into(),
+            once: true,
+            ..request(1)
+        };
+        let dead = ["a@h", "b@h"].map(NodeName::new);
+        let mut quarantined = request();
+        assert_eq!(quarantined.quarantined(), None);
+        quarantined.quarantine(&dead);
+        assert_eq!(quarantined.quarantined(), Some(("a@h, b@h", &b"call"[..])));
+        assert_eq!(quarantined.ids(), request().ids());
+        let mut brief = request();
+        brief.quarantine_briefly();
+        assert_eq!(brief.quarantined(), Some(("", &b""[..])));
+        assert_eq!(brief.ids(), request().ids());
+        let long = NodeName::new("ä".repeat(200));
+        let mut quarantined = request();
+        quarantined.quarantine(&[long]);
+        assert!(
+            quarantined
+                .quarantined()
+                .is_some_and(|(names, call)| names.len() == 254 && call == b"call")
+        );
+    }
+
+    /// The home of the key was its owner, and died when the actor's timer fired.
+    #[test]
+    fn a_timer_that_crashed_its_home_is_on_probation_at_the_next_home() {
+        let mut shard = Fixture::of("b@h");
+        // The actor's timer is due at time 5.
+        shard.put("a@h", 1, 1, "\u{2}\u{3}\u{5}\0\0");
+        assert_eq!(shard.engine.due_timers(4), []);
+        install(&mut shard, 2, &["b@h", "c@h"]);
+        let [due] = &shard.engine.due_timers(6)[..] else {
+            panic!("the timer is due");
+        };
+        assert_eq!(due.dead, [NodeName::new("a@h")]);
+        let mut effects = Vec::new();
+        let timer_call = request(1);
+        shard
+            .engine
+            .ask_on_probation(7, due.clone(), timer_call, &mut effects);
+        assert_eq!(effects, []);
+        assert_eq!(shard.engine.due_timers(5_000), [], "it waits");
+        // c has acknowledged the copy that it lacked.
+        shard.hear(
+            "c@h",
+            Msg::HoldAck {
+                key: shard.key.clone(),
+                gen_: Epoch(1),
+                ver: 1,
+            },
+        );
+        let effects = sync(&mut shard, &["c@h"]);
+        assert!(
+            matches!(forwards(&effects)[..], [("c@h", ..)]),
+            "{effects:?}"
+        );
+        assert_eq!(shard.engine.due_timers(9_000), [], "it is there");
+    }
+
+    /// Two of three nodes have died. The last one has no backups, and serves nobody. But it knows
+    /// enough to answer the client.
+    #[test]
+    fn the_last_node_tells_the_client_that_its_call_has_ended_two_others() {
+        let last = |state: &'static str| {
+            let mut shard = Fixture::of("c@h");
+            shard.ask_with(Some("b@h"), 7, request(7));
+            shard.ask_with(Some("b@h"), 8, request(8));
+            install(&mut shard, 2, &["a@h", "c@h"]);
+            shard.put("a@h", 1, 1, state);
+            let effects = sync(&mut shard, &["a@h"]);
+            assert!(
+                matches!(forwards(&effects)[..], [("a@h", ..)]),
+                "{effects:?}"
+            );
+            install(&mut shard, 3, &["c@h"]);
+            answers(&shard.step(Input::Refuse))
+        };
+        let answers = last("\u{0}\0\0");
+        let [
+            (8, CallAnswer::Unknown),
+            (7, CallAnswer::Quarantined(request)),
+        ] = &answers[..]
+        else {
+            panic!("{answers:?}");
+        };
+        assert_eq!(request.1.quarantined(), Some(("b@h, a@h", &b""[..])));
+        // A state that cannot be deserialized here may include the request.
+        let unread = last("?");
+        assert_eq!(unread, [(8, CallAnswer::Unknown), (7, CallAnswer::Unknown)]);
+    }
+
+    /// Each time, the actor runs on its home, so no surviving node counts the deaths.
+    #[test]
+    fn a_timer_that_is_still_there_after_two_losses_ends_without_its_call() {
+        let names = ["a@h", "b@h", "c@h", "d@h"];
+        let due = |is_repaired: bool| {
+            let mut shard = Fixture::in_view("c@h", view(1, &names), ranked(&names));
+            // The actor's timer is due at time 5.
+            let timed = "\u{2}\u{3}\u{5}\0\0";
+            install(&mut shard, 2, &names[1..]);
+            if is_repaired {
+                shard.done_by(&["b@h", "d@h"]);
+            }
+            shard.put("b@h", 2, 1, timed);
+            assert_eq!(shard.engine.due_timers(6), [], "b is the home");
+            install(&mut shard, 3, &names[2..]);
+            let due = shard.engine.due_timers(5_000).pop();
+            (shard, due.expect("the timer is due"))
+        };
+        let (mut shard, timer_call) = due(true);
+        assert_eq!(timer_call.dead, ["a@h", "b@h"].map(NodeName::new));
+        shard
+            .engine
+            .ask_on_probation(7, timer_call, request(1), &mut Vec::new());
+        // The new home asks all members what they have.
+        let (key, report) = (shard.key.clone(), Report::Nothing);
+        let effects = shard.hear("d@h", Msg::Report { key, report });
+        let run = effects.iter().find_map(|effect| match effect {
+            Effect::Run { request, .. } => Some(request),
+            _ => None,
+        });
+        let run = run.expect("a quarantined request runs at once");
+        assert!(
+            run.quarantined()
+                .is_some_and(|(dead, _)| dead == "a@h, b@h")
+        );
+        // Before the barrier, no node has retried the call.
+        assert_eq!(due(false).1.dead, [NodeName::new("a@h")]);
+    }
+
+    #[test]
+    fn a_request_that_came_after_the_death_goes_on_at_once() {
+        let mut shard = with_requests_at_b(&[7]);
+        // The connection to b ends before the next view is decided.
+        shard.engine.unlinked(&id("b@h"));
+        shard.ask_with(Some("b@h"), 8, request(8));
+        let effects = install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
+        assert!(matches!(
+            sent_to("a@h", &effects)[..],
+            [Msg::Claim { .. }, ..]
+        ));
+        let (key, owner) = (shard.key.clone(), id("c@h"));
+        let effects = shard.hear("a@h", Msg::OwnerIs { key, owner });
+        let [("c@h", _, request)] = forwards(&effects)[..] else {
+            panic!("{effects:?}");
+        };
+        assert_eq!(request.id, Some(RequestId(8)));
+    }
+}

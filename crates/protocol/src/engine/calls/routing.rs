@@ -1,0 +1,465 @@
+//! Routes a request to the owner of its key. If this node does not know the owner, the request
+//! waits, and the node claims the key.
+//!
+//! ```text
+//!   request ──▶ a hint, or our own directory, names the owner ──────────────▶ forwarded
+//!          └──▶ waits ── Claim ──▶ home ──┬── OwnerIs ──────────────────────▶ forwarded
+//!                                         ├── Grant: this node is the owner ─▶ to the actor
+//!                                         └── Full, Unavailable ────────────▶ refused
+//! ```
+//!
+//! Rule: **Claim** (directory).
+//!
+//! The state of the rule is the [`Unrouted`] requests. [`Router`] passes them to an actor or to
+//! [`Forwards`], or ends them in [`PendingRequests`]. If this node is the home, the router calls
+//! the directory instead of sending a message.
+
+use super::forwards::Forwards;
+use crate::blob::Blob;
+use crate::defect::Defect;
+use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::home::directory::{ClaimDecision, Directory, owner_for};
+use crate::engine::home::key_recovery::{KeyRecoveries, KeyRecoveryResult};
+use crate::engine::messages::{Msg, Report};
+use crate::engine::queues::moves::Moves;
+use crate::engine::queues::pending::{PendingRequest, PendingRequests};
+use crate::engine::queues::unrouted::Unrouted;
+use crate::engine::replication::keeper::Keeper;
+use crate::engine::replication::leave::LeaveState;
+use crate::engine::replication::passivation::Passivations;
+use crate::engine::replication::{owner, server};
+use crate::engine::request::CallAnswer;
+use crate::engine::slots::{Slots, Swept};
+use crate::types::{Epoch, Key, NodeId};
+
+/// The routing rule, with everything that it may touch.
+pub(crate) struct Router<'a> {
+    pub(crate) cx: &'a StepContext,
+    pub(crate) unrouted: &'a mut Unrouted,
+    pub(crate) forwards: &'a mut Forwards,
+    pub(crate) pending_requests: &'a mut PendingRequests,
+    pub(crate) slots: &'a mut Slots,
+    pub(crate) key_recoveries: &'a mut KeyRecoveries,
+    pub(crate) moves: &'a mut Moves,
+    pub(crate) passivations: &'a Passivations,
+    pub(crate) leave: &'a LeaveState,
+}
+
+impl Router<'_> {
+    /// The node that a request can go to at once, without a claim.
+    pub(crate) fn known_owner(
+        &mut self,
+        key: Swept<'_>,
+        pending: &PendingRequest,
+        hint: Option<NodeId>,
+    ) -> Option<NodeId> {
+        let layout = &self.cx.layout;
+        if !self.may_go(&key, pending) || !layout.serves() {
+            return None;
+        }
+        let is_active = |id: &_| layout.can_serve(id) || self.cx.planted.has(Defect::HintUnchecked);
+        let hint = hint.filter(|owner| owner != layout.me() && is_active(owner));
+        hint.or_else(|| self.directory().other_owner(key))
+    }
+
+    /// Sends a request to its owner: see [`Forwards::pass_on`].
+    pub(crate) fn pass_on(
+        &mut self,
+        key: Key,
+        to: NodeId,
+        pending: PendingRequest,
+        out: &mut dyn Effects,
+    ) {
+        self.forwards
+            .pass_on(self.cx, self.pending_requests, key, to, pending, out);
+    }
+
+    /// Queues a request until we know the owner, or are the owner.
+    pub(crate) fn wait(&mut self, key: Swept<'_>, pending: PendingRequest, out: &mut dyn Effects) {
+        let may_go = self.may_go(&key, &pending);
+        self.unrouted.push(&key, pending, self.passivations.count());
+        if may_go {
+            self.claim(key, out);
+        }
+    }
+
+    /// Retransmits the request of a local client under a new view. It goes to the same node `to`
+    /// if that can serve, since `to` may have cached its reply.
+    pub(crate) fn retransmit(
+        &mut self,
+        key: Key,
+        pending: PendingRequest,
+        to: NodeId,
+        out: &mut dyn Effects,
+    ) {
+        let layout = &self.cx.layout;
+        let may_have_reply = layout.view().is_upgraded() && layout.can_serve(&to);
+        if may_have_reply
+            && layout.serves()
+            && to != *layout.me()
+            && !self.cx.planted.has(Defect::RetransmittedElsewhere)
+        {
+            return self.pass_on(key, to, pending, out);
+        }
+        self.retry(&key, pending, Some(to), out);
+    }
+
+    /// Routes the request of a local client again. `hint`: the node that was to handle it.
+    pub(crate) fn retry(
+        &mut self,
+        key: &Key,
+        pending: PendingRequest,
+        hint: Option<NodeId>,
+        out: &mut dyn Effects,
+    ) {
+        let key = self.slots.touch(self.cx, key, out);
+        if let Some(mut own) = self
+            .slots
+            .owned(key)
+            .filter(|_| !self.moves.is_draining(&key))
+        {
+            return server::run(&mut own, pending, self.cx.planted, out);
+        }
+        match self.known_owner(key, &pending, hint) {
+            Some(owner) => self.pass_on(key.to_key(), owner, pending, out),
+            None => self.wait(key, pending, out),
+        }
+    }
+
+    /// Retransmits the claims that are at least `age` ticks old.
+    pub(crate) fn claim_again(&mut self, age: u64, out: &mut dyn Effects) {
+        for key in self.unrouted.due(self.cx.tick, age) {
+            let key = self.slots.touch(self.cx, &key, out);
+            self.claim(key, out);
+        }
+    }
+
+    /// Drops the waiting requests of peers, which forward them again under a new view.
+    pub(crate) fn drop_requests_of_peers(&mut self) {
+        for key in self.unrouted.keys() {
+            let discard = |pending| self.pending_requests.discard(pending);
+            self.unrouted
+                .take_if(&key, PendingRequest::is_from_peer, discard);
+        }
+    }
+
+    /// Forwards the waiting requests to `owner`, which the home has named.
+    pub(crate) fn owner_is(&mut self, key: Swept<'_>, owner: &NodeId, out: &mut dyn Effects) {
+        let layout = &self.cx.layout;
+        if !self.slots.is_owned(key) && owner != layout.me() && layout.is_active(owner) {
+            self.forward(&key, owner, out);
+        }
+    }
+
+    /// Handles a grant from the home, which makes this node the owner.
+    pub(crate) fn granted(
+        &mut self,
+        key: Swept<'_>,
+        gen_: Epoch,
+        ver: u64,
+        data: Blob,
+        passivations: u64,
+        out: &mut dyn Effects,
+    ) {
+        let (cx, me) = (self.cx, self.cx.layout.me());
+        let timely = (gen_ == cx.layout.epoch() || cx.planted.has(Defect::LateGrant))
+            && self
+                .passivations
+                .allow_grant(cx, self.unrouted, &key, passivations);
+        let hosts = owner_for(cx, &key, me) == Some(me);
+        if !self.slots.is_owned(key) && cx.layout.serves() && timely && hosts {
+            self.own(key, gen_, ver, data, out);
+        }
+    }
+
+    /// Asks the home to reserve a key that was just passivated for the member `to`, and routes the
+    /// deferred requests.
+    pub(crate) fn follow_move(&mut self, key: Swept<'_>, to: NodeId, out: &mut dyn Effects) {
+        let (cx, key_again) = (self.cx, key.to_key());
+        if !cx.planted.has(Defect::MoveKeepsClaims) {
+            self.unrouted.renew(&key, self.passivations.count());
+        }
+        match cx.layout.placement().home(&key) {
+            Some(home) if home != cx.layout.me() => {
+                out.send(home, Msg::Reserve { key: key_again, to })
+            }
+            Some(_) | None => {
+                self.moves.reserve(key_again, to, cx.tick);
+                self.claim(key, out);
+            }
+        }
+    }
+
+    /// Passes the deferred requests to their actors, whose moves are cancelled.
+    pub(crate) fn resume(&mut self, keys: &[Key], out: &mut dyn Effects) {
+        for key in keys {
+            let key = self.slots.touch(self.cx, key, out);
+            self.run_waiting(key, out);
+        }
+    }
+
+    /// Records that `from` has acknowledged our Hold. A home ignores the claims of a former owner
+    /// until it has the record, so we claim again.
+    pub(crate) fn hold_ack(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        gen_: Epoch,
+        ver: u64,
+        out: &mut dyn Effects,
+    ) {
+        let layout = &self.cx.layout;
+        self.slots.hold_ack(self.cx, from, key, gen_, ver);
+        if self.unrouted.count(&key) > 0
+            && layout.view().shares_load()
+            && layout.placement().home(&key) == Some(from)
+        {
+            self.claim(key, out);
+        }
+    }
+
+    /// Rejects the requests that wait for `key`, since nobody can own it.
+    pub(crate) fn reject(&mut self, key: &Key, why: &CallAnswer, out: &mut dyn Effects) {
+        for pending in self.unrouted.take(key) {
+            self.pending_requests.finish(pending, why.clone(), out);
+        }
+    }
+
+    /// Passes a member's report to the key recovery. If the recovery has a result, the claims of
+    /// peers are served before our own requests. Returns whether the reports give this home
+    /// authority. The caller then ends the recovery.
+    #[must_use]
+    pub(crate) fn reported(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        report: Report,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let mut keeper = Keeper {
+            cx: self.cx,
+            slots: self.slots,
+        };
+        match self
+            .key_recoveries
+            .report(&mut keeper, from, key, report, out)
+        {
+            Some(KeyRecoveryResult::Owner) => self.owner_is(key, from, out),
+            Some(KeyRecoveryResult::Authority(claims)) => {
+                self.directory().answer(key, claims, out);
+                self.claim(key, out);
+                return true;
+            }
+            None => {}
+        }
+        false
+    }
+
+    /// Finds the owner of `key` for the requests that wait for it, or makes this node the owner.
+    fn claim(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
+        let (cx, layout) = (self.cx, &self.cx.layout);
+        // A leaving node may own the key and still have requests of peers that wait for it. It must
+        // not claim the key: the home may not know the owner yet, and would grant the key again,
+        // with a later generation than that of the owner's copies.
+        if !layout.serves() || self.slots.is_owned(key) {
+            return;
+        }
+        let Some(passivations) = self.unrouted.record_claim(&key, cx.tick) else {
+            return;
+        };
+        let Some(host) = owner_for(cx, &key, layout.me()) else {
+            return self.reject(&key, &CallAnswer::NotHosted, out);
+        };
+        let Some(home) = layout.placement().home(&key) else {
+            return;
+        };
+        if home != layout.me() {
+            let key = key.to_key();
+            return out.send(home, Msg::Claim { key, passivations });
+        }
+        match self.directory().claim_here(key, host, out) {
+            ClaimDecision::Wait => {}
+            ClaimDecision::OwnerIs(owner) => self.forward(&key, &owner, out),
+            ClaimDecision::Full => self.reject(&key, &CallAnswer::Full, out),
+            ClaimDecision::Unavailable => self.reject(&key, &CallAnswer::Unavailable, out),
+            ClaimDecision::Grant { ver, data } => self.own(key, layout.epoch(), ver, data, out),
+        }
+    }
+
+    /// Makes this node the owner of `key`, and passes the waiting requests to the actor.
+    fn own(&mut self, key: Swept<'_>, gen_: Epoch, ver: u64, data: Blob, out: &mut dyn Effects) {
+        owner::take_key(self.cx, self.slots, key, gen_, ver, data, out);
+        self.run_waiting(key, out);
+    }
+
+    /// Passes the requests that wait for an owned key to its actor.
+    fn run_waiting(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
+        if let Some(mut own) = self.slots.owned(key) {
+            let may_run = |pending: &PendingRequest| !self.leave.defers(pending);
+            let run = |pending| server::run(&mut own, pending, self.cx.planted, out);
+            self.unrouted.take_if(&key, may_run, run);
+        }
+    }
+
+    /// Sends the waiting requests of a key to the node that owns it.
+    fn forward(&mut self, key: &Key, owner: &NodeId, out: &mut dyn Effects) {
+        for pending in self.unrouted.take(key) {
+            self.pass_on(key.clone(), owner.clone(), pending, out);
+        }
+    }
+
+    /// Whether a request may be routed now. It must not overtake the waiting requests for its key.
+    fn may_go(&self, key: &Key, pending: &PendingRequest) -> bool {
+        self.unrouted.count(key) == 0 && !self.leave.defers(pending) && !self.moves.is_draining(key)
+    }
+
+    fn directory(&mut self) -> Directory<'_> {
+        Directory {
+            cx: self.cx,
+            slots: self.slots,
+            key_recoveries: self.key_recoveries,
+            moves: self.moves,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests how a request finds the owner of its key.
+
+    use crate::blob::Blob;
+    use crate::engine::tests::*;
+    use crate::engine::{Input, Msg};
+    use crate::types::Epoch;
+
+    #[test]
+    fn a_node_that_is_not_the_home_claims() {
+        let mut shard = Fixture::of("c@h");
+        let effects = shard.ask(1, request(1));
+        assert_eq!(
+            sent_to("a@h", &effects),
+            [&Msg::Claim {
+                key: shard.key.clone(),
+                passivations: 0,
+            }]
+        );
+    }
+
+    #[test]
+    fn a_second_grant_changes_nothing() {
+        let mut shard = Fixture::of("c@h");
+        let grant = Msg::Grant {
+            key: shard.key.clone(),
+            gen_: Epoch(1),
+            ver: 0,
+            data: Blob::EMPTY,
+            passivations: 0,
+        };
+        shard.ask(1, request(1));
+        shard.hear("a@h", grant.clone());
+        shard.ran("one", Some("1"));
+        assert_eq!(shard.hear("a@h", grant), []);
+        assert_eq!(
+            shard.engine.owned_state(&shard.key),
+            Some((Epoch(1), 1, &data("1")))
+        );
+    }
+
+    #[test]
+    fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        shard.step(Input::Cancel {
+            key: shard.key.clone(),
+            token: 1,
+        });
+        let key = shard.key.clone();
+        let effects = shard.hear(
+            "a@h",
+            Msg::Grant {
+                key,
+                gen_: Epoch(1),
+                ver: 0,
+                data: Blob::EMPTY,
+                passivations: 0,
+            },
+        );
+        assert_eq!(runs(&effects), 0);
+        assert_eq!(shard.engine.into_pending_tokens(), []);
+    }
+
+    #[test]
+    fn a_hint_saves_the_question_to_the_home() {
+        let mut shard = Fixture::of("c@h");
+        let effects = shard.ask_with(Some("b@h"), 1, request(1));
+        assert_eq!(sent_to("a@h", &effects), [] as [&Msg; 0]);
+        assert!(matches!(
+            sent_to("b@h", &effects)[..],
+            [Msg::Forward { .. }]
+        ));
+        // A hint that names this node itself, or a node that is not a member, is ignored.
+        for (token, hint) in [(2, "c@h"), (3, "d@h")] {
+            let mut shard = Fixture::of("c@h");
+            let effects = shard.ask_with(Some(hint), token, request(token.into()));
+            assert!(
+                matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]),
+                "{hint}"
+            );
+        }
+    }
+
+    #[test]
+    fn who_gets_a_request_by_a_wrong_hint_asks_the_home() {
+        let mut shard = Fixture::of("b@h");
+        let forward = shard.forward(1, request(1));
+        let effects = shard.hear("c@h", forward);
+        assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+    }
+
+    #[test]
+    fn what_peers_forwarded_under_the_last_view_is_dropped() {
+        let mut shard = Fixture::of("c@h");
+        let forward = shard.forward(5, request(5));
+        let effects = shard.hear("b@h", forward);
+        assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+        let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
+        assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
+        shard.engine.audit().expect("the audit passes");
+    }
+
+    #[test]
+    fn a_request_does_not_overtake_those_that_wait() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        assert_eq!(shard.ask_with(Some("b@h"), 2, request(2)), []);
+    }
+
+    #[test]
+    fn after_a_client_gave_up_the_next_one_claims_at_once() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let key = shard.key.clone();
+        shard.step(Input::Cancel { key, token: 1 });
+        let effects = shard.ask(2, request(2));
+        assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
+    }
+
+    #[test]
+    fn a_node_that_is_called_the_owner_by_mistake_sends_itself_nothing() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let (key, owner) = (shard.key.clone(), id("c@h"));
+        assert_eq!(shard.hear("a@h", Msg::OwnerIs { key, owner }), []);
+    }
+
+    #[test]
+    fn who_waits_for_a_key_claims_it_at_once_under_a_new_view() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
+        assert!(sent_to("a@h", &effects).into_iter().any(|msg| claims(&msg)));
+    }
+}

@@ -1,0 +1,21 @@
+//! The state that every rule may read. Rules get only a shared reference, so the view, the barrier
+//! and the time cannot change while a rule runs.
+
+use super::barrier::Barrier;
+use super::layout::Layout;
+use super::proof::Proof;
+use super::room::{Lost, Room};
+use crate::defect::Planted;
+
+/// The read-only context of a step.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct StepContext {
+    pub(crate) layout: Layout,
+    pub(crate) barrier: Barrier,
+    pub(crate) proof: Proof,
+    pub(crate) room: Room,
+    pub(crate) lost: Lost,
+    /// How many ticks have passed.
+    pub(crate) tick: u64,
+    pub(crate) planted: Planted,
+}

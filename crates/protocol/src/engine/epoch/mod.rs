@@ -1,0 +1,8 @@
+//! The installed view, and what follows from it for a shard until the next one.
+
+pub(super) mod barrier;
+pub(super) mod context;
+pub(super) mod layout;
+pub(super) mod proof;
+pub(super) mod room;
+pub(super) mod validate;

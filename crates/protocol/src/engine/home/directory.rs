@@ -1,0 +1,379 @@
+//! The directory, which maps keys to owners and grants ownership. The home of a key knows its
+//! owner, because the home is the owner or its first keeper. To report that a key has no owner, or
+//! to grant it, the home needs authority: from a complete barrier, or from a key recovery for this
+//! key.
+//!
+//! Rule: **Grant** (directory).
+//!
+//! The records of the home are the directory. [`Directory`] reads the context, stores the record of
+//! a grant, and starts key recoveries.
+
+use super::key_recovery::{Claims, KeyRecoveries};
+use crate::blob::Blob;
+use crate::defect::Defect;
+use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::messages::Msg;
+use crate::engine::queues::moves::Moves;
+use crate::engine::replication::keeper::Keeper;
+use crate::engine::slots::{Rec, Slot, Slots, Swept};
+use crate::types::{Key, NodeId};
+
+/// The directory rule, with everything that it may touch.
+pub(crate) struct Directory<'a> {
+    pub(crate) cx: &'a StepContext,
+    pub(crate) slots: &'a mut Slots,
+    pub(crate) key_recoveries: &'a mut KeyRecoveries,
+    pub(crate) moves: &'a mut Moves,
+}
+
+/// The decision of a home on its own claim.
+pub(crate) enum ClaimDecision {
+    /// The home has no authority yet, and asks all members.
+    Wait,
+    /// This member owns the key, or is to claim it.
+    OwnerIs(NodeId),
+    /// The actor does not exist, and there is no room to create it.
+    Full,
+    /// A missing member may have the latest version.
+    Unavailable,
+    /// The home owns the key from now on, starting with this state.
+    Grant { ver: u64, data: Blob },
+}
+
+impl Directory<'_> {
+    /// Answers a member that claims `key`. A home without authority first starts a key recovery.
+    pub(crate) fn claim(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        passivations: u64,
+        out: &mut dyn Effects,
+    ) {
+        let (cx, layout) = (self.cx, &self.cx.layout);
+        if !layout.is_home(&key) || !layout.can_serve(from) {
+            return;
+        }
+        let owner_is = |owner: &NodeId| Msg::OwnerIs {
+            key: key.to_key(),
+            owner: owner.clone(),
+        };
+        let slot = self.slots.get(key);
+        if let Some(Slot::Own(_)) = slot {
+            return out.send(from, owner_is(layout.me()));
+        }
+        if !has_authority(cx, self.key_recoveries, &key, slot) {
+            let claim = Some((from.clone(), passivations));
+            return self.key_recoveries.ask(layout, &key, claim, out);
+        }
+        if let Some(owner) = live_owner(cx, slot).filter(|owner| *owner != from) {
+            return out.send(from, owner_is(owner));
+        }
+        if let Some(Slot::Rec(rec)) = slot
+            && rec.confirmed
+            && rec.owner.as_deref() == Some(from)
+        {
+            // `from` already owns the key, or has passivated the actor. In the second case its Hold
+            // is in flight, and it will claim again. Only a record of an earlier epoch may be
+            // wrong: then we ask `from`, see `key_recovery::forget_stale_owner`.
+            if rec.gen_ < layout.epoch() {
+                out.send(from, Msg::RecoverKey { key: key.to_key() });
+            }
+            return;
+        }
+        if self.slots.is_unavailable(cx, &key) {
+            return out.send(from, Msg::Unavailable { key: key.to_key() });
+        }
+        if self.slots.is_full_for(cx, key) {
+            return out.send(from, Msg::Full { key: key.to_key() });
+        }
+        // A member whose grant was lost gets the grant again, since the home names that member as
+        // the owner to all others.
+        let next = match live_owner(cx, slot) {
+            Some(_) => Some(from.clone()),
+            None => owner_for(cx, &key, from).map(|host| self.next_owner(&key, host)),
+        };
+        match next {
+            Some(host) if host == *from => self.grant(from, key, passivations, out),
+            // That node claims the key when the requests of `from` reach it.
+            Some(host) => out.send(from, owner_is(&host)),
+            // `from` has the same view, so it knows that no member hosts the actor type.
+            None => {}
+        }
+    }
+
+    /// Decides the home's own claim, which it makes for the requests that wait here, including
+    /// those of peers. `host` is the node that may own the key: see [`owner_for`].
+    pub(crate) fn claim_here(
+        &mut self,
+        key: Swept<'_>,
+        host: &NodeId,
+        out: &mut dyn Effects,
+    ) -> ClaimDecision {
+        let (me, slot) = (self.cx.layout.me(), self.slots.get(key));
+        if !has_authority(self.cx, self.key_recoveries, &key, slot) {
+            self.key_recoveries.ask(&self.cx.layout, &key, None, out);
+            return ClaimDecision::Wait;
+        }
+        let next = self.next_owner(&key, host);
+        match live_owner(self.cx, slot) {
+            Some(owner) if owner != me => ClaimDecision::OwnerIs(owner.clone()),
+            _ if self.slots.is_unavailable(self.cx, &key) => ClaimDecision::Unavailable,
+            None if self.slots.is_full_for(self.cx, key) => ClaimDecision::Full,
+            None if next != *me => ClaimDecision::OwnerIs(next),
+            Some(_) | None => {
+                self.moves.granted(&key);
+                let (ver, data) = self.state_to_grant(key);
+                ClaimDecision::Grant { ver, data }
+            }
+        }
+    }
+
+    /// Answers the claims that waited for a key recovery.
+    pub(crate) fn answer(&mut self, key: Swept<'_>, claims: Claims, out: &mut dyn Effects) {
+        for (from, passivations) in claims {
+            self.claim(&from, key, passivations, out);
+        }
+    }
+
+    /// Answers all claims that wait for reports, since this home now has authority over all keys.
+    pub(crate) fn end_key_recoveries(&mut self, out: &mut dyn Effects) {
+        for (key, claims) in self.key_recoveries.end_all() {
+            let key = self.slots.touch(self.cx, &key, out);
+            self.answer(key, claims, out);
+        }
+    }
+
+    /// The owner of `key`, if the owner is another node and this node is the home with authority.
+    pub(crate) fn other_owner(&self, key: Swept<'_>) -> Option<NodeId> {
+        let slot = self.slots.get(key);
+        let owner = live_owner(self.cx, slot).filter(|owner| *owner != self.cx.layout.me())?;
+        has_authority(self.cx, self.key_recoveries, &key, slot).then(|| owner.clone())
+    }
+
+    /// The member that should own an ownerless key that `host` claims. The target of a move takes
+    /// precedence. A member that is short of memory yields to the first host, which usually has the
+    /// record already. If the chosen member claims the key, the result is the same.
+    fn next_owner(&self, key: &Key, host: &NodeId) -> NodeId {
+        let wanted = self.moves.reserved_for(key).unwrap_or(host);
+        let first = || self.cx.layout.placement().first_host(key);
+        let instead = self.cx.room.short.contains(wanted).then(first).flatten();
+        instead.unwrap_or(wanted).clone()
+    }
+
+    /// Records `to` as the unconfirmed owner, and sends it the grant.
+    fn grant(&mut self, to: &NodeId, key: Swept<'_>, passivations: u64, out: &mut dyn Effects) {
+        self.moves.granted(&key);
+        let (ver, data) = self.state_to_grant(key);
+        let (cx, slots) = (self.cx, &mut *self.slots);
+        let gen_ = cx.layout.epoch();
+        let rec = Rec::with_owner(gen_, ver, &data, cx.layout.shared(to), false);
+        Keeper { cx, slots }.store(key, rec, None, out);
+        let grant = Msg::Grant {
+            key: key.to_key(),
+            gen_,
+            ver,
+            data,
+            passivations,
+        };
+        out.send(to, grant);
+    }
+
+    fn state_to_grant(&self, key: Swept<'_>) -> (u64, Blob) {
+        match self.slots.get(key) {
+            Some(Slot::Rec(rec)) => (rec.ver, Blob::from(&*rec.data)),
+            Some(Slot::Own(_)) | None => (self.slots.first_version(), Blob::EMPTY),
+        }
+    }
+}
+
+/// Whether this node may answer claims for `key`. It must be the home, and either have been the
+/// home since its last complete barrier, or have a report from every member in this epoch. The
+/// first condition makes failover immediate for keys whose home did not change.
+pub(crate) fn has_authority(
+    cx: &StepContext,
+    key_recoveries: &KeyRecoveries,
+    key: &Key,
+    slot: Option<&Slot>,
+) -> bool {
+    let presumes = cx.planted.has(Defect::NoBarrier)
+        || cx.planted.has(Defect::KnownRecordsAtOnce) && matches!(slot, Some(Slot::Rec(_)));
+    cx.layout.is_home(key)
+        && (cx.layout.was_home_before(key)
+            || key_recoveries.has_heard_all(cx, key, slot)
+            || presumes)
+}
+
+/// The node that may own `key` when `wants` claims it: `wants` itself if it hosts the actor type,
+/// otherwise the first host. None if no member hosts the type.
+pub(crate) fn owner_for<'a>(
+    cx: &'a StepContext,
+    key: &Key,
+    wants: &'a NodeId,
+) -> Option<&'a NodeId> {
+    let placement = cx.layout.placement();
+    if placement.hosts(wants, key.kind()) || cx.planted.has(Defect::AnybodyHosts) {
+        return Some(wants);
+    }
+    placement.first_host(key)
+}
+
+/// The active owner that a record names. An unconfirmed owner counts too: it may have received our
+/// grant.
+fn live_owner<'a>(cx: &StepContext, slot: Option<&'a Slot>) -> Option<&'a NodeId> {
+    let rec = slot?.as_rec()?;
+    if cx.planted.has(Defect::RegrantUnconfirmed) && !rec.confirmed {
+        return None;
+    }
+    rec.owner.as_deref().filter(|id| cx.layout.is_active(id))
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests how the home answers claims.
+
+    use crate::blob::Blob;
+    use crate::engine::tests::*;
+    use crate::engine::{CallAnswer, Effect, Input, Msg, Request};
+    use crate::types::Epoch;
+
+    #[test]
+    fn a_home_with_authority_owns_what_nobody_owns() {
+        let mut shard = Fixture::of("a@h");
+        let effects = shard.ask(1, request(1));
+        assert_eq!(starts(&effects), [&Blob::EMPTY]);
+        assert_eq!(puts(&effects), ["b@h"]);
+        assert_eq!(runs(&effects), 1);
+    }
+
+    #[test]
+    fn a_node_that_does_not_host_the_type_is_sent_to_the_first_that_does() {
+        let key = || ranked(&["a@h", "b@h", "c@h"]);
+        for (hosts, first) in [(["a@h", "b@h"], "a@h"), (["b@h", "d@h"], "b@h")] {
+            let mut home = Fixture::in_view("a@h", hosted_by(&hosts), key());
+            let (key, owner) = (home.key.clone(), id(first));
+            let answer = home.claimed("c@h");
+            assert_eq!(sent_to("c@h", &answer), [&Msg::OwnerIs { key, owner }]);
+        }
+        // The home itself forwards its requests.
+        let mut home = Fixture::in_view("a@h", hosted_by(&["c@h"]), key());
+        let sent = home.ask(1, request(1));
+        assert!(matches!(sent_to("c@h", &sent)[..], [Msg::Forward { .. }]));
+        assert_eq!(grants(&home.claimed("c@h")), 1);
+    }
+
+    #[test]
+    fn a_type_that_nobody_hosts_is_refused_until_somebody_does() {
+        let key = ranked(&["a@h", "b@h", "c@h"]);
+        let mut b = Fixture::in_view("b@h", hosted_by(&[]), key);
+        assert_eq!(answers(&b.ask(1, request(1))), [(1, CallAnswer::NotHosted)]);
+        // The request may have been executed before.
+        let again = Request {
+            again: true,
+            ..request(2)
+        };
+        assert_eq!(answers(&b.ask(2, again)), [(2, CallAnswer::Unknown)]);
+        let mut next = hosted_by(&["c@h"]);
+        next.epoch = Epoch(2);
+        b.step(Input::Install(next));
+        let sent = b.ask(3, request(3));
+        assert!(matches!(sent_to("a@h", &sent)[..], [Msg::Claim { .. }]));
+    }
+
+    #[test]
+    fn an_unconfirmed_grant_is_not_given_to_another() {
+        let mut shard = Fixture::of("a@h");
+        shard.claimed("b@h");
+        let owner_is = Msg::OwnerIs {
+            key: shard.key.clone(),
+            owner: id("b@h"),
+        };
+        assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&owner_is]);
+    }
+
+    #[test]
+    fn a_lost_grant_is_given_again_to_the_same_node() {
+        let mut shard = Fixture::of("a@h");
+        let first = shard.claimed("b@h");
+        assert!(matches!(sent_to("b@h", &first)[..], [Msg::Grant { .. }]));
+        assert_eq!(shard.claimed("b@h"), first);
+    }
+
+    #[test]
+    fn an_old_claim_of_a_confirmed_owner_is_ignored() {
+        let mut shard = Fixture::of("a@h");
+        shard.claimed("b@h");
+        shard.put("b@h", 1, 1, "1");
+        assert_eq!(shard.claimed("b@h"), []);
+    }
+
+    #[test]
+    fn the_home_forwards_to_the_owner_that_it_knows() {
+        let mut shard = Fixture::of("a@h");
+        shard.put("b@h", 1, 1, "1");
+        let effects = shard.ask(1, request(1));
+        assert!(matches!(
+            sent_to("b@h", &effects)[..],
+            [Msg::Forward { .. }]
+        ));
+    }
+
+    #[test]
+    fn a_claim_before_the_barrier_is_answered_after_it() {
+        let mut shard = Fixture::of("b@h");
+        shard.step(Input::Install(view(2, &["b@h", "c@h"])));
+        assert_eq!(grants(&shard.claimed("c@h")), 0);
+        assert_eq!(grants(&shard.claimed("c@h")), 0);
+        assert_eq!(grants(&shard.done_by(&["c@h"])), 1);
+    }
+
+    /// Existing actors keep working. Only the home refuses a new actor, since only the home knows
+    /// that it does not exist.
+    #[test]
+    fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
+        let full = |me| {
+            let mut shard = Fixture::of(me);
+            shard.engine = shard.engine.with_servers_max(0);
+            shard
+        };
+        let mut home = full("a@h");
+        let refused = Effect::Answer {
+            token: 1,
+            answer: CallAnswer::Full,
+        };
+        assert!(home.ask(1, request(1)).contains(&refused));
+        let key = home.key.clone();
+        let msg = Msg::Full { key };
+        let to = id("c@h");
+        let tells = Effect::Send {
+            to,
+            msg: msg.clone(),
+        };
+        assert!(home.claimed("c@h").contains(&tells));
+        home.put("b@h", 1, 1, "1");
+        let granted = home.claimed("c@h");
+        assert!(!granted.contains(&tells), "it exists: {granted:?}");
+
+        let mut other = Fixture::of("c@h");
+        other.ask(1, request(1));
+        assert!(other.hear("a@h", msg).contains(&refused));
+    }
+
+    #[test]
+    fn a_full_home_still_grants_a_passivated_actor() {
+        let mut home = Fixture::of("a@h");
+        home.engine = home.engine.with_servers_max(0);
+        home.hear("b@h", home.hold(1, 3, "3"));
+        assert_eq!(grants(&home.claimed("c@h")), 1);
+    }
+
+    #[test]
+    fn only_the_home_answers_claims_and_only_those_of_who_stays() {
+        let names = ["a@h", "b@h", "c@h"];
+        assert_eq!(Fixture::of("c@h").claimed("b@h"), []);
+        let view = leaving(1, &names, &["b@h"]);
+        let mut home = Fixture::in_view("a@h", view, ranked(&names));
+        assert_eq!(home.claimed("b@h"), []);
+        assert_eq!(grants(&home.claimed("c@h")), 1);
+    }
+}

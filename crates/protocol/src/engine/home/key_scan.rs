@@ -1,0 +1,503 @@
+//! The key scan: lists and counts the keys of actors, including passivated ones, paginated by
+//! ranges of hashes.
+//!
+//! ```text
+//!   the scanning node                         every member, for the keys whose home it is
+//!     │── ListKeys{from, to, selection} ──────▶│  only with a lease and a complete barrier
+//!     │◀─ Keys{from ≤ hash < to} ──────────────┤
+//!     │ all have answered in one epoch, for one range: its keys are listed
+//! ```
+//!
+//! A home whose barrier is complete knows all actors among its keys. All answers for a range come
+//! from one view, in which each key has one home. So an actor that exists throughout the scan is
+//! listed exactly once, however often the view changes between two ranges.
+//!
+//! The homes filter and count, so only the selected names are sent. A member with many keys may
+//! answer for a shorter range. The other members are then asked again for that range, since a count
+//! cannot be truncated.
+//!
+//! A scan may include the backups of its actors. Each backup contains all writes that were
+//! acknowledged before the scan began. The home is the owner or a keeper, so it has the writes of
+//! this epoch. The barrier has brought it the writes of earlier epochs. A later epoch acknowledges
+//! nothing before one of our members has installed it, and all members were still in our epoch when
+//! they answered.
+//!
+//! During an outage, a scan omits the unavailable keys, and reports that it is incomplete.
+//!
+//! Rule: **Key scan** (directory).
+//!
+//! [`KeyScans`] owns the running scans. [`Lister`] only reads the context and the slots.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use crate::defect::Defect;
+use crate::engine::effect::{Effect, Effects};
+use crate::engine::epoch::context::StepContext;
+use crate::engine::messages::Msg;
+use crate::engine::request::CallAnswer;
+use crate::engine::selection::{Page, Selection};
+use crate::engine::slots::{Slot, Slots};
+use crate::snapshot::{is_stateless, is_tombstone};
+use crate::types::{ActorKind, NodeId};
+
+/// The page size: about how many of its own keys the scanning node has in the range that it
+/// requests. A member answers for at most twice as many.
+const PAGE_KEYS: u64 = 4_096;
+
+/// The most concurrent scans of a shard. Further scans are refused.
+pub(crate) const SCANS_MAX: usize = 16;
+
+/// The ticks before a request for backups is first retransmitted. The wait then doubles
+/// (exponential backoff), since each request causes a large answer.
+const BACKUPS_RETRY_TICKS: u64 = 5;
+
+/// The timeout of a scan, in ticks.
+const TIMEOUT_TICKS: u64 = 100;
+
+/// The running key scans.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct KeyScans {
+    by_token: BTreeMap<u64, KeyScan>,
+}
+
+/// A running key scan.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct KeyScan {
+    kind: ActorKind,
+    hashes: Range<u64>,
+    selection: Selection,
+    /// The tick at which the scan began.
+    since: u64,
+    /// The tick from which the request is retransmitted to the members that have not answered.
+    retry_at: u64,
+    /// The members that have answered in this epoch, for these hashes.
+    heard: BTreeMap<NodeId, Page>,
+}
+
+impl KeyScans {
+    pub(crate) fn tokens(&self) -> Vec<u64> {
+        self.by_token.keys().copied().collect()
+    }
+
+    /// Forgets all answers, since the keys may have other homes in a new view.
+    pub(crate) fn forget_answers(&mut self) {
+        for scan in self.by_token.values_mut() {
+            scan.heard.clear();
+            scan.retry_at = 0;
+        }
+    }
+
+    /// Rejects all scans, since this node does not serve.
+    pub(crate) fn refuse(&mut self, out: &mut dyn Effects) {
+        for token in std::mem::take(&mut self.by_token).into_keys() {
+            out.answer(token, CallAnswer::NotServing);
+        }
+    }
+}
+
+/// The key scan rule, with everything that it may read.
+pub(crate) struct Lister<'a> {
+    pub(crate) cx: &'a StepContext,
+    pub(crate) scans: &'a mut KeyScans,
+    pub(crate) slots: &'a Slots,
+}
+
+impl Lister<'_> {
+    /// Starts a scan of the keys of an actor type whose hashes are `from` or greater.
+    pub(crate) fn list(
+        &mut self,
+        leased: bool,
+        token: u64,
+        kind: ActorKind,
+        from: u64,
+        selection: Selection,
+        out: &mut dyn Effects,
+    ) {
+        if self.scans.by_token.len() >= SCANS_MAX {
+            return out.answer(token, CallAnswer::Overloaded);
+        }
+        let scan = KeyScan {
+            kind,
+            hashes: from..self.end(from, PAGE_KEYS),
+            selection,
+            since: self.cx.tick,
+            retry_at: 0,
+            heard: BTreeMap::new(),
+        };
+        self.scans.by_token.insert(token, scan);
+        self.ask(leased, token, out);
+    }
+
+    /// Retransmits the requests of all scans, and drops the scans that have timed out. The driver
+    /// reports the timeout to their clients.
+    pub(crate) fn ask_again(&mut self, leased: bool, out: &mut dyn Effects) {
+        let all = &mut self.scans.by_token;
+        all.retain(|_, scan| self.cx.tick - scan.since < TIMEOUT_TICKS);
+        let due = all.iter().filter(|(_, scan)| scan.retry_at <= self.cx.tick);
+        for token in due.map(|(token, _)| *token).collect::<Vec<_>>() {
+            self.ask(leased, token, out);
+        }
+    }
+
+    /// The selected keys whose home this node is, from the start of a range. None while this node
+    /// may not know all of them.
+    pub(crate) fn page(
+        &self,
+        leased: bool,
+        kind: ActorKind,
+        hashes: Range<u64>,
+        selection: &Selection,
+    ) -> Option<Page> {
+        let knows_all =
+            self.cx.barrier.is_complete() || self.cx.planted.has(Defect::ListBeforeBarrier);
+        if !leased || !knows_all || !self.cx.layout.has_enough_members() {
+            return None;
+        }
+        // A complete barrier implies that the sweep has ended.
+        let table = self.slots.unswept();
+        let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE_KEYS));
+        let server_at = |bucket| {
+            let (hash, _) = table
+                .role_at(bucket)
+                .filter(|(hash, _)| hashes.contains(hash))?;
+            let (key, slot) = table.content_at(bucket)?;
+            let is_wanted = match selection.backups {
+                true => !is_tombstone(slot.data()),
+                false => key.kind() == kind && !is_stateless(slot.data()),
+            };
+            is_wanted.then(|| (key.with(hash), slot))
+        };
+        let servers = (0..table.buckets())
+            .filter_map(server_at)
+            .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key))
+            .filter(|(key, slot)| !slot.lacks_proof(self.cx, key));
+        if !selection.backups {
+            return Some(selection.page(hashes.end, servers.map(|(key, _)| key).collect()));
+        }
+        let backups = servers.map(|(key, slot)| match slot {
+            Slot::Own(own) => (key, own.gen_, own.ver, slot.data()),
+            Slot::Rec(rec) => (key, rec.gen_, rec.ver, slot.data()),
+        });
+        Some(Page::of_backups(hashes.end, backups.collect()))
+    }
+
+    /// Handles the answer of a member.
+    pub(crate) fn listed(
+        &mut self,
+        leased: bool,
+        from: NodeId,
+        token: u64,
+        page: Page,
+        out: &mut dyn Effects,
+    ) {
+        if self.record_page(from, token, page, out) {
+            self.ask(leased, token, out);
+        }
+    }
+
+    /// Records an answer, and ends the scan if it was the last one. Returns whether the answer has
+    /// shortened the range.
+    fn record_page(
+        &mut self,
+        from: NodeId,
+        token: u64,
+        mut page: Page,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let Some(scan) = self.scans.by_token.get_mut(&token) else {
+            return false;
+        };
+        let KeyScan {
+            kind,
+            hashes,
+            selection,
+            heard,
+            ..
+        } = scan;
+        if page.count.is_none() {
+            let to = page.to.min(hashes.end);
+            page.keys
+                .retain(|key| key.hash() < to && selection.has(key.name()));
+            page = selection.page(to, page.keys);
+        }
+        // The page may answer an earlier request, for a longer range.
+        if page.to > hashes.end || page.to <= hashes.start {
+            return false;
+        }
+        let is_shorter = page.to < hashes.end;
+        if is_shorter {
+            hashes.end = page.to;
+            heard.clear();
+        }
+        heard.insert(from, page);
+        if self.cx.layout.view().ids().all(|id| heard.contains_key(id)) {
+            let pages = std::mem::take(heard).into_values();
+            let mut page = pages
+                .reduce(|all, page| selection.join(page, all))
+                .unwrap_or_default();
+            page.keys.sort_unstable();
+            page.is_incomplete = match selection.backups {
+                true => !self.cx.proof.is_needless(),
+                false => self.cx.proof.concerns(*kind),
+            };
+            self.scans.by_token.remove(&token);
+            out.push(Effect::Listed { token, page });
+        }
+        is_shorter
+    }
+
+    /// The end of a range in which this node has about `keys` keys. The hashes are spread evenly,
+    /// and none is `u64::MAX`.
+    fn end(&self, from: u64, keys: u64) -> u64 {
+        let span = u64::MAX / (self.slots.unswept().len() as u64 + 1);
+        from.saturating_add(span.saturating_mul(keys))
+    }
+
+    /// Asks the members that have not answered. This node goes first, since its answer may shorten
+    /// the range.
+    fn ask(&mut self, leased: bool, token: u64, out: &mut dyn Effects) {
+        let me = self.cx.layout.me();
+        if let Some(scan) = self.scans.by_token.get(&token)
+            && !scan.heard.contains_key(me)
+            && let Some(page) = self.page(leased, scan.kind, scan.hashes.clone(), &scan.selection)
+        {
+            self.record_page(me.clone(), token, page, out);
+        }
+        let Some(scan) = self.scans.by_token.get_mut(&token) else {
+            return;
+        };
+        if scan.selection.backups {
+            scan.retry_at = self.cx.tick + BACKUPS_RETRY_TICKS.max(self.cx.tick - scan.since);
+        }
+        for to in self
+            .cx
+            .layout
+            .peers()
+            .filter(|id| !scan.heard.contains_key(id))
+        {
+            let msg = Msg::ListKeys {
+                token,
+                kind: scan.kind,
+                from: scan.hashes.start,
+                to: Some(scan.hashes.end),
+                selection: Some(Box::new(scan.selection.clone())),
+            };
+            out.send(to, msg);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the key scan.
+
+    use crate::engine::tests::*;
+    use crate::engine::{Effect, Input, Msg, Page, Selection};
+    use crate::types::{ActorKind, Epoch, Key};
+
+    const TOKEN: u64 = 7;
+    const END: u64 = u64::MAX;
+
+    fn list(selection: &Selection) -> Input {
+        Input::List {
+            token: TOKEN,
+            kind: ActorKind(1),
+            from: 0,
+            selection: Box::new(selection.clone()),
+        }
+    }
+
+    fn question(to: u64, selection: &Selection) -> Msg {
+        Msg::ListKeys {
+            token: TOKEN,
+            kind: ActorKind(1),
+            from: 0,
+            to: Some(to),
+            selection: Some(Box::new(selection.clone())),
+        }
+    }
+
+    fn page(to: u64, names: &[&str], count: Option<u64>) -> Page {
+        let keys = names
+            .iter()
+            .map(|name| Key::new(ActorKind(1), *name))
+            .collect();
+        Page {
+            is_incomplete: false,
+            to,
+            keys,
+            count,
+            backups: None,
+        }
+    }
+
+    fn answer(to: u64, names: &[&str], count: Option<u64>) -> Msg {
+        Msg::Keys {
+            token: TOKEN,
+            page: page(to, names, count),
+        }
+    }
+
+    fn listed(to: u64, names: &[&str], count: u64) -> [Effect; 1] {
+        [Effect::Listed {
+            token: TOKEN,
+            page: page(to, names, Some(count)),
+        }]
+    }
+
+    fn to_b(msg: Msg) -> [Effect; 1] {
+        [Effect::Send { to: id("b@h"), msg }]
+    }
+
+    fn counting() -> Selection {
+        Selection {
+            most: Some(0),
+            ..Selection::default()
+        }
+    }
+
+    #[test]
+    fn keys_are_listed_when_all_members_have_answered_in_one_view() {
+        let (mut shard, all) = (Fixture::of("a@h"), Selection::default());
+        shard.put("b@h", 1, 1, "1");
+        let nothing = answer(END, &[], Some(0));
+        shard.step(list(&all));
+        assert_eq!(shard.hear("b@h", nothing.clone()), []);
+        shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        shard.done_by(&["b@h", "c@h"]);
+        assert_eq!(shard.hear("c@h", nothing.clone()), []);
+        assert_eq!(shard.step(Input::Tick), to_b(question(END, &all)));
+        assert_eq!(
+            shard.hear("b@h", nothing),
+            listed(END, &[shard.key.name()], 1)
+        );
+    }
+
+    #[test]
+    fn no_name_travels_for_a_count() {
+        let mut shard = Fixture::of("a@h");
+        shard.put("b@h", 1, 1, "1");
+        assert_eq!(
+            shard.hear("b@h", question(END, &counting())),
+            to_b(answer(END, &[], Some(1)))
+        );
+    }
+
+    #[test]
+    fn only_counts_of_one_range_are_added() {
+        let mut shard = Fixture::of("a@h");
+        shard.step(list(&counting()));
+        let of_all = answer(END, &[], Some(100));
+        shard.hear("b@h", of_all.clone());
+        assert_eq!(
+            shard.hear("c@h", answer(500, &[], Some(3))),
+            to_b(question(500, &counting()))
+        );
+        assert_eq!(shard.hear("b@h", of_all), []);
+        assert_eq!(
+            shard.hear("b@h", answer(500, &[], Some(4))),
+            listed(500, &[], 7)
+        );
+    }
+
+    #[test]
+    fn the_node_that_lists_selects_for_a_member_of_the_release_before() {
+        let mut shard = Fixture::of("a@h");
+        shard.step(list(&Selection {
+            prefix: "a".to_owned(),
+            after: "a1".to_owned(),
+            most: Some(1),
+            backups: false,
+        }));
+        shard.hear("b@h", answer(END, &["a4", "b1", "a1", "a2"], None));
+        assert_eq!(
+            shard.hear("c@h", answer(END, &["a3"], Some(5))),
+            listed(END, &["a2"], 7)
+        );
+    }
+
+    #[test]
+    fn backups_are_listed_only_if_each_member_sends_them() {
+        let none = Msg::Keys {
+            token: TOKEN,
+            page: Page::of_backups(END, Vec::new()),
+        };
+        for (of_c, count) in [
+            (none.clone(), Some(1)),
+            (answer(END, &[], Some(0)), None),
+            (answer(END, &[], None), None),
+        ] {
+            let mut shard = Fixture::of("a@h");
+            shard.put("b@h", 1, 1, "1");
+            shard.step(list(&Selection::backups()));
+            shard.hear("b@h", none.clone());
+            let [Effect::Listed { page, .. }] = &shard.hear("c@h", of_c)[..] else {
+                panic!("all have answered");
+            };
+            assert_eq!(page.backups.as_ref().map(Vec::len), count);
+        }
+    }
+
+    #[test]
+    fn large_backups_shorten_their_range_but_never_to_nothing() {
+        let mut keys = ["a", "b", "c"].map(|name| Key::new(ActorKind(1), name));
+        keys.sort_by_key(Key::hash);
+        for (len, count, to) in [
+            (100, 3, END),
+            (400_000, 2, keys[2].hash()),
+            (4 << 20, 1, keys[1].hash()),
+        ] {
+            let data = vec![1; len];
+            let all = keys
+                .iter()
+                .rev()
+                .map(|key| (key.clone(), Epoch(1), 1, &data[..]));
+            let page = Page::of_backups(END, all.collect());
+            let listed: Vec<Key> = page
+                .backups
+                .into_iter()
+                .flatten()
+                .map(|it| it.key)
+                .collect();
+            assert_eq!((&listed[..], page.to), (&keys[..count], to));
+        }
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    fn a_home_lists_nothing_before_its_barrier() {
+        use crate::defect::{Defect, Planted};
+        for (planted, answers) in [(Planted::NONE, 0), (Defect::ListBeforeBarrier.into(), 1)] {
+            let mut shard = Fixture::of("a@h");
+            shard.engine.plant(planted);
+            shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+            assert_eq!(
+                shard
+                    .hear("b@h", question(END, &Selection::backups()))
+                    .len(),
+                answers
+            );
+        }
+    }
+
+    #[test]
+    fn a_member_whose_backups_are_long_under_way_is_asked_again_ever_more_rarely() {
+        let mut shard = Fixture::of("a@h");
+        shard.step(list(&Selection::backups()));
+        let is_question = |effect: &Effect| {
+            matches!(
+                effect,
+                Effect::Send {
+                    msg: Msg::ListKeys { .. },
+                    ..
+                }
+            )
+        };
+        let asks = |_: &u64| shard.step(Input::Tick).iter().any(is_question);
+        assert_eq!(
+            (1..90).filter(asks).collect::<Vec<_>>(),
+            [5, 10, 20, 40, 80]
+        );
+    }
+}

@@ -1,0 +1,10 @@
+//! The owner of an actor and its keepers, from the activation to the passivation.
+
+pub(super) mod committed_read;
+pub(super) mod delegation;
+pub(super) mod keeper;
+pub(super) mod leave;
+pub(super) mod owner;
+pub(super) mod passivation;
+pub(super) mod patch;
+pub(super) mod server;

@@ -1,0 +1,564 @@
+//! The primary's side of replication. The owner passes requests to the actor in order, and
+//! replicates each new state to the keepers. A reply is sent when every keeper has the version that
+//! the reply was computed from. The report of a failure waits in the same way, since it reveals the
+//! state that the actor saw.
+//!
+//! Replication is pipelined: the actor does not wait for the keepers. It handles later requests in
+//! memory, and each reply waits for the acknowledgement of its own version.
+//!
+//! Rule: **Replication** (owner).
+//!
+//! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
+//! requests in [`PendingRequests`].
+
+use super::committed_read;
+use super::delegation;
+use super::server;
+use crate::blob::Blob;
+use crate::codec;
+use crate::dedup::DedupResult;
+use crate::defect::Defect;
+use crate::engine::effect::{Effect, Effects};
+use crate::engine::epoch::context::StepContext;
+use crate::engine::input::Ran;
+use crate::engine::queues::pending::{HeldReply, Origin, PendingRequest, PendingRequests};
+use crate::engine::request::{CallAnswer, Request};
+use crate::engine::slots::{Own, OwnedSlot, PREFETCHED, Slot, Slots, Swept};
+use crate::snapshot::Snapshot;
+use crate::types::{Epoch, Key, NodeId};
+
+/// The replication rule for one owned key, with everything that it may touch.
+pub(crate) struct Owner<'a> {
+    pub(crate) cx: &'a StepContext,
+    pub(crate) own: OwnedSlot<'a>,
+    pub(crate) pending_requests: &'a mut PendingRequests,
+}
+
+impl Owner<'_> {
+    /// Records the outcome of the oldest request that we passed to the actor.
+    pub(crate) fn ran(&mut self, leased: bool, ran: Ran, out: &mut dyn Effects) {
+        match self.own.running_mut().pop_front() {
+            Some(pending) => self.record(leased, pending, ran, out),
+            None => out.push(Effect::Broken(format!(
+                "the actor {:?} of generation {} reported an outcome; expected none, since it has no request",
+                self.own.key(), self.own.gen_
+            ))),
+        }
+    }
+
+    /// Records the outcome of a request that a client sent to the actor directly.
+    pub(crate) fn served(
+        &mut self,
+        leased: bool,
+        token: u64,
+        request: Request,
+        ran: Ran,
+        out: &mut dyn Effects,
+    ) {
+        let pending = self.pending_requests.enter(Origin::Local(token), request);
+        self.record(leased, pending, ran, out);
+    }
+
+    /// Replicates a version that the actor has made before its handler runs.
+    pub(crate) fn announce(&mut self, data: Blob, out: &mut dyn Effects) {
+        self.own.write(data);
+        self.own.replicate(self.cx.tick, out);
+    }
+
+    /// Answers a request that the actor has not begun to handle. The answer reveals nothing about
+    /// the state, so it waits neither for the keepers nor for the lease.
+    pub(crate) fn answer_early(&mut self, request: &Request, reply: Blob, out: &mut dyn Effects) {
+        let running = self.own.running_mut();
+        let at = running.iter().position(|it| it.request() == request);
+        let Some(pending) = at.and_then(|at| running.remove(at)) else {
+            return;
+        };
+        if request.again {
+            // The outcome of an earlier attempt is unknown.
+            return self
+                .pending_requests
+                .finish(pending, CallAnswer::Unknown, out);
+        }
+        self.pending_requests.refuse(pending.origin(), &reply);
+        self.pending_requests
+            .finish(pending, CallAnswer::Reply(reply), out);
+    }
+
+    /// Takes a committed read out of the actor's queue, and holds its reply: see
+    /// `committed_read.rs`. Returns false if the actor must answer it.
+    pub(crate) fn read_committed(
+        &mut self,
+        leased: bool,
+        request: &Request,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let Some(reply) = committed_read::reply_of(request, &self.own.data) else {
+            return false;
+        };
+        // The actor may have an equal request already, so take the latest.
+        let running = self.own.running_mut();
+        let equal = running.iter().enumerate();
+        let at = equal
+            .filter(|(_, it)| it.request() == request)
+            .map(|(at, _)| at)
+            .max();
+        let Some(pending) = at.and_then(|at| running.remove(at)) else {
+            return false;
+        };
+        match self.cx.planted.has(Defect::CommittedReadAtOnce) {
+            true => self
+                .pending_requests
+                .finish(pending, CallAnswer::Reply(reply), out),
+            false => self.record(leased, pending, Ran::Unchanged { reply, data: None }, out),
+        }
+        true
+    }
+
+    /// Records that a keeper has this version, and sends the replies that waited for it.
+    pub(crate) fn put_ack(&mut self, leased: bool, from: &NodeId, ver: u64, out: &mut dyn Effects) {
+        if ver > self.own.ver {
+            let (key, latest) = (self.own.key(), self.own.ver);
+            let reason = format!(
+                "got an acknowledgement of version {ver} of {key:?}; \
+                 expected at most version {latest}, the latest that this node has written"
+            );
+            return out.refuse(from, reason);
+        }
+        if self.own.record_ack(from, ver) {
+            self.send_replies(leased, out);
+        }
+    }
+
+    /// Replicates the new state, and queues the reply until all keepers have it.
+    fn record(&mut self, leased: bool, pending: PendingRequest, ran: Ran, out: &mut dyn Effects) {
+        let (reply, data, is_first_read) = match ran {
+            Ran::Done { reply, data } => (reply, data, false),
+            Ran::Unchanged { reply, data } => (reply, data, true),
+            Ran::Unknown => {
+                return self
+                    .pending_requests
+                    .finish(pending, CallAnswer::Unknown, out);
+            }
+        };
+        let (changed, planted) = (data.is_some(), self.cx.planted);
+        if planted.has(Defect::DedupReplyAtOnce) && pending.request().again && !changed {
+            return self
+                .pending_requests
+                .finish(pending, CallAnswer::Reply(reply), out);
+        }
+        if let Some(data) = data {
+            self.own.write(data);
+        }
+        // A request with a client's id creates a version, unless it is a retry.
+        let request = pending.request();
+        let may_be_write =
+            || changed || request.once || request.again && self.may_remember(request);
+        let is_read = is_first_read || !may_be_write();
+        let mut handled = self
+            .pending_requests
+            .hold_reply(pending, self.own.ver, is_read, reply);
+        if changed && leased && self.pending_requests.has_room(0) {
+            delegation::send(self.cx, (self.own.key(), &self.own), &mut handled, out);
+        }
+        self.own.waiting_mut().push_back(handled);
+        if changed {
+            self.own.replicate(self.cx.tick, out);
+        }
+        let needs_new_ack = changed && self.cx.layout.backups() > 0;
+        if !needs_new_ack || is_read || planted.has(Defect::ReplyBeforeAck) {
+            self.send_replies(leased, out);
+        }
+        self.shed(out);
+    }
+
+    /// Whether the dedup window may contain this request, which then may have been a write.
+    #[cold]
+    fn may_remember(&self, request: &Request) -> bool {
+        let is_new =
+            |it: Snapshot| it.dedup.lookup(request.ids(), self.cx.planted) == DedupResult::New;
+        !self.own.data.is_empty() && !codec::read(&self.own.data).is_ok_and(is_new)
+    }
+
+    /// Sends the replies whose version every keeper has, if this node may answer.
+    fn send_replies(&mut self, leased: bool, out: &mut dyn Effects) {
+        if !leased || !self.cx.layout.serves() {
+            // We revisit this key when the node may answer.
+            if !self.own.waiting.is_empty() {
+                self.own.list_as_lagging(self.cx.tick);
+            }
+            return;
+        }
+        let acked = self.own.acked();
+        let is_acked = |handled: &HeldReply| {
+            acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
+        };
+        while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
+            self.pending_requests
+                .send_reply(handled, self.cx.planted, out);
+        }
+        if !self.cx.room.refusing.is_empty() {
+            self.send_degraded(out);
+        }
+        self.own.unlist_if_caught_up();
+    }
+
+    /// Sends the replies to reads that wait only for keepers without memory: see `room.rs`.
+    #[cold]
+    fn send_degraded(&mut self, out: &mut dyn Effects) {
+        let (cx, planted) = (self.cx, self.cx.planted);
+        let may_leave = |own: &Own, handled: &HeldReply| {
+            let is_read = handled.is_read() || planted.has(Defect::WriteWithoutKeeper);
+            is_read && is_readable(cx, own, handled.ver())
+        };
+        let next = |own: &Own| own.waiting.iter().position(|it| may_leave(own, it));
+        while let Some(handled) = next(&self.own).and_then(|at| self.own.waiting_mut().remove(at)) {
+            if !planted.has(Defect::BarrierSkipsRead) {
+                self.own.sync_up_to(handled.ver());
+            }
+            self.pending_requests
+                .send_reply(handled, self.cx.planted, out);
+        }
+    }
+
+    /// Load shedding: drops the latest reply if it exceeds the quota. Its client learns that the
+    /// outcome is unknown. If the client gave an id, the actor remembers the reply for a retry.
+    fn shed(&mut self, out: &mut dyn Effects) {
+        if !self.pending_requests.has_room(0)
+            && let Some(handled) = self.own.waiting_mut().pop_back()
+        {
+            let pending = self.pending_requests.drop_reply(handled);
+            self.pending_requests
+                .finish(pending, CallAnswer::Unknown, out);
+        }
+    }
+
+    /// Revisits a key that was taken off the lagging list, and lists it again if it still lags.
+    fn revisit(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
+        self.send_replies(leased, out);
+        if !self.own.listed.lags {
+            return;
+        }
+        let is_refused = |(id, acked): &(NodeId, Option<u64>)| {
+            acked.is_none() && self.cx.room.refusing.contains(id)
+        };
+        if self.own.is_under_replicated()
+            && self.own.waiting.is_empty()
+            && self.own.keepers.iter().any(is_refused)
+        {
+            // There may be many such keys, for a long time. Repair retransmits them when there is
+            // room.
+            self.own.leave_to_repair();
+        } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
+            self.own.revoke_delegations();
+            self.own.replicate(self.cx.tick, out);
+        } else {
+            self.own.list_as_lagging(self.cx.tick);
+        }
+    }
+}
+
+/// Makes this node the owner of `key`, and starts the actor. The caller ensures that this node is
+/// the home with authority, or has a grant from the home.
+pub(crate) fn take_key(
+    cx: &StepContext,
+    slots: &mut Slots,
+    key: Swept<'_>,
+    gen_: Epoch,
+    ver: u64,
+    data: Blob,
+    out: &mut dyn Effects,
+) {
+    let acked = (cx.planted.has(Defect::GrantIsAck) && !cx.layout.is_home(&key)).then_some(ver);
+    let keepers = cx.layout.keepers(&key, cx.layout.me());
+    let keepers = keepers.map(|id| (id.clone(), acked)).collect();
+    let mut own = Own::new(gen_, ver, data, keepers, !cx.barrier.is_done_sent());
+    own.may_lack_copies = slots.get(key).is_some_and(Slot::is_under_replicated);
+    slots.insert(key, Slot::Own(Box::new(own)));
+    if let Some(mut own) = slots.owned(key) {
+        server::start(&mut own, out);
+        own.replicate(cx.tick, out);
+    }
+}
+
+/// Revisits the lagging keys, and answers the clients that only waited for the lease. With
+/// `put_by`, visits only the keys that have lagged since that tick or earlier, and retransmits each
+/// state whose last Put is that old.
+pub(crate) fn revisit_lagging(
+    cx: &StepContext,
+    slots: &mut Slots,
+    pending_requests: &mut PendingRequests,
+    leased: bool,
+    put_by: Option<u64>,
+    out: &mut dyn Effects,
+) {
+    let lagging = slots.take_lagging(put_by.unwrap_or(cx.tick));
+    for keys in lagging.chunks(PREFETCHED) {
+        slots.prefetch(keys.iter().map(Key::borrowed));
+        for key in keys {
+            let own = slots.unswept().get(key).and_then(Slot::as_own);
+            if own.is_none_or(|own| !own.listed.lags) {
+                continue;
+            }
+            let key = slots.touch(cx, key, out);
+            if let Some(own) = slots.owned(key) {
+                Owner {
+                    cx,
+                    own,
+                    pending_requests,
+                }
+                .revisit(leased, put_by, out);
+            }
+        }
+    }
+}
+
+/// Whether a read of this version may be answered although some keepers, which refuse copies, lack
+/// the version.
+fn is_readable(cx: &StepContext, own: &Own, ver: u64) -> bool {
+    let having = own.keepers.iter().filter(|(_, acked)| *acked >= Some(ver));
+    let is_reported = || {
+        let holders = having.map(|(id, _)| id).chain([cx.layout.me()]);
+        cx.lost.would_report(&cx.layout, &Vec::from_iter(holders))
+    };
+    let mut lacking = own.keepers.iter().filter(|(_, acked)| *acked < Some(ver));
+    lacking.all(|(id, _)| cx.room.refusing.contains(id))
+        && (own.is_under_replicated() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
+}
+
+/// The version from which an actor may answer reads by itself: the latest one, if all keepers have
+/// it and no reply waits for them.
+pub(crate) fn readable_version(cx: &StepContext, own: &Own) -> Option<u64> {
+    let is_replicated = !own.lags() && own.waiting.is_empty() || cx.planted.has(Defect::ReadAhead);
+    (is_replicated && cx.layout.serves()).then_some(own.ver)
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests when an owner replicates, and when it replies.
+
+    use crate::blob::Blob;
+    use crate::engine::tests::*;
+    use crate::engine::{CallAnswer, Effect, Input, Msg, REQUEST_BYTES, Ran, Request};
+    use crate::types::Epoch;
+
+    #[test]
+    fn a_reply_waits_for_the_ack_of_its_own_version() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(2));
+        assert_eq!(answers(&shard.ran("two", Some("2"))), []);
+        assert_eq!(answers(&shard.acked("b@h", 1)), [reply(1, "one")]);
+        assert_eq!(answers(&shard.acked("b@h", 2)), [reply(2, "two")]);
+    }
+
+    #[test]
+    fn an_ack_covers_all_versions_before_it() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(2));
+        shard.ran("two", Some("2"));
+        assert_eq!(
+            answers(&shard.acked("b@h", 2)),
+            [reply(1, "one"), reply(2, "two")]
+        );
+    }
+
+    #[test]
+    fn an_ack_of_a_node_that_is_no_keeper_counts_for_nothing() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        assert_eq!(answers(&shard.acked("c@h", 1)), []);
+    }
+
+    #[test]
+    fn an_ack_of_what_was_never_put_breaks_an_invariant() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        assert!(matches!(
+            shard.acked("b@h", 2)[..],
+            [Effect::Refused { .. }]
+        ));
+    }
+
+    #[test]
+    fn a_read_waits_for_the_ack_of_the_version_that_it_saw() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(2));
+        assert_eq!(answers(&shard.ran("saw 1", None)), []);
+        assert_eq!(
+            answers(&shard.acked("b@h", 1)),
+            [reply(1, "one"), reply(2, "saw 1")]
+        );
+        shard.ask(3, request(3));
+        assert_eq!(answers(&shard.ran("saw 1", None)), [reply(3, "saw 1")]);
+    }
+
+    #[test]
+    fn what_a_server_remembers_belongs_to_one_version() {
+        let mut a = Fixture::owner_of_an_unacked_version();
+        let (key, ver) = (a.key.clone(), 1);
+        let gen_ = a.engine.owns(&key).expect("the key is owned");
+        let state = |a: &Fixture| {
+            a.engine
+                .owned_state(&key)
+                .map(|(_, ver, data)| (ver, data.clone()))
+        };
+        let before = state(&a);
+        for (gen_, ver) in [(gen_, ver + 1), (gen_.next(), ver)] {
+            assert!(!a.engine.remember((&key, gen_), ver, data("other")));
+        }
+        assert_eq!(state(&a), before);
+        assert!(a.engine.remember((&key, gen_), ver, data("more")));
+        assert_eq!(state(&a), Some((ver, data("more"))));
+    }
+
+    #[test]
+    fn a_retry_of_an_unacked_operation_waits_for_that_ack() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(1));
+        // The actor remembers the request and its reply.
+        assert_eq!(answers(&shard.ran("one", None)), []);
+        assert_eq!(
+            answers(&shard.acked("b@h", 1)),
+            [reply(1, "one"), reply(2, "one")]
+        );
+    }
+
+    #[test]
+    fn an_unacked_state_is_put_again() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        let again: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
+        assert!(puts(&again).contains(&"b@h"));
+        shard.acked("b@h", 1);
+        let after: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
+        assert!(puts(&after).is_empty());
+    }
+
+    #[test]
+    fn a_grant_is_not_an_ack() {
+        let mut shard = Fixture::of("c@h");
+        shard.ask(1, request(1));
+        let key = shard.key.clone();
+        let effects = shard.hear(
+            "a@h",
+            Msg::Grant {
+                key,
+                gen_: Epoch(1),
+                ver: 5,
+                data: data("5"),
+                passivations: 0,
+            },
+        );
+        assert_eq!(starts(&effects), [&data("5")]);
+        assert_eq!(puts(&effects), ["a@h"]);
+        assert_eq!(answers(&shard.ran("saw 5", None)), []);
+        assert_eq!(answers(&shard.acked("a@h", 5)), [reply(1, "saw 5")]);
+    }
+
+    #[test]
+    fn a_node_without_lease_answers_nobody_and_answers_later() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.leased = false;
+        assert_eq!(answers(&shard.acked("b@h", 1)), []);
+        assert_eq!(answers(&shard.step(Input::Tick)), []);
+        shard.leased = true;
+        assert_eq!(answers(&shard.step(Input::Tick)), [reply(1, "one")]);
+    }
+
+    #[test]
+    fn a_retry_that_nobody_remembers_is_unknown() {
+        let mut shard = Fixture::of("a@h");
+        shard.ask(
+            1,
+            Request {
+                again: true,
+                ..request(1)
+            },
+        );
+        let ran = Ran::Unknown;
+        let effects = shard.step(Input::Ran {
+            key: shard.key.clone(),
+            gen_: Epoch(1),
+            ran,
+        });
+        assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
+    }
+
+    #[test]
+    fn a_server_can_answer_a_request_before_its_turn() {
+        let mut shard = Fixture::of("a@h");
+        let again = Request {
+            again: true,
+            ..request(3)
+        };
+        for (token, request) in [(1, request(1)), (2, request(2)), (3, again.clone())] {
+            shard.ask(token, request);
+        }
+        let (key, mut answered) = (shard.key.clone(), Vec::new());
+        for request in [request(2), request(2), again] {
+            let (server, no) = ((&key, Epoch(1)), data("no"));
+            shard
+                .engine
+                .answered_early(server, &request, no, &mut answered);
+        }
+        // The outcome of the last request's first attempt is unknown.
+        assert_eq!(
+            answers(&answered),
+            [reply(2, "no"), (3, CallAnswer::Unknown)]
+        );
+        shard.ran("one", None);
+        assert_eq!(answers(&shard.acked("b@h", 0)), [reply(1, "one")]);
+    }
+
+    #[test]
+    fn what_a_server_of_another_generation_did_counts_for_nothing() {
+        let mut shard = Fixture::of("a@h");
+        shard.ask(1, request(1));
+        let ran = Ran::Done {
+            reply: data("old"),
+            data: Some(data("old")),
+        };
+        assert_eq!(
+            shard.step(Input::Ran {
+                key: shard.key.clone(),
+                gen_: Epoch(0),
+                ran
+            }),
+            []
+        );
+    }
+
+    #[test]
+    fn a_copy_that_a_client_waits_for_says_so() {
+        let awaited = |effects: &[Effect]| -> Vec<bool> {
+            let copies = effects.iter().filter_map(|effect| match effect {
+                Effect::Copy { awaited, .. } => Some(*awaited),
+                _ => None,
+            });
+            copies.collect()
+        };
+        let mut shard = Fixture::of("a@h");
+        assert_eq!(awaited(&shard.ask(1, request(1))), [false]);
+        assert_eq!(awaited(&shard.ran("one", Some("1"))), [true]);
+    }
+
+    #[test]
+    fn an_ack_of_another_generation_counts_for_nothing() {
+        let mut shard = Fixture::of("a@h");
+        shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
+        shard.ask(1, request(1));
+        shard.ran("one", Some("1"));
+        let (key, gen_, ver) = (shard.key.clone(), Epoch(1), 1);
+        assert_eq!(shard.hear("b@h", Msg::PutAck { key, gen_, ver }), []);
+        assert_eq!(answers(&shard.acked("b@h", 1)), [reply(1, "one")]);
+    }
+
+    #[test]
+    fn a_reply_that_finds_no_room_is_dropped_and_its_outcome_unknown() {
+        let mut shard = Fixture::of("a@h");
+        shard.engine = shard.engine.with_bytes_max(4 * REQUEST_BYTES);
+        shard.ask(1, request(1));
+        let (key, gen_) = (shard.key.clone(), Epoch(1));
+        let reply = Blob::from(&[7; 4 * REQUEST_BYTES][..]);
+        let data = Some(data("1"));
+        let ran = Ran::Done { reply, data };
+        let effects = shard.step(Input::Ran { key, gen_, ran });
+        assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
+    }
+}

@@ -1,0 +1,194 @@
+//! Starts and restarts actors. An owner passes requests to its actor in order, and keeps each
+//! request until the actor has handled it. If the actor exits, its successor starts from the latest
+//! state, and gets the remaining requests.
+//!
+//! Rule: **Restart** (owner).
+//!
+//! The rule touches only the slot that it is given: the status of the actor, and its request queue.
+
+use crate::blob::Blob;
+use crate::defect::{Defect, Planted};
+use crate::engine::effect::{Effect, Effects};
+use crate::engine::queues::pending::PendingRequest;
+use crate::engine::slots::{OwnedSlot, ServerStatus};
+
+/// Starts the actor from the state that its keepers have or are being sent.
+pub(crate) fn start(own: &mut OwnedSlot<'_>, out: &mut dyn Effects) {
+    own.set_server(ServerStatus::Up);
+    out.push(Effect::Start {
+        key: own.key().clone(),
+        gen_: own.gen_,
+        data: own.data.clone(),
+    });
+}
+
+/// Queues a request for the actor, and starts the actor if it is down.
+pub(crate) fn run(
+    own: &mut OwnedSlot<'_>,
+    pending: PendingRequest,
+    planted: Planted,
+    out: &mut dyn Effects,
+) {
+    if own.server == ServerStatus::Down {
+        start(own, out);
+    }
+    if own.server == ServerStatus::Up {
+        pass(own, &pending, planted, out);
+    }
+    own.running_mut().push_back(pending);
+}
+
+/// Records that the actor has exited. With `again`, its supervisor restarts it later.
+pub(crate) fn exited(
+    own: &mut OwnedSlot<'_>,
+    again: bool,
+    planted: Planted,
+    out: &mut dyn Effects,
+) {
+    if again {
+        return own.set_server(ServerStatus::Restarting);
+    }
+    own.set_server(ServerStatus::Down);
+    if !own.running.is_empty() {
+        restart(own, planted, out);
+    }
+}
+
+/// Starts the successor of an actor that has exited, and passes it the unhandled requests.
+pub(crate) fn restart(own: &mut OwnedSlot<'_>, planted: Planted, out: &mut dyn Effects) {
+    if own.server == ServerStatus::Up {
+        return;
+    }
+    start(own, out);
+    for pending in own.running.iter() {
+        pass(own, pending, planted, out);
+    }
+}
+
+/// Removes a request that its client has cancelled, unless the actor is up and may be working on
+/// it.
+pub(crate) fn withdraw(own: &mut OwnedSlot<'_>, token: u64) -> Option<PendingRequest> {
+    if own.server == ServerStatus::Up {
+        return None;
+    }
+    let at = own.running.iter().position(|p| p.token() == Some(token))?;
+    own.running_mut().remove(at)
+}
+
+/// Passes a request to the actor, with the id by which the actor deduplicates retries.
+fn pass(own: &OwnedSlot<'_>, pending: &PendingRequest, planted: Planted, out: &mut dyn Effects) {
+    let mut request = pending.request().clone();
+    if planted.has(Defect::NoDedup) {
+        request.payload = Blob::from(request.call());
+        (request.id, request.once, request.again) = (None, false, false);
+    }
+    let (key, gen_) = (own.key().clone(), own.gen_);
+    out.push(Effect::Run { key, gen_, request });
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests what happens to requests when their actor exits.
+
+    use crate::engine::Input;
+    use crate::engine::tests::*;
+    use crate::types::Epoch;
+
+    #[test]
+    fn a_server_that_ends_leaves_its_requests_to_its_successor() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        shard.ask(2, request(2));
+        let key = shard.key.clone();
+        let effects = shard.step(Input::Exited {
+            key: key.clone(),
+            gen_: Epoch(1),
+            again: true,
+        });
+        assert_eq!(effects, []);
+        assert_eq!(runs(&shard.ask(3, request(3))), 0);
+        let effects = shard.step(Input::Restart {
+            key,
+            gen_: Epoch(1),
+        });
+        assert_eq!(starts(&effects), [&data("1")]);
+        assert_eq!(runs(&effects), 2);
+    }
+
+    #[test]
+    fn a_server_that_ended_is_started_by_the_next_request() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        let effects = shard.step(Input::Exited {
+            key: shard.key.clone(),
+            gen_: Epoch(1),
+            again: false,
+        });
+        assert_eq!(effects, []);
+        assert_eq!(starts(&shard.ask(2, request(2))), [&data("1")]);
+    }
+
+    #[test]
+    fn a_server_that_ended_is_started_once_and_by_what_waits_for_it() {
+        let mut shard = Fixture::owner_of_an_unacked_version();
+        let (key, gen_, again) = (shard.key.clone(), Epoch(1), false);
+        shard.step(Input::Exited {
+            key: key.clone(),
+            gen_,
+            again,
+        });
+        assert_eq!(starts(&shard.ask(2, request(2))).len(), 1);
+        assert_eq!(starts(&shard.ask(3, request(3))).len(), 0);
+        let effects = shard.step(Input::Exited {
+            key: key.clone(),
+            gen_,
+            again,
+        });
+        assert_eq!((starts(&effects).len(), runs(&effects)), (1, 2));
+        assert_eq!(
+            shard.step(Input::Restart {
+                key: key.clone(),
+                gen_
+            }),
+            []
+        );
+        shard.step(Input::Exited {
+            key: key.clone(),
+            gen_,
+            again: true,
+        });
+        assert_eq!(
+            shard.step(Input::Restart {
+                key,
+                gen_: Epoch(0)
+            }),
+            []
+        );
+    }
+
+    #[test]
+    fn a_request_is_given_up_only_while_no_server_has_it() {
+        for is_up in [true, false] {
+            let mut shard = Fixture::owner_of_an_unacked_version();
+            shard.ask(2, request(2));
+            let (key, gen_, again) = (shard.key.clone(), Epoch(1), true);
+            let exited = Input::Exited {
+                key: key.clone(),
+                gen_,
+                again,
+            };
+            let cancel = Input::Cancel {
+                key: key.clone(),
+                token: 2,
+            };
+            let steps = if is_up {
+                [cancel, exited]
+            } else {
+                [exited, cancel]
+            };
+            for step in steps {
+                shard.step(step);
+            }
+            let effects = shard.step(Input::Restart { key, gen_ });
+            assert_eq!(runs(&effects), usize::from(is_up));
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The operator's commands.
+
+pub(super) mod connect;
+pub(super) mod forget;
+pub(super) mod leave;
