@@ -15,6 +15,7 @@ mod lifecycle;
 mod memory;
 mod overload;
 mod placement;
+mod reexports;
 mod restore;
 mod retransmissions;
 mod sends;
