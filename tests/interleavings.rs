@@ -24,7 +24,7 @@ mod protocol {
 #[allow(dead_code, reason = "the program uses the rest")]
 #[path = "../src/runtime/handle/batch.rs"]
 mod batch;
-#[allow(dead_code, reason = "the protocol uses the rest")]
+#[allow(dead_code, unreachable_pub, reason = "the protocol uses the rest")]
 #[path = "../crates/protocol/src/engine/containers/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]

@@ -313,7 +313,7 @@ impl Node {
         let found = query(&actor, HistoryQuery::PageOf(last.number())).await?;
         Ok(found
             .archived
-            .is_none_or(|run| run.id.key(last.page) != *page))
+            .is_none_or(|run| run.id.key(last.page()) != *page))
     }
 
     /// Sends a request of an import to an actor. A reply of true counts as [`Imported::Existed`].

@@ -92,16 +92,16 @@ impl SavedHistory {
         }
         for saved in self
             .events
-            .chunk_by(|a, b| a.position.page == b.position.page)
+            .chunk_by(|a, b| a.position.page() == b.position.page())
         {
             let events: Vec<_> = saved
                 .iter()
                 .map(SavedEvent::stored)
                 .collect::<Result<_, _>>()?;
-            let (index, end) = (events[0].position.page, history.end);
+            let (index, end) = (events[0].position.page(), history.end);
             let page = HistoryPage::new(index, end, &events);
             // Retention may have dropped the beginning of the first page.
-            let is_next = index == end.page + 1 || index == end.page && end == history.floor;
+            let is_next = index == end.page() + 1 || index == end.page() && end == history.floor;
             if !is_next || !page.events().eq(events) {
                 return Err(format!(
                     "the events after {end} are not consecutive; keep each event, with its id"
@@ -119,7 +119,7 @@ impl SavedHistory {
             .chain(self.events.iter().map(|it| it.position))
             .filter(|it| ![Position::START, end].contains(it))
             .peekable();
-        let is_shown = end.number == 1 || others.peek().is_some();
+        let is_shown = end.number() == 1 || others.peek().is_some();
         history.tag = (is_shown && others.all(|it| it.tag() == tag)).then_some(tag);
         Ok(history)
     }
@@ -156,8 +156,8 @@ impl SavedSegment {
             .ok()
             .filter(|_| self.id.len() == 16);
         let nonce = nonce.ok_or("the id of a segment must have 16 hexadecimal digits")?;
-        let is_next = (before.page..=before.page + 1).contains(&self.first_page);
-        if !is_next || self.first_page > self.last.page || self.last.number <= before.number {
+        let is_next = (before.page()..=before.page() + 1).contains(&self.first_page);
+        if !is_next || self.first_page > self.last.page() || self.last.number() <= before.number() {
             return Err(format!("the segment {} does not follow {before}", self.id));
         }
         Ok(Segment {

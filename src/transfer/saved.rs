@@ -148,7 +148,7 @@ impl SavedContent {
 
     /// Whether an import sets a timer: one of the actor, or the one that drops its old events.
     pub fn has_timers(&self) -> bool {
-        let expires = |it: &SavedHistory| it.retention.age_ms.is_some();
+        let expires = |it: &SavedHistory| it.retention.expires();
         !self.timers.is_empty() || self.history.as_deref().is_some_and(expires)
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{code, sources};
+use super::{PROTOCOL, code, root, sources};
 
 /// Words that must not be in the name of a type or a file, each with the standard term.
 const RETIRED: [(&str, &str); 21] = [
@@ -35,13 +35,9 @@ const RETIRED: [(&str, &str); 21] = [
 /// messages, and both types called `Answer` are public.
 const SHARED: [&str; 5] = ["Answer", "Effect", "Error", "Input", "Msg"];
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
 /// All Rust files with their text. The paths are relative to the crate.
 fn all_sources() -> Vec<(PathBuf, String)> {
-    let dirs = ["src", "tests", "benches", "examples"];
+    let dirs = ["src", "crates", "tests", "benches", "examples"];
     let paths = dirs.iter().flat_map(|dir| sources(&root().join(dir)));
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).expect("a source file");
@@ -50,12 +46,16 @@ fn all_sources() -> Vec<(PathBuf, String)> {
     paths.map(read).collect()
 }
 
-/// The types that `src/` defines outside of its tests, each with its files.
+/// Whether a file is in the source of one of the crates.
+fn is_shipped(path: &Path) -> bool {
+    path.starts_with("src") || path.starts_with(PROTOCOL)
+}
+
+/// The types that the crates define outside of its tests, each with its files.
 fn types() -> BTreeMap<String, Vec<PathBuf>> {
     let mut types = BTreeMap::<String, Vec<PathBuf>>::new();
     let paths = all_sources().into_iter().map(|(path, _)| path);
-    for path in paths.filter(|it| it.starts_with("src") && !it.to_string_lossy().contains("tests"))
-    {
+    for path in paths.filter(|it| is_shipped(it) && !it.to_string_lossy().contains("tests")) {
         for (_, line) in code(&root().join(&path)) {
             let mut words = line.split(' ').skip_while(|word| word.starts_with("pub"));
             if let (Some("struct" | "enum" | "trait" | "type"), Some(name)) =
@@ -75,13 +75,8 @@ fn types() -> BTreeMap<String, Vec<PathBuf>> {
 
 #[test]
 fn no_type_or_file_has_a_retired_word_in_its_name() {
-    let files = sources(&root().join("src")).into_iter();
-    let files = files.map(|path| {
-        path.strip_prefix(root())
-            .expect("ours")
-            .display()
-            .to_string()
-    });
+    let files = all_sources().into_iter().filter(|it| is_shipped(&it.0));
+    let files = files.map(|(path, _)| path.display().to_string());
     for name in types().into_keys().chain(files) {
         let spaced = name
             .chars()
@@ -148,10 +143,7 @@ fn the_files_that_comments_and_docs_name_exist() {
 
 #[test]
 fn unit_tests_end_their_file_or_are_the_tests_module_of_their_folder() {
-    for (path, text) in all_sources()
-        .iter()
-        .filter(|(path, _)| path.starts_with("src"))
-    {
+    for (path, text) in all_sources().iter().filter(|(path, _)| is_shipped(path)) {
         let shown = path.display().to_string();
         assert!(!shown.ends_with("_tests.rs"), "{shown}");
         assert!(

@@ -14,10 +14,9 @@ use syn::visit::Visit;
 
 /// The modules from the bottom to the top. A file may import from its own module and from those
 /// listed before it.
-const LAYERS: [&str; 30] = [
+const LAYERS: [&str; 29] = [
     "util",
     "log",
-    "protocol",
     "storage",
     "error",
     "supervisor",
@@ -48,7 +47,7 @@ const LAYERS: [&str; 30] = [
 ];
 
 /// Names that would make the protocol impure or nondeterministic.
-const BANNED: [&str; 11] = [
+const BANNED: [&str; 10] = [
     "Instant",
     "SystemTime",
     "std::time",
@@ -59,11 +58,19 @@ const BANNED: [&str; 11] = [
     "HashMap",
     "HashSet",
     "std::net",
-    "crate::log",
 ];
 
 /// What begins the unit tests at the end of a file.
 const UNIT_TESTS: &str = "#[cfg(test)]\nmod tests {";
+
+/// The source of the protocol, and its checks.
+const PROTOCOL: &str = "crates/protocol/src";
+const PROTOCOL_CHECKS: &str = "crates/protocol/tests";
+
+/// The root of the workspace.
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
 
 fn sources(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
@@ -105,7 +112,7 @@ fn module_of(root: &Path, path: &Path) -> String {
 
 #[test]
 fn imports_point_down() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = root().join("src");
     let rank = |module: &str| LAYERS.iter().position(|layer| *layer == module);
     let mut wrong = Vec::new();
     for path in sources(&root) {
@@ -242,13 +249,14 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
 fn imports_have_no_cycle() {
     for (dir, main) in [
         ("src", "lib"),
+        (PROTOCOL, "lib"),
         ("src/bin/statekeeper", "main"),
         ("benches/balance", "main"),
         ("benches/capacity", "main"),
         ("benches/cluster", "main"),
         ("benches/support", "main"),
     ] {
-        let mut left = uses(&Path::new(env!("CARGO_MANIFEST_DIR")).join(dir), main);
+        let mut left = uses(&root().join(dir), main);
         assert!(left.len() > 2, "there are modules");
         while !left.is_empty() {
             let before = left.len();
@@ -269,7 +277,7 @@ fn imports_have_no_cycle() {
 
 #[test]
 fn the_binary_and_the_examples_use_the_api_alone() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = root();
     for path in ["src/bin", "src/app", "src/http", "examples"]
         .iter()
         .flat_map(|dir| sources(&root.join(dir)))
@@ -283,7 +291,7 @@ fn the_binary_and_the_examples_use_the_api_alone() {
 /// feature `http`, so no compiler would notice.
 #[test]
 fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axum() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = root().join("src");
     for path in sources(&root) {
         let is_exempt = ["bin", "app", "http"].contains(&module_of(&root, &path).as_str());
         // With a `$`, the name is part of a string.
@@ -300,7 +308,7 @@ fn without_the_features_http_and_app_the_library_uses_neither_serde_json_nor_axu
 
 #[test]
 fn the_protocol_is_pure() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
+    let root = root().join(PROTOCOL);
     let mut wrong = Vec::new();
     for path in sources(&root)
         .into_iter()
@@ -319,7 +327,7 @@ fn the_protocol_is_pure() {
 /// `trace.rs` for its spans.
 #[test]
 fn the_library_logs_through_its_own_macros() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = root().join("src");
     let mut wrong = Vec::new();
     for path in sources(&root) {
         if ["bin", "app", "log", "trace"].contains(&module_of(&root, &path).as_str()) {
@@ -338,14 +346,15 @@ fn the_library_logs_through_its_own_macros() {
 
 #[test]
 fn every_deliberate_defect_is_planted_in_a_check() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = root();
     let is_check = |path: &PathBuf| {
         let path = path.strip_prefix(root).expect("a file of this crate");
         let path = path.to_string_lossy();
-        path.starts_with("crates/protocol/tests/model") || path.contains("/tests")
+        path.contains("/tests")
     };
-    let mut files = sources(&root.join("tests"));
-    files.extend(sources(&root.join("crates/protocol/src")));
+    let mut files = sources(&root.join(PROTOCOL_CHECKS).join("model"));
+    files.extend(sources(&root.join(PROTOCOL)));
+    files.extend(sources(&root.join("tests")));
     let text: String = files
         .iter()
         .map(|path| {
@@ -367,8 +376,8 @@ fn every_deliberate_defect_is_planted_in_a_check() {
 
 /// The rules that `protocol/src/lib.rs` states: the name, the subject and the file of each.
 fn rules() -> Vec<(String, String, PathBuf)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
-    let index = fs::read_to_string(root.join("mod.rs")).expect("the rules");
+    let root = root().join(PROTOCOL);
+    let index = fs::read_to_string(root.join("lib.rs")).expect("the rules");
     let (mut rules, mut subject) = (Vec::new(), String::new());
     for line in index.lines() {
         if let Some(heading) = line.strip_prefix("//! # ") {
@@ -384,7 +393,7 @@ fn rules() -> Vec<(String, String, PathBuf)> {
 
 #[test]
 fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = root();
     let page = fs::read_to_string(root.join("docs/ARCHITECTURE.md")).expect("the page");
     let is_label = |word: &&str| {
         matches!(
@@ -393,7 +402,7 @@ fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
         )
     };
     let mut cited = BTreeSet::new();
-    for path in sources(&root.join("crates/protocol/tests")) {
+    for path in sources(&root.join(PROTOCOL_CHECKS)) {
         let text = fs::read_to_string(path).expect("a check");
         let words = text.split(|c: char| !c.is_alphanumeric());
         cited.extend(words.filter(is_label).map(str::to_owned));
@@ -414,7 +423,7 @@ fn each_invariant_that_is_cited_is_defined_with_rules_that_exist() {
 
 #[test]
 fn each_rule_names_its_file_and_each_file_its_rule() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/protocol/src");
+    let root = root().join(PROTOCOL);
     let read = |path: &Path| fs::read_to_string(path).expect("a source file");
     let header = |(name, subject, file)| (file, format!("**{name}** ({subject})."));
     let mut stated: BTreeSet<_> = rules().into_iter().map(header).collect();
@@ -425,7 +434,7 @@ fn each_rule_names_its_file_and_each_file_its_rule() {
             .filter_map(|line| line.strip_prefix("//! Rule: "))
         {
             let rule = (path.clone(), rule.to_owned());
-            assert!(stated.remove(&rule), "mod.rs does not state {rule:?}");
+            assert!(stated.remove(&rule), "lib.rs does not state {rule:?}");
         }
     }
     assert!(stated.is_empty(), "no file names {stated:?}");

@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub(crate) const SHORT_MAX: usize = 3 * size_of::<usize>() - 1;
 
 /// The size limit of a state, call or reply.
-pub(crate) const VALUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const VALUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The largest scratch buffer that a thread keeps for the next blob.
 const BUFFER_MAX: usize = 64 * 1024;
@@ -46,7 +46,7 @@ impl Blob {
     });
 
     /// A subslice of these bytes, which shares their memory if possible.
-    pub(crate) fn slice(&self, piece: &[u8]) -> Self {
+    pub fn slice(&self, piece: &[u8]) -> Self {
         match &self.0 {
             Repr::Long(bytes) if piece.len() > SHORT_MAX => {
                 Self(Repr::Long(bytes.slice_ref(piece)))
@@ -56,7 +56,7 @@ impl Blob {
     }
 
     /// Reads the last inline byte, to prefetch this memory into the CPU cache.
-    pub(crate) fn prefetch(&self) {
+    pub fn prefetch(&self) {
         if let Repr::Short { bytes, .. } = &self.0 {
             black_box(bytes[SHORT_MAX - 1]);
         }
@@ -64,7 +64,7 @@ impl Blob {
 }
 
 /// Collects the bytes that `write` appends. Fails if there are more than `bytes_max`.
-pub(crate) fn collect_within(
+pub fn collect_within(
     bytes_max: usize,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,
 ) -> Result<Blob, String> {
@@ -81,7 +81,7 @@ pub(crate) fn collect_within(
 
 /// Like [`collect_within`], for about `expected` bytes. Long ones are written in place, which saves
 /// a copy.
-pub(crate) fn collect_about(
+pub fn collect_about(
     expected: usize,
     bytes_max: usize,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), String>,

@@ -108,7 +108,7 @@ impl ClusterConditions {
     }
 
     /// The last epoch that may have begun with older versions than the epoch before it had.
-    pub(crate) fn rolled_back_at(&self) -> Epoch {
+    pub fn rolled_back_at(&self) -> Epoch {
         self.restored_at.max(self.lost_at)
     }
 

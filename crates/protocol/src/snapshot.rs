@@ -15,7 +15,7 @@ use super::sends::Mailbox;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
-pub(crate) const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * DEDUP_BYTES_MAX;
+pub const BACKUP_BYTES_MAX: usize = 3 * VALUE_BYTES_MAX + 3 * DEDUP_BYTES_MAX;
 
 /// What the keepers store of an actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
@@ -297,7 +297,7 @@ pub struct SnapshotRef<'a> {
 
 impl SnapshotRef<'_> {
     /// Serializes the snapshot, within [`BACKUP_BYTES_MAX`].
-    pub(crate) fn encode(&self) -> Result<Blob, String> {
+    pub fn encode(&self) -> Result<Blob, String> {
         let of_state = self.content.state().map_or(0, |state| state.0.len());
         blob::collect_about(
             of_state + self.dedup.weight_with(0),
@@ -309,7 +309,7 @@ impl SnapshotRef<'_> {
 
 impl Snapshot {
     /// Deserializes a snapshot.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         codec::read(bytes).map_err(|error| format!("it cannot be read: {error}"))
     }
 }

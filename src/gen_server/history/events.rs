@@ -197,12 +197,12 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
     async fn page_of(&self, position: Position) -> Result<Option<HistoryPage>, HistoryError> {
         let query = HistoryQuery::PageOf(position.number());
         let mut slice = self.source.ask((None, query)).await?;
-        let index = position.page;
+        let index = position.page();
         match slice.archived.filter(|_| slice.pages.is_empty()) {
             _ if position.number() > slice.end.number() || slice.is_foreign(position) => {
                 return Err(HistoryError::Diverged);
             }
-            Some(run) if (run.first_page..=run.last.page).contains(&index) => {
+            Some(run) if (run.first_page..=run.last.page()).contains(&index) => {
                 let query = (Some(run.id.key(index)), HistoryQuery::Recent);
                 slice = self.source.ask(query).await?;
             }

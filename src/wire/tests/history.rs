@@ -20,11 +20,8 @@ const SEGMENT: SegmentId = SegmentId {
 
 fn position(number: u64, page: u64) -> Position {
     let nonce = 0x0102_0304_0506_0700 + number;
-    Position {
-        number,
-        page,
-        nonce,
-    }
+    let text = format!("{number}-{page}-{nonce:016x}");
+    text.parse().expect("a position")
 }
 
 fn page() -> HistoryPage {

@@ -11,7 +11,7 @@ use super::parse;
 const IMPORTED: [&str; 4] = [
     "protocol/src/blob.rs",
     "config/mod.rs",
-    "protocol/src/mod.rs",
+    "protocol/src/lib.rs",
     "protocol/src/dedup/old_ids.rs",
 ];
 
@@ -85,10 +85,18 @@ impl Constants {
     }
 }
 
-/// The value of an expression over the constants of a file below `src`. Times are in milliseconds.
+/// The value of an expression over the constants of a file below `src` or `crates`. Times are in
+/// milliseconds.
 pub(super) fn value(file: &str, expression: &str) -> u64 {
     let mut constants = Constants::default();
     let files = IMPORTED.into_iter().chain([file]);
-    files.for_each(|file| constants.visit_file(&parse(&format!("src/{file}"))));
+    for file in files {
+        let dir = if file.starts_with("protocol/") {
+            "crates"
+        } else {
+            "src"
+        };
+        constants.visit_file(&parse(&format!("{dir}/{file}")));
+    }
     constants.value(&syn::parse_str(expression).expect("an expression"))
 }

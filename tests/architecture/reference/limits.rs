@@ -5,7 +5,8 @@ use super::{Facts, assert_same, plain, read, rows};
 
 const PAGE: &str = "docs/limits.md";
 
-/// For each row: how it begins, a file below `src`, and an expression over that file's constants.
+/// For each row: how it begins, a file below `src` or `crates`, and an expression over that file's
+/// constants.
 const LIMITS: &str = "
 | row | file | expression |
 | --- | --- | --- |

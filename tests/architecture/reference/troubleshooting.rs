@@ -7,7 +7,8 @@ const PAGE: &str = "docs/troubleshooting.md";
 #[test]
 fn each_message_occurs_in_the_source() {
     // In a string literal, a backslash at the end of a line skips the next line's indentation.
-    let source: String = source("src").split("\\\n").map(str::trim_start).collect();
+    let source = source("src") + &source(super::super::PROTOCOL);
+    let source: String = source.split("\\\n").map(str::trim_start).collect();
     let source = source.replace("\\\"", "\"");
     let mut missing = Vec::new();
     for row in rows(&read(PAGE)) {

@@ -93,7 +93,7 @@ pub struct NotKnown {
 
 impl NotKnown {
     /// Identifies a serialized message.
-    pub(crate) fn of(msg: &[u8]) -> Self {
+    pub fn of(msg: &[u8]) -> Self {
         let mut reader = CodecReader::new(msg);
         let mut next = || reader.number().unwrap_or_default();
         let (kind, token) = (next(), next());

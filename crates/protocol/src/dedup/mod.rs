@@ -87,7 +87,7 @@ pub const DEDUP_BYTES_MAX: usize = 256 * 1024;
 const SHORT_REPLY_MAX: usize = DEDUP_BYTES_MAX / 4;
 
 /// Whether a reply of this length counts as long.
-pub(crate) fn is_long(reply: usize) -> bool {
+pub fn is_long(reply: usize) -> bool {
     reply > SHORT_REPLY_MAX
 }
 

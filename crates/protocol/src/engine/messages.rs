@@ -419,7 +419,7 @@ impl Msg {
     }
 
     /// The bytes of the states, calls, answers and keys in this message.
-    pub(crate) fn content_bytes(&self) -> usize {
+    pub fn content_bytes(&self) -> usize {
         match self {
             Self::Grant { data, .. }
             | Self::Put { data, .. }

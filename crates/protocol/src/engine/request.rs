@@ -119,7 +119,7 @@ impl Request {
     }
 
     /// Whether the actor can recognise a retry of this request.
-    pub(crate) fn has_id(&self) -> bool {
+    pub fn has_id(&self) -> bool {
         self.id.is_some() || self.once
     }
 

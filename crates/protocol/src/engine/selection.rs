@@ -128,7 +128,7 @@ impl Selection {
     }
 
     /// Merges two pages that have no key in common.
-    pub(crate) fn join(&self, one: Page, other: Page) -> Page {
+    pub fn join(&self, one: Page, other: Page) -> Page {
         let mut keys = other.keys;
         keys.extend(one.keys);
         let most = self.most.and_then(|most| usize::try_from(most).ok());

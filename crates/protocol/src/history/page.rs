@@ -43,8 +43,15 @@ impl Position {
         self.number
     }
 
+    /// The index of the event's page, from 1.
+    #[doc(hidden)]
+    pub fn page(self) -> u64 {
+        self.page
+    }
+
     /// The high bits of the nonce, which the events of a tagged history share.
-    pub(crate) fn tag(self) -> u32 {
+    #[doc(hidden)]
+    pub fn tag(self) -> u32 {
         (self.nonce >> OWN_BITS) as u32
     }
 

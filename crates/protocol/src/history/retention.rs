@@ -63,6 +63,12 @@ impl Retention {
         Self { age_ms, ..self }
     }
 
+    /// Whether events are dropped for their age.
+    #[doc(hidden)]
+    pub fn expires(self) -> bool {
+        self.age_ms.is_some()
+    }
+
     /// Whether events of this time may be dropped, if so many events and bytes are left.
     pub(super) fn drops(self, time_ms: u64, (count, bytes): (u64, u64), now_ms: u64) -> bool {
         let reaches = |value: u64, limit: Option<u64>| limit.is_some_and(|it| value >= it);

@@ -155,7 +155,7 @@ pub struct SendBatch {
 
 impl MailRequest {
     /// The serialized request, after this first byte.
-    pub(crate) fn tagged(&self, tag: u8) -> Blob {
+    pub fn tagged(&self, tag: u8) -> Blob {
         tagged(tag, self)
     }
 }

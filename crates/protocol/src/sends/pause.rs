@@ -31,11 +31,11 @@ use crate::types::{ClusterId, Epoch, Millis, NodeId, NodeName};
 use crate::view::View;
 
 /// The time without a page request after which an export lapses.
-pub(crate) const PAUSE_TIMEOUT: Millis = Millis(30_000);
+pub const PAUSE_TIMEOUT: Millis = Millis(30_000);
 
 /// One node's knowledge of the running exports.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ExportPause {
+pub struct ExportPause {
     /// None before the first view.
     history: Option<ExportHistory>,
     /// It is odd while this node exports, and never decreases.
@@ -76,7 +76,7 @@ struct PausePeer {
 
 impl ExportPause {
     /// Takes a new view. What is known of the members that stay is kept.
-    pub(crate) fn install(&mut self, me: &NodeId, view: &View) {
+    pub fn install(&mut self, me: &NodeId, view: &View) {
         let history = ExportHistory {
             me: me.clone(),
             cluster: view.cluster,
@@ -99,7 +99,7 @@ impl ExportPause {
     }
 
     /// Takes the report of a member. Reports may be lost, duplicated and reordered.
-    pub(crate) fn record(&mut self, from: &NodeId, report: &PauseReport) {
+    pub fn record(&mut self, from: &NodeId, report: &PauseReport) {
         let (Some(history), Some(peer)) = (&self.history, self.peers.get_mut(from)) else {
             return;
         };
@@ -111,7 +111,7 @@ impl ExportPause {
 
     /// This node's report. The courier must have the result of [`Self::is_paused`] before it is
     /// sent.
-    pub(crate) fn report(&self) -> PauseReport {
+    pub fn report(&self) -> PauseReport {
         let echo = |(id, peer): (&NodeId, &PausePeer)| {
             let counter = peer.counter.filter(|it| is_exporting(*it))?;
             Some((id.clone(), counter))
@@ -123,41 +123,41 @@ impl ExportPause {
     }
 
     /// Whether this node's courier must stand still.
-    pub(crate) fn is_paused(&self) -> bool {
+    pub fn is_paused(&self) -> bool {
         let may_export = |peer: &PausePeer| peer.counter.is_none_or(is_exporting);
         is_exporting(self.counter) || self.peers.values().any(may_export)
     }
 
     /// Begins an export with a new id. Its scan must wait until nobody is [`Self::awaited`].
-    pub(crate) fn begin(&mut self, id: u64, until: Millis) {
+    pub fn begin(&mut self, id: u64, until: Millis) {
         self.exports.insert(id, until);
         self.update_counter();
     }
 
     /// Sets the time when an export lapses, unless it has lapsed or ended.
-    pub(crate) fn renew(&mut self, id: u64, until: Millis) {
+    pub fn renew(&mut self, id: u64, until: Millis) {
         self.exports.entry(id).and_modify(|it| *it = until);
     }
 
     /// Whether the pause has held since this export began.
-    pub(crate) fn holds(&self, id: u64) -> bool {
+    pub fn holds(&self, id: u64) -> bool {
         self.exports.contains_key(&id)
     }
 
     /// Ends an export. The pause ends with the last one.
-    pub(crate) fn end(&mut self, id: u64) {
+    pub fn end(&mut self, id: u64) {
         self.exports.remove(&id);
         self.update_counter();
     }
 
     /// Lets the exports lapse whose time is up.
-    pub(crate) fn tick(&mut self, now: Millis) {
+    pub fn tick(&mut self, now: Millis) {
         self.exports.retain(|_, until| now < *until);
         self.update_counter();
     }
 
     /// The members that have a courier, and have not echoed this node's running exports.
-    pub(crate) fn awaited(&self) -> Vec<NodeName> {
+    pub fn awaited(&self) -> Vec<NodeName> {
         let is_running = is_exporting(self.counter);
         let is_awaited = |it: &PausePeer| is_running && it.knows_sends && it.echoed != self.counter;
         let peers = self.peers.iter().filter(|(_, peer)| is_awaited(peer));

@@ -12,10 +12,10 @@ const TIMER: u8 = 3;
 
 /// Tag: reply with the version of the state, and notify a node of the next change. The node's name
 /// follows.
-pub(crate) const WATCH: u8 = 4;
+pub const WATCH: u8 = 4;
 
 /// Tag: a [`MailRequest`] follows.
-pub(crate) const MAIL: u8 = 9;
+pub const MAIL: u8 = 9;
 
 /// A request that has no id, and was never sent.
 pub fn plain(payload: Blob) -> Request {

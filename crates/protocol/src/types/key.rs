@@ -179,7 +179,7 @@ impl<'a> KeyRef<'a> {
     }
 
     /// Like [`KeyRef::new`], for bytes from a peer. `None` if they are not a valid actor name.
-    pub(crate) fn read(kind: ActorKind, name: &'a [u8]) -> Option<Self> {
+    pub fn read(kind: ActorKind, name: &'a [u8]) -> Option<Self> {
         let is_name = |name: &[u8]| str::from_utf8(name).is_ok_and(|name| Key::check(name).is_ok());
         let is_short = (1..=KEY_BYTES_MAX).contains(&name.len());
         (is_short && is_plain(name) || is_name(name)).then(|| Self::of(kind, name))
@@ -229,12 +229,12 @@ static SECRET: AtomicU64 = AtomicU64::new(0);
 /// Sets the secret of [`spread`]. Only the first call counts, and it must precede the creation of
 /// any key table. Without a secret, clients could choose many names whose hashes share a prefix,
 /// and so collide in a table (hash flooding).
-pub(crate) fn set_table_secret(secret: u64) {
+pub fn set_table_secret(secret: u64) {
     let _ = SECRET.compare_exchange(0, secret | 1, Relaxed, Relaxed);
 }
 
 /// The hash by which this process's tables place a key, derived from the key's own hash.
-pub(crate) fn spread(hash: u64) -> u64 {
+pub fn spread(hash: u64) -> u64 {
     mix(
         hash,
         if IS_FIXED.get() {
@@ -251,12 +251,14 @@ thread_local! {
 
 /// While this guard exists, [`spread`] uses no secret on this thread. That keeps a simulation
 /// deterministic, whichever nodes start on other threads.
-pub(crate) struct FixedTables {
+#[derive(Debug)]
+pub struct FixedTables {
     before: bool,
 }
 
 impl FixedTables {
-    pub(crate) fn begin() -> Self {
+    /// Creates the guard.
+    pub fn begin() -> Self {
         let before = IS_FIXED.replace(true);
         Self { before }
     }

@@ -7,8 +7,9 @@ mod page_types;
 mod request_id;
 mod time;
 
+pub(crate) use key::Unhashed;
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
-pub(crate) use key::{FixedTables, Unhashed, set_table_secret, spread};
+pub use key::{FixedTables, set_table_secret, spread};
 pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss, PROTOCOL_LEVEL};
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};

@@ -35,7 +35,8 @@ impl NodeName {
 
     /// The nodes that a user may mean: the one with this full name, or else all with the name
     /// `short`.
-    pub(crate) fn meant<'a>(
+    #[doc(hidden)]
+    pub fn meant<'a>(
         &self,
         short: &str,
         known: impl IntoIterator<Item = &'a Self, IntoIter: Clone>,
@@ -53,7 +54,8 @@ impl NodeName {
     }
 
     /// Whether `whole` is this node's full name. Host names are case-insensitive.
-    pub(crate) fn is_called(&self, whole: &str) -> bool {
+    #[doc(hidden)]
+    pub fn is_called(&self, whole: &str) -> bool {
         match (self.0.split_once('@'), whole.split_once('@')) {
             (Some((ours, host)), Some((name, other))) => {
                 ours == name && host.eq_ignore_ascii_case(other)

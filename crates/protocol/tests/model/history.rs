@@ -7,12 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use statekeeper::{Position, Retention};
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::history::{
     EditContext, HistoryEdit, HistoryGap, HistoryPage, HistoryReader, NewEvent, PageOrder,
-    ReadProgress, StoredHistory,
+    Position, ReadProgress, Retention, StoredHistory,
 };
 use statekeeper_protocol::sends::QueuedSend;
 use statekeeper_protocol::types::Key;

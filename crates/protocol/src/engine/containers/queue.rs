@@ -8,7 +8,7 @@ use std::option;
 
 /// The queue.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(crate) struct Queue<T> {
+pub struct Queue<T> {
     /// None if the queue is empty.
     first: Option<T>,
     /// The items behind the first; none if there are none.
@@ -17,19 +17,23 @@ pub(crate) struct Queue<T> {
 }
 
 impl<T> Queue<T> {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether the queue has no item.
+    pub fn is_empty(&self) -> bool {
         self.first.is_none()
     }
 
-    pub(crate) fn len(&self) -> usize {
+    /// The number of items.
+    pub fn len(&self) -> usize {
         usize::from(self.first.is_some()) + self.tail.as_ref().map_or(0, |tail| tail.len())
     }
 
-    pub(crate) fn front(&self) -> Option<&T> {
+    /// The oldest item.
+    pub fn front(&self) -> Option<&T> {
         self.first.as_ref()
     }
 
-    pub(crate) fn push_back(&mut self, item: T) {
+    /// Appends an item.
+    pub fn push_back(&mut self, item: T) {
         if self.first.is_none() {
             self.first = Some(item);
         } else {
@@ -37,7 +41,8 @@ impl<T> Queue<T> {
         }
     }
 
-    pub(crate) fn pop_front(&mut self) -> Option<T> {
+    /// Removes the oldest item.
+    pub fn pop_front(&mut self) -> Option<T> {
         let item = self.first.take()?;
         self.first = self.take_from_tail(VecDeque::pop_front);
         Some(item)
@@ -55,19 +60,22 @@ impl<T> Queue<T> {
             .or_else(|| self.first.take())
     }
 
-    pub(crate) fn remove(&mut self, at: usize) -> Option<T> {
+    /// Removes the item at this index.
+    pub fn remove(&mut self, at: usize) -> Option<T> {
         match at.checked_sub(1) {
             None => self.pop_front(),
             Some(at) => self.take_from_tail(|tail| tail.remove(at)),
         }
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+    /// The items, the oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
         let tail = self.tail.iter().flat_map(|tail| tail.iter());
         self.first.iter().chain(tail)
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+    /// The items, the oldest first, for changes.
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
         let tail = self.tail.iter_mut().flat_map(|tail| tail.iter_mut());
         self.first.iter_mut().chain(tail)
     }

@@ -46,7 +46,7 @@ use crate::types::{ActorKind, NodeId};
 const PAGE_KEYS: u64 = 4_096;
 
 /// The most concurrent scans of a shard. Further scans are refused.
-pub(crate) const SCANS_MAX: usize = 16;
+pub const SCANS_MAX: usize = 16;
 
 /// The ticks before a request for backups is first retransmitted. The wait then doubles
 /// (exponential backoff), since each request causes a large answer.

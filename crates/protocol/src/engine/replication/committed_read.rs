@@ -23,10 +23,10 @@ use crate::history::{HistoryQuery, HistorySlice};
 use crate::{codec, snapshot};
 
 /// The opcode of a request about the history. A [`HistoryQuery`] follows.
-pub(crate) const HISTORY_READ: u8 = 17;
+pub const HISTORY_READ: u8 = 17;
 
 /// The call of a committed read: the opcode of a request for the state, and one more byte.
-pub(crate) const COMMITTED_READ: [u8; 2] = [8, 1];
+pub const COMMITTED_READ: [u8; 2] = [8, 1];
 
 /// The reply if there is no state, as an actor serializes it: an answer, and MessagePack's nil.
 const ABSENT: [u8; 2] = [0, 0xc0];
@@ -44,7 +44,7 @@ impl Request {
     }
 
     /// The request with a query about the history.
-    pub(crate) fn of_history(query: HistoryQuery) -> Self {
+    pub fn of_history(query: HistoryQuery) -> Self {
         let mut payload = vec![HISTORY_READ];
         codec::write(&query, &mut payload).expect("our own messages can be serialized");
         Self {
@@ -67,7 +67,7 @@ pub(crate) fn reply_of(request: &Request, data: &[u8]) -> Option<Blob> {
 }
 
 /// The reply with a slice of a history.
-pub(crate) fn history_reply(slice: &HistorySlice) -> Option<Blob> {
+pub fn history_reply(slice: &HistorySlice) -> Option<Blob> {
     let mut bytes = Vec::new();
     codec::write(slice, &mut bytes).ok()?;
     present(&bytes)
