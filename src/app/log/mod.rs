@@ -8,7 +8,6 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use rustyline::ExternalPrinter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
@@ -108,12 +107,12 @@ impl Log {
     }
 
     /// Routes the log through the line editor, which prints above the line that is being edited.
-    pub(crate) fn print_through(&self, mut printer: impl ExternalPrinter + Send + 'static) {
+    pub(crate) fn print_through(&self, print: impl Fn(String) -> io::Result<()> + Send + 'static) {
         let (sender, lines) = sync_channel::<String>(WAITING_MAX);
-        // Printing blocks until the editor reads, so it runs on a detached thread.
+        // Printing blocks while the terminal is paused, so it runs on a detached thread.
         thread::spawn(move || {
             for line in lines {
-                if printer.print(line).is_err() {
+                if print(line).is_err() {
                     return;
                 }
             }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::{ReadlineError, Signal};
-use rustyline::highlight::Highlighter;
+use rustyline::highlight::{CmdKind, Highlighter};
 use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
@@ -31,6 +31,7 @@ use crate::app::language::complete::last_word;
 use crate::app::log::Log;
 use crate::app::process::job;
 use crate::app::shell::input::Input;
+use crate::app::shell::screen::Screen;
 use crate::app::target::ShellTarget;
 
 /// How many lines the history keeps.
@@ -40,7 +41,7 @@ const TAB_MAX: Duration = Duration::from_secs(1);
 /// The timeout for the editor to restore the terminal.
 pub(crate) const CLOSE_MAX: Duration = Duration::from_millis(500);
 
-type LineEditor = rustyline::Editor<NodeCompleter, DefaultHistory>;
+type LineEditor = rustyline::Editor<EditorHooks, DefaultHistory>;
 
 /// The shell's handle to the editor thread.
 #[derive(Debug)]
@@ -65,9 +66,11 @@ impl Editor {
             .completion_type(CompletionType::List)
             .build();
         let mut lines = LineEditor::with_config(config).context("the terminal cannot be used")?;
-        lines.set_helper(Some(NodeCompleter {
+        let screen = Screen::default();
+        lines.set_helper(Some(EditorHooks {
             target: target.clone(),
             runtime: Handle::current(),
+            screen: screen.clone(),
         }));
         let empty = Arc::new(AtomicBool::new(true));
         lines.bind_sequence(
@@ -85,12 +88,9 @@ impl Editor {
             // lines are missing.
             let _ = lines.load_history(history);
         }
-        // If the terminal has no such printer, the log appears in the middle of the line that is
-        // being edited.
-        if std::io::IsTerminal::is_terminal(&std::io::stderr())
-            && let Ok(printer) = lines.create_external_printer()
-        {
-            log.print_through(printer);
+        if std::io::IsTerminal::is_terminal(&std::io::stderr()) {
+            let screen = screen.clone();
+            log.print_through(move |text| screen.print(text));
         }
         let (prompts, prompts_out) = std_mpsc::channel::<String>();
         let (inputs_in, inputs) = mpsc::channel(1);
@@ -98,7 +98,7 @@ impl Editor {
             .name("editor".to_owned())
             .spawn(move || {
                 for prompt in prompts_out {
-                    let input = read(&mut lines, &prompt, history.as_ref(), &empty, &paused);
+                    let input = read(&mut lines, (&screen, &prompt), history.as_ref(), &empty, &paused);
                     if inputs_in.blocking_send(input).is_err() {
                         return;
                     }
@@ -148,7 +148,7 @@ impl Editor {
 /// Reads one line, and adds it to the history.
 fn read(
     lines: &mut LineEditor,
-    prompt: &str,
+    (screen, prompt): (&Screen, &str),
     history: Option<&PathBuf>,
     empty: &AtomicBool,
     paused: &Paused,
@@ -156,7 +156,10 @@ fn read(
     let mut typed = (String::new(), String::new());
     loop {
         job::wait_for_foreground();
-        return match lines.readline_with_initial(prompt, (&typed.0, &typed.1)) {
+        screen.reset(prompt);
+        let read = lines.readline_with_initial(prompt, (&typed.0, &typed.1));
+        screen.reset("");
+        return match read {
             Ok(text) => {
                 // Pasted text enters the history line by line.
                 let mut added = false;
@@ -232,13 +235,14 @@ impl ConditionalEventHandler for Pause {
     }
 }
 
-/// Asks the node for the completions of a line.
-struct NodeCompleter {
+/// Asks the node for the completions of a line, and reports each change of the line to the screen.
+struct EditorHooks {
     target: ShellTarget,
     runtime: Handle,
+    screen: Screen,
 }
 
-impl Completer for NodeCompleter {
+impl Completer for EditorHooks {
     type Candidate = Pair;
 
     fn complete(
@@ -268,12 +272,18 @@ impl Completer for NodeCompleter {
     }
 }
 
-impl Hinter for NodeCompleter {
+impl Hinter for EditorHooks {
     type Hint = String;
 }
 
-impl Highlighter for NodeCompleter {}
+impl Highlighter for EditorHooks {
+    /// The editor calls this before each change of the line or of its cursor is drawn.
+    fn highlight_char(&self, line: &str, cursor: usize, _: CmdKind) -> bool {
+        self.screen.show(line, cursor);
+        false
+    }
+}
 
-impl Validator for NodeCompleter {}
+impl Validator for EditorHooks {}
 
-impl Helper for NodeCompleter {}
+impl Helper for EditorHooks {}

@@ -17,6 +17,7 @@ pub(crate) mod editor;
 pub(crate) mod execute;
 mod files;
 mod input;
+mod screen;
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
