@@ -10,6 +10,7 @@ use crate::call;
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::history::pages::PageOwner;
+use crate::log::info;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{ListedBackup, Request, Selection};
@@ -21,6 +22,7 @@ use crate::protocol::types::{
 };
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
+use crate::runtime::events::cluster_log::TARGET;
 use crate::runtime::handle::messages::ToShard;
 use crate::runtime::handle::shard_of;
 use crate::transfer::{
@@ -241,6 +243,7 @@ impl Node {
                 transport.begin_durable()?;
                 transport.on_disk(since, None).await?;
             }
+            info!(target: TARGET, node = %self.shared.name, "all lines of an import have arrived; its actors resume now");
             Ok::<_, CallError>(TransferReply::Synced(since.0))
         };
         let later = |error| TransferReply::Later(format!("the actors are not durable: {error}"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::Abortable;
+use futures_util::future::{Abortable, Either, select};
 
 use crate::call::{self, CallTransport};
 use crate::encoding;
@@ -17,7 +17,7 @@ use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
 use super::handle::ThisNode;
-use super::handle::attempts::NodeAttempts;
+use super::handle::attempts::{AttemptTurn, HOLD_MAX, NodeAttempts};
 use super::handle::contain::contained;
 use super::handle::jobs::{JobGuard, JobStatus};
 
@@ -84,17 +84,10 @@ impl JobDriver {
         }
         let has_stores = transport.conditions().has_stores;
         let since = has_stores.then(|| transport.begin_durable()).transpose()?;
-        let (mut reply, mut turns) = (self.ask(&JobRequest::Begin(task.id)).await?, Vec::new());
+        let (mut reply, mut turns) = (self.ask(&JobRequest::Begin(task.id)).await?, [None, None]);
         let is_isolated = reply == JobReply::Isolate;
         if is_isolated {
-            // Without a turn the attempt begins anyway: only jobs that run long make others wait.
-            for isolation in [&jobs.isolation, &self.attempts.isolation] {
-                let Some(turn) = isolation.turn(true, &**transport).await else {
-                    break;
-                };
-                turns.push(turn);
-            }
-            reply = self.ask(&JobRequest::BeginIsolated(task.id)).await?;
+            (reply, turns) = self.begin_isolated().await?;
         }
         let (job, is_report) = match reply {
             JobReply::Run(job) => (*job, false),
@@ -112,7 +105,7 @@ impl JobDriver {
             // Otherwise all jobs of a sync round start at once, and delay the node's calls.
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
-        let _turn_ends = Vec::from_iter(turns.into_iter().map(|it| it.begin(&**transport)));
+        let _turn_ends = turns.map(|it| it.map(|turn| turn.begin(&**transport)));
         let attempt = job.attempt_id();
         *lock(&task.status) = JobStatus {
             attempt: attempt.number,
@@ -139,6 +132,26 @@ impl JobDriver {
         };
         self.ask_repeatedly(&JobRequest::Fail(attempt, reason))
             .await
+    }
+
+    /// Asks for an attempt with the turns that keep other jobs and handlers from beginning theirs.
+    /// Without a turn the attempt begins anyway: only jobs that run long make others wait.
+    async fn begin_isolated(&self) -> Result<(JobReply, [Option<AttemptTurn>; 2]), CallError> {
+        let (handlers, transport) = (&self.attempts.isolation, &*self.transport);
+        let of_jobs = self.guard.jobs.isolation.turn(true, transport).await;
+        let begin = JobRequest::BeginIsolated(self.guard.task.id);
+        let mut reply = pin!(self.ask(&begin));
+        if of_jobs.is_none() {
+            return Ok((reply.await?, [None, None]));
+        }
+        let of_handlers = handlers.turn(true, transport).await;
+        if let Either::Left((reply, _)) = select(reply.as_mut(), transport.sleep(HOLD_MAX)).await {
+            return Ok((reply?, [of_jobs, of_handlers]));
+        }
+        // The request may be queued behind an attempt of its actor, which waits for this turn.
+        drop(of_handlers);
+        let reply = reply.await?;
+        Ok((reply, [of_jobs, handlers.turn(true, transport).await]))
     }
 
     /// Repeats a request while it may still succeed. A duplicate finds its attempt ended.
@@ -170,7 +183,7 @@ fn may_pass(error: &CallError) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::future::pending;
+    use std::future::{pending, ready};
     use std::sync::Mutex;
     use std::time::Instant;
 
@@ -184,9 +197,11 @@ mod tests {
     use crate::protocol::jobs::StoredJob;
     use crate::protocol::types::{ActorKind, KeyRef};
 
-    /// Plays an actor that asks for an isolated attempt. Its clock stands still.
+    /// Plays an actor that asks for an isolated attempt. Only a wait of [`HOLD_MAX`] ends.
     #[derive(Default)]
     struct Isolating {
+        /// The actor needs a turn of these attempts before each reply.
+        attempts: Arc<NodeAttempts>,
         tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
     }
 
@@ -202,7 +217,12 @@ mod tests {
                 Some(JobRequest::BeginIsolated(_)) => JobReply::Run(Box::default()),
                 _ => JobReply::Gone,
             };
-            Ok(StartedCall::Now(call::answered(&reply).expect("a reply")))
+            let attempts = Arc::clone(&self.attempts);
+            let outcome = async move {
+                attempts.isolation.turn(false, &Self::default()).await;
+                call::answered(&reply).map_err(CallError::Codec)
+            };
+            Ok(StartedCall::Later(outcome.boxed()))
         }
 
         fn backed_up(
@@ -222,56 +242,74 @@ mod tests {
             lock(&self.tasks).push(task);
         }
 
-        fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-            pending().boxed()
+        fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+            match time == HOLD_MAX {
+                true => ready(()).boxed(),
+                false => pending().boxed(),
+            }
         }
     }
 
     /// Makes one isolated attempt, and returns what `probe` has seen from within the job's code.
-    async fn seen_by_job(probe: fn(&NodeAttempts, &dyn CallTransport) -> bool) -> Option<bool> {
+    /// If `is_busy`, the actor makes attempts of its own.
+    fn seen_by_job(is_busy: bool, probe: fn(&NodeAttempts) -> bool) -> Option<bool> {
         let (key, table) = (
             Key::new(ActorKind(1), "ann"),
             JobTable(vec![StoredJob::default()]),
         );
         let (guard, _) = Arc::new(NodeJobs::default()).update(&key, &table).pop()?;
         let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
+        let mut actor = Isolating::default();
+        if is_busy {
+            actor.attempts = Arc::clone(&attempts);
+        }
         let shared = (Arc::clone(&attempts), Arc::clone(&seen));
-        let run = move |start: AttemptStart| {
+        let run = move |_| {
             let (attempts, seen) = shared.clone();
             let code = async move {
-                *lock(&seen) = Some(probe(&attempts, &*start.transport));
+                *lock(&seen) = Some(probe(&attempts));
                 Err(String::new())
             };
             code.boxed()
         };
         let driver = JobDriver {
             guard,
-            transport: Arc::new(Isolating::default()),
+            transport: Arc::new(actor),
             attempts,
             run: Arc::new(run),
         };
-        driver.drive().await;
+        driver.drive().now_or_never();
         *lock(&seen)
     }
 
-    #[tokio::test]
-    async fn no_attempt_of_a_handler_begins_beside_an_isolated_job() {
-        let handler_waits = seen_by_job(|attempts, transport| {
-            let turn = attempts.isolation.turn(false, transport);
-            turn.now_or_never().is_none()
-        });
-        assert_eq!(handler_waits.await, Some(true));
+    fn handlers_wait(attempts: &NodeAttempts) -> bool {
+        let transport = Isolating::default();
+        attempts
+            .isolation
+            .turn(false, &transport)
+            .now_or_never()
+            .is_none()
     }
 
-    #[tokio::test]
-    async fn a_job_that_blocks_its_thread_counts_as_a_hang() {
-        let is_noticed = seen_by_job(|attempts, _| {
+    #[test]
+    fn no_attempt_of_a_handler_begins_beside_an_isolated_job() {
+        assert_eq!(seen_by_job(false, handlers_wait), Some(true));
+    }
+
+    #[test]
+    fn an_isolated_job_does_not_deadlock_with_the_attempts_of_its_actor() {
+        assert_eq!(seen_by_job(true, handlers_wait), Some(true));
+    }
+
+    #[test]
+    fn a_job_that_blocks_its_thread_counts_as_a_hang() {
+        let is_noticed = seen_by_job(false, |attempts| {
             let deadline = Instant::now() + Duration::from_secs(10);
             while !attempts.is_any_blocked() && Instant::now() < deadline {
                 std::thread::sleep(Duration::from_millis(10));
             }
             attempts.is_any_blocked()
         });
-        assert_eq!(is_noticed.await, Some(true));
+        assert_eq!(is_noticed, Some(true));
     }
 }

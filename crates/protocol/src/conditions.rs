@@ -31,6 +31,8 @@ pub struct ClusterConditions {
     /// The last view that has lost a member or was restored from the stores, and when this node
     /// installed it. Its first view counts too, since it knows nothing of the earlier ones.
     pub last_loss: (Epoch, u64),
+    /// Whether the previous process of each member of that view had stopped gracefully.
+    pub was_graceful: bool,
     /// This node. None before its first view.
     pub me: Option<NodeId>,
     /// The members of the view.
@@ -85,6 +87,10 @@ impl ClusterConditions {
             last_loss: match is_loss {
                 true => (view.epoch, now_ms),
                 false => self.last_loss,
+            },
+            was_graceful: match is_loss {
+                true => members.clone().all(|it| it.stopped_in_order.is_some()),
+                false => self.was_graceful,
             },
             lived: lived.take(LEFT_MAX).collect(),
             left: recently_left.take(LEFT_MAX).collect(),

@@ -98,7 +98,13 @@ impl Editor {
             .name("editor".to_owned())
             .spawn(move || {
                 for prompt in prompts_out {
-                    let input = read(&mut lines, (&screen, &prompt), history.as_ref(), &empty, &paused);
+                    let input = read(
+                        &mut lines,
+                        (&screen, &prompt),
+                        history.as_ref(),
+                        &empty,
+                        &paused,
+                    );
                     if inputs_in.blocking_send(input).is_err() {
                         return;
                     }

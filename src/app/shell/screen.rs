@@ -61,7 +61,11 @@ fn above(log: &str, text: &str, cursor: usize, columns: usize) -> String {
         _ => format!("\x1b[{cells}{direction}"),
     };
     // A terminal keeps its cursor in a full row until the next character.
-    let wrap = if end.1 == 0 && !text.ends_with('\n') { "\n" } else { "" };
+    let wrap = if end.1 == 0 && !text.ends_with('\n') {
+        "\n"
+    } else {
+        ""
+    };
     let (to_start, up, right) = (moved(row, 'A'), moved(end.0 - row, 'A'), moved(column, 'C'));
     format!("{to_start}\r\x1b[J{log}{text}{wrap}{up}\r{right}")
 }

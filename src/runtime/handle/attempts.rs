@@ -22,7 +22,7 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// How long a running attempt holds up the others. Most code that crashes a process does so at
 /// once.
-const HOLD_MAX: Duration = Duration::from_millis(300);
+pub(crate) const HOLD_MAX: Duration = Duration::from_millis(300);
 
 /// An attempt that keeps its thread for this long hangs.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);

@@ -262,7 +262,8 @@ impl<G: GenServer> ActiveServer<G> {
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                live.import::<G>((instance, this_node), replaces, content)
+                let (at, asked) = ((instance, this_node), (request, attempt));
+                Box::pin(live.try_import::<G>(at, asked, (replaces, content))).await
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance),

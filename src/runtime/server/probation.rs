@@ -70,12 +70,54 @@ impl<S: Serialize + Send + 'static> Live<S> {
         message: &Candidate,
         input: HandlerInput<'_>,
     ) -> Result<Result<Done, CallFailure>, NotRun> {
+        let at = (instance, this_node);
+        if !self.begin_attempt::<G>(at, (request, cx), message).await? {
+            return Ok(self.handle(hosting, instance, this_node, input).await);
+        }
+        {
+            let handler = pin!(self.handle(hosting, instance, this_node, input));
+            let handler = this_node.attempts.watch(handler);
+            // A request does not outlive a full shutdown, and its client waits for it.
+            if let MessageId::Request(_) = message.id {
+                return Ok(handler.await);
+            }
+            let must_end = pin!(this_node.attempts.must_end(&*this_node.transport));
+            if let Either::Left((handled, _)) = select(pin!(handler), must_end).await {
+                return Ok(handled);
+            }
+        }
+        // The handler may have changed the state. The next call reloads it from the backup.
+        discard(self.state.take());
+        Err(NotRun::Later)
+    }
+
+    /// Imports an actor in a request that may be on probation. Deserializing its state runs user
+    /// code.
+    pub(super) async fn try_import<G: GenServer<State = S>>(
+        &mut self,
+        at: (&Instance, &ThisNode),
+        (request, cx): (&Request, &mut AttemptContext<'_>),
+        (replaces, content): (bool, &[u8]),
+    ) -> Result<Done, CallFailure> {
+        if let Some(message) = Candidate::request(request) {
+            self.begin_attempt::<G>(at, (request, cx), &message).await?;
+        }
+        self.import::<G>(at, replaces, content)
+    }
+
+    /// Backs up an attempt of a message. Returns false if the message is not on probation.
+    async fn begin_attempt<G: GenServer>(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, cx): (&Request, &mut AttemptContext<'_>),
+        message: &Candidate,
+    ) -> Result<bool, NotRun> {
         let report = |nodes: &str| {
             let (key, asked) = (instance.key.name(), (nodes, request.call()));
             poison_report::report(&this_node.name, G::NAME, key, asked)
         };
         let Some((turn, evidence)) = self.await_turn(this_node, message, report).await? else {
-            return Ok(self.handle(hosting, instance, this_node, input).await);
+            return Ok(false);
         };
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
         let (attempted, now_ms) = (evidence.with_attempt(&conditions), transport.now_ms());
@@ -98,21 +140,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         self.backup
             .set_evidence(&message.id, Evidence::default(), now_ms);
         cx.turn = Some(turn.begin(&**transport));
-        {
-            let handler = pin!(self.handle(hosting, instance, this_node, input));
-            let handler = this_node.attempts.watch(handler);
-            // A request does not outlive a full shutdown, and its client waits for it.
-            if let MessageId::Request(_) = message.id {
-                return Ok(handler.await);
-            }
-            let must_end = pin!(this_node.attempts.must_end(&**transport));
-            if let Either::Left((handled, _)) = select(pin!(handler), must_end).await {
-                return Ok(handled);
-            }
-        }
-        // The handler may have changed the state. The next call reloads it from the backup.
-        discard(self.state.take());
-        Err(NotRun::Later)
+        Ok(true)
     }
 
     /// Waits until a message may have its attempt, and returns the evidence against it. None if it

@@ -391,9 +391,11 @@ impl Backup {
     /// made a version. The home alone would fire only one per tick. The time of these casts does
     /// not advance, so the chain terminates.
     pub fn next_timer_request(&self, request: &Request) -> Option<Request> {
-        requests::time_of(request.call())?;
+        let fired = requests::time_of(request.call())?;
         let next = self.timers().first().filter(|it| !it.name.is_empty())?;
-        (next.due <= request.made_ms).then(|| requests::timer(next.due, request.made_ms))
+        // A timer that has not ended waits for its home, even if its attempt has made a version.
+        (next.due <= request.made_ms && next.due != fired)
+            .then(|| requests::timer(next.due, request.made_ms))
     }
 
     /// Commits the reply and the new state. Returns the new version of the backup, if there is one.
@@ -810,6 +812,29 @@ mod tests {
         backup.end_timer();
         backup.fail(&request, b"", FailureKind::Final, || 530);
         assert_eq!(backup.timers()[0].due, hour + 500);
+    }
+
+    #[test]
+    fn a_timer_that_stays_due_is_not_fired_again_at_once() {
+        let mut backup = Backup::read(&[], 0).expect("it is new");
+        let timer = StoredTimer {
+            name: "retried".into(),
+            ..StoredTimer::new(500, 500, Blob::EMPTY)
+        };
+        let (state, timers) = (
+            StateChange::State(Blob::EMPTY),
+            vec![TimerChange::Set(timer)],
+        );
+        assert!(
+            backup
+                .write(&without_id(), b"", state, timers, || 0)
+                .is_ok()
+        );
+        let after = |fired| backup.next_timer_request(&requests::timer(fired, 600));
+        assert_eq!(
+            (after(499), after(500)),
+            (Some(requests::timer(500, 600)), None)
+        );
     }
 
     #[test]

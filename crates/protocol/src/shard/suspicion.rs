@@ -96,6 +96,17 @@ mod tests {
     }
 
     #[test]
+    fn an_attempt_waits_for_the_disks_only_if_the_cold_start_follows_a_crash() {
+        let mut conditions = after_loss(false);
+        (conditions.has_stores, conditions.restored_at) = (true, Epoch(5));
+        let timer = StoredTimer::new(9_000, 0, Blob::EMPTY);
+        let message = Candidate::timer(&timer, &Request::default(), &conditions);
+        assert!(message.needs_fsync(&conditions));
+        conditions.was_graceful = true;
+        assert!(!message.needs_fsync(&conditions));
+    }
+
+    #[test]
     fn a_send_from_before_a_loss_is_on_probation_if_its_receiver_was_activated_since() {
         let of = |made_ms, gen_| {
             let delivery = Delivery {

@@ -200,6 +200,10 @@ impl TrialRunner<'_> {
     pub(crate) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
         self.probation.hold(layout);
+        // These losses are no evidence, and must not become any after a rollback.
+        if !counts_deaths(self.router.cx) {
+            self.probation.forget_losses();
+        }
         for forwarded in self.router.forwards.recall(layout.view()) {
             self.reconsider(forwarded, out);
         }
@@ -304,10 +308,11 @@ impl TrialRunner<'_> {
         // A quarantined request cannot crash a node.
         let is_harmless = !forwarded.has_left || request.pending.request().is_quarantined();
         if self.probation.has_died(&cx.layout, &to) && !is_harmless {
-            request.dead.push(to.name.clone());
             if !counts_deaths(cx) {
+                request.dead.clear();
                 request.pending.put_on_probation();
             }
+            request.dead.push(to.name.clone());
         }
         if request.dead.is_empty() {
             return self
@@ -423,6 +428,14 @@ mod tests {
 
     fn install(shard: &mut Fixture, epoch: u64, members: &[&str]) -> Vec<Effect> {
         shard.step(Input::Install(view(epoch, members)))
+    }
+
+    fn upgraded(epoch: u64, names: &[&str]) -> Input {
+        let mut view = view(epoch, names);
+        view.members
+            .iter_mut()
+            .for_each(|it| it.level = PROTOCOL_LEVEL);
+        Input::Install(view)
     }
 
     /// Completes the barrier of the view in all shards of the node.
@@ -558,13 +571,6 @@ mod tests {
     #[test]
     fn among_upgraded_members_a_request_is_marked_and_no_death_quarantines_it() {
         let after_two_deaths = |planted: Planted| {
-            let upgraded = |epoch, names: &[&str]| {
-                let mut view = view(epoch, names);
-                view.members
-                    .iter_mut()
-                    .for_each(|it| it.level = PROTOCOL_LEVEL);
-                Input::Install(view)
-            };
             let mut shard = with_requests_at_b(&[7]);
             shard.engine.plant(planted);
             shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
@@ -582,6 +588,28 @@ mod tests {
             after_two_deaths(crate::defect::Defect::BlamedWithoutAttempt.into()),
             0
         );
+    }
+
+    #[test]
+    fn deaths_among_upgraded_members_quarantine_nothing_after_a_rollback() {
+        let mut shard = with_requests_at_b(&[7]);
+        shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
+        sync(&mut shard, &["a@h", "c@h", "d@h"]);
+        shard.step(upgraded(3, &["c@h", "d@h", "e@h"]));
+        sync(&mut shard, &["c@h", "d@h"]);
+        install(&mut shard, 4, &["c@h", "d@h", "e@h"]);
+        let effects = sync(&mut shard, &["c@h", "d@h"]);
+        assert!(matches!(forwards(&effects)[..], [(_, _, it)] if !it.is_quarantined()));
+
+        let mut shard = Fixture::in_view("c@h", view(1, &ALL), ranked(&ALL));
+        shard.step(upgraded(2, &ALL[1..]));
+        shard.done_by(&["b@h", "d@h", "e@h"]);
+        // The actor's timer is due at time 5.
+        shard.put("b@h", 2, 1, "\u{2}\u{3}\u{5}\0\0");
+        shard.step(upgraded(3, &ALL[2..]));
+        install(&mut shard, 4, &ALL[2..]);
+        let due = shard.engine.due_timers(5_000).pop();
+        assert_eq!(due.expect("the timer is due").dead, []);
     }
 
     #[test]
