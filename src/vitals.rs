@@ -63,8 +63,7 @@ pub struct Vitals {
     /// How many bytes of [memory](crate::guide::memory) its process uses. Freed memory that the
     /// allocator keeps does not count.
     pub memory_used: u64,
-    /// Its memory budget. None if the system reports no limit, or if the node runs 0.2.8 or
-    /// earlier.
+    /// Its memory budget. None if the system reports no limit.
     pub memory_max: Option<u64>,
     /// The anonymous resident memory of its process. None if that is not measured.
     pub memory_resident: Option<u64>,

@@ -24,8 +24,7 @@ const FAILED: u8 = 1;
 const REUSED: u8 = 2;
 
 /// The prefix of a refusal: the answer follows. These bytes encode the failure `Failed("refused")`.
-/// So an actor that has forgotten the answer, and a node of 0.2.2, both report that the call was
-/// not carried out.
+/// So an actor that has forgotten the answer still reports that the call was not carried out.
 const REFUSED: &[u8] = b"\x01\x01\x07refused";
 
 /// The length, in characters, to which the reason for a handler's failure or crash is truncated,

@@ -16,8 +16,7 @@ use crate::protocol::types::NodeName;
 
 /// The byte that acknowledges a request. The node sends it before it executes the request.
 pub(super) const ACK: u8 = b'+';
-/// The prefix byte of a [`ProxyRequest`]. No [`Question`] begins with it, so a node of an older
-/// release replies that it does not understand.
+/// The prefix byte of a [`ProxyRequest`]. No [`Question`] begins with it.
 pub(super) const PROXY_PREFIX: u8 = 0x7f;
 /// The `expect` message for serialization, which cannot fail.
 const SERIALIZABLE: &str = "our own requests and responses are serializable";

@@ -332,7 +332,7 @@ fn questions_and_answers_serialize_as_recorded() {
         ),
     ];
     check_said("door_errands", &proxy_requests);
-    // An older release parses a proxy request as a `Question`, and that must fail.
+    // No proxy request can be mistaken for a `Question`.
     for (_, proxy_request) in proxy_requests {
         assert!(postcard::from_bytes::<Question>(&proxy_request.encode()).is_err());
     }

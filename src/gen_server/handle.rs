@@ -191,7 +191,7 @@ impl<G: GenServer> Server<G> {
     /// [`committed_state`](Self::committed_state) does not.
     ///
     /// # Errors
-    /// See [`CallError`]. A node of 0.2.4 or earlier cannot answer this.
+    /// See [`CallError`].
     pub async fn state(&self) -> Result<Option<G::State>, CallError> {
         Self::decode_state(self.read_without_handler(call::state()).await?)
     }
@@ -204,8 +204,7 @@ impl<G: GenServer> Server<G> {
     /// that has timed out.
     ///
     /// # Errors
-    /// See [`CallError`]. An owner of 0.2.14 or earlier waits for the handler, so the read may time
-    /// out.
+    /// See [`CallError`].
     pub async fn committed_state(&self) -> Result<Option<G::State>, CallError> {
         // The read waits for no handler, so it needs no call chain to detect a deadlock.
         let request = self.key().map(|key| (key, call::committed_state()));

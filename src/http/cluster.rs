@@ -14,7 +14,7 @@ use axum::routing::{get, post};
 use futures_util::future::{BoxFuture, join_all};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use statekeeper::{CallCounts, Node, NodeName, Status, Vitals};
+use statekeeper::{CallCounts, Node, NodeName, Status};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -25,20 +25,6 @@ const ASK_MAX: Duration = Duration::from_millis(400);
 
 /// How long the overview is cached, since each one costs a connection to every member.
 const CACHE_TTL: Duration = Duration::from_millis(200);
-
-/// The fields of the vitals that members of 0.2.8 and earlier do not send, and that default to
-/// zero.
-const CAPACITY: [&str; 9] = [
-    "memory_used",
-    "memory_stored",
-    "memory_active",
-    "memory_after_failover",
-    "writes_refused",
-    "actors_max",
-    "state_max",
-    "busy",
-    "moves",
-];
 
 /// Lets the dashboard kill, start and populate the other nodes of `--cluster`. Each error gives the
 /// reason and a remedy.
@@ -154,7 +140,7 @@ impl ClusterApi {
                 "is_member": is_member,
                 "is_leaving": view.leaving.contains(name),
                 "switch": runs.map(|runs| if *runs { "kill" } else { "start" }),
-                "vitals": vitals.as_ref().map(vitals_json),
+                "vitals": vitals,
             })
         };
         let bounds = CallCounts::TIMES.iter().map(|time| time.as_micros() as u64);
@@ -169,17 +155,6 @@ impl ClusterApi {
             "nodes": join_all(names.into_iter().map(&describe)).await,
         })
     }
-}
-
-/// The vitals as JSON, with null for each number that the member's release does not report.
-fn vitals_json(vitals: &Vitals) -> Value {
-    let mut json = json!(vitals);
-    if vitals.state_max == 0 {
-        for field in CAPACITY {
-            json[field] = Value::Null;
-        }
-    }
-    json
 }
 
 async fn switch(
@@ -217,21 +192,5 @@ fn status_name(status: Status) -> &'static str {
         Status::Refusing => "refusing",
         Status::Suspended => "suspended",
         Status::Leaving => "leaving",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_member_of_an_older_release_shows_no_zeros_for_what_it_does_not_report() {
-        let reported = |fields| vitals_json(&serde_json::from_value(fields).unwrap());
-        let old = reported(json!({"awake": 3}));
-        assert_eq!(old["awake"], 3);
-        for field in ["memory_used", "memory_max", "actors_max", "moves"] {
-            assert_eq!(old.get(field), Some(&Value::Null), "{field}");
-        }
-        assert_eq!(reported(json!({"state_max": 1}))["moves"], 0);
     }
 }

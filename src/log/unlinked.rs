@@ -52,9 +52,8 @@ pub(crate) enum Why {
     Tls,
     /// A node with another cookie.
     AnotherCookie,
-    /// A node whose release has no wire protocol version in common with ours. `older` names the
-    /// older release.
-    AnotherRelease { theirs: String, older: &'static str },
+    /// A node whose release cannot be in one cluster with ours. `advice` says which to upgrade.
+    AnotherRelease { theirs: String, advice: String },
     /// A node that has our name, or is linked to another node with our name.
     SameName,
     /// The node's clock or ours is off by more than a century.
@@ -147,9 +146,7 @@ impl Why {
                     .to_owned()
             }
             Self::Tls => "start all nodes with the same release, or correct the address".to_owned(),
-            Self::AnotherRelease { older, .. } => {
-                format!("first upgrade {older} to a release between the two")
-            }
+            Self::AnotherRelease { advice, .. } => advice.clone(),
             Self::SameName => "start each node under a name of its own".to_owned(),
             Self::Clock => "set both clocks, and start the two nodes again".to_owned(),
             Self::TooFew { .. } => {

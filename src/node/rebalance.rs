@@ -32,8 +32,8 @@ pub struct Rebalanced {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RebalanceError {
-    /// A member runs 0.2.8 or earlier.
-    #[error("no actor has moved: a member runs a release before 0.2.9; upgrade it, and ask again")]
+    /// No longer returned: every release that can be a member moves actors.
+    #[error("no actor has moved: a member runs an older release; upgrade it, and ask again")]
     OlderRelease,
     /// A member is not serving, is leaving, or lacks copies.
     #[error(
@@ -76,7 +76,6 @@ impl Node {
         loop {
             let answer = lock(rebalancer).status(number);
             match answer {
-                RebalanceStatus::OlderRelease => return Err(RebalanceError::OlderRelease),
                 RebalanceStatus::Done => break,
                 _ if self.is_leaving() || available_at.elapsed() > UNAVAILABLE_MAX => {
                     return Err(RebalanceError::Unavailable);

@@ -127,13 +127,8 @@ fn pause(
     given_up: &[NodeName],
     is_exporting: bool,
 ) -> Option<String> {
-    let list = |names: &[NodeName]| Vec::from_iter(names.iter().map(NodeName::as_str)).join(", ");
-    let (older, given_up) = (list(&conditions.without_sends), list(given_up));
-    if !older.is_empty() {
-        Some(format!(
-            "paused by an older member: the release of {older} has no sends; upgrade or stop it"
-        ))
-    } else if conditions.has_stores && !given_up.is_empty() {
+    let given_up = Vec::from_iter(given_up.iter().map(NodeName::as_str)).join(", ");
+    if conditions.has_stores && !given_up.is_empty() {
         Some(format!(
             "paused by a disk: that of {given_up} accepts no writes; run 'alarms' there"
         ))
@@ -189,10 +184,9 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_names_the_older_member_the_disk_or_the_export() {
-        let node = NodeName::new("b@host");
+    fn a_pause_names_the_disk_or_the_export() {
         let mut conditions = ClusterConditions::default();
-        let given_up = [node.clone()];
+        let given_up = [NodeName::new("b@host")];
         assert_eq!(
             pause(&conditions, &given_up, false),
             None,
@@ -205,12 +199,6 @@ mod tests {
             pause(&conditions, &given_up, true)
                 .unwrap()
                 .contains("a disk: that of b@host")
-        );
-        conditions.without_sends.push(node);
-        assert!(
-            pause(&conditions, &given_up, true)
-                .unwrap()
-                .contains("the release of b@host")
         );
     }
 }

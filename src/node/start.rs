@@ -120,11 +120,6 @@ impl Node {
         let site = Some(Site::of(&boot::machine(), &platform.zone));
         let member = |addr: SocketAddr| Member {
             site,
-            reports_load: true,
-            knows_sends: true,
-            knows_jobs: true,
-            knows_delegation: true,
-            joins_in_groups: true,
             level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), platform.address(&id.name, addr))
         };
@@ -219,8 +214,6 @@ impl Node {
             hosts: hosts_of(&types)?,
             store: store_info.map(|store_info| store_info.id),
             off_disk: off_disk(&types),
-            knows_sends: true,
-            knows_jobs: true,
             level: PROTOCOL_LEVEL,
             ..Member::new(id.clone(), addr.to_string())
         };

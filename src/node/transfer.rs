@@ -18,7 +18,7 @@ use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
 use crate::protocol::shard::{Backup, import_pause};
 use crate::protocol::types::{
-    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, PAGE_TYPES, is_page,
+    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, PAGE_TYPES, is_page,
 };
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
@@ -49,29 +49,14 @@ impl Node {
         match request {
             TransferRequest::Export {
                 from,
-                allows_incomplete,
-                knows_sends,
-                knows_jobs,
-                knows_events,
-            } => {
-                let page = match knows_sends {
-                    true => self.export_paused(from).await,
-                    false => self.export_page(from, None).await,
-                };
-                let page = page?;
-                if let TransferReply::Exported { servers, .. } = &page {
-                    let unknown = servers.iter().find_map(|Saved { content, .. }| {
-                        let jobs = (!content.jobs.is_empty() && !knows_jobs).then_some("jobs");
-                        jobs.or((content.history.is_some() && !knows_events).then_some("events"))
-                    });
-                    if let Some(what) = unknown {
-                        return Err(format!(
-                            "actors have {what}, which this shell cannot export; export with the shell of a later release"
-                        ));
-                    }
-                }
-                checked(page, allows_incomplete)
-            }
+                allows_incomplete: true,
+                knows_sends: true,
+                knows_jobs: true,
+                knows_events: true,
+            } => self.export_paused(from).await,
+            TransferRequest::Export { .. } => Err(format!(
+                "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
+            )),
             TransferRequest::Import { servers, replaces }
             | TransferRequest::ImportWithSends { servers, replaces }
             | TransferRequest::ImportWithJobs { servers, replaces }
@@ -107,7 +92,7 @@ impl Node {
         renew(PAUSE_TIMEOUT);
         // The scan also runs without all echoes. It waits for the eviction of a lost member, and
         // says why the cluster does not serve.
-        let reply = match self.export_page(cursor, Some(id)).await {
+        let reply = match self.export_page(cursor, id).await {
             Ok(TransferReply::Exported { .. }) if !awaited.is_empty() => {
                 Ok(TransferReply::Later(format!(
                     "these nodes have not paused their sends: {}",
@@ -135,11 +120,11 @@ impl Node {
         self.shared.export_pause.borrow().awaited()
     }
 
-    /// Exports a page. `pause` is the id of the export, or None if its shell does not know sends.
+    /// Exports a page. `pause` is the id of the export.
     async fn export_page(
         &self,
         cursor: Option<ExportCursor>,
-        pause: Option<u64>,
+        pause: u64,
     ) -> Result<TransferReply, String> {
         let (shard, from) = cursor.map_or((0, 0), |it| (it.shard as usize, it.from));
         if shard >= SHARDS || from == u64::MAX {
@@ -173,9 +158,9 @@ impl Node {
                 "the missing nodes are just coming back".to_owned(),
             ));
         }
-        let backups = page
-            .backups
-            .ok_or("a member runs a release without 'export'; upgrade all nodes first")?;
+        let backups = page.backups.ok_or(
+            "a member has answered without its actors; run the same release on every node",
+        )?;
         let remembered = self
             .shared
             .writer()
@@ -201,7 +186,7 @@ impl Node {
             cluster,
             shard: shard as u32,
             from,
-            pause: pause.unwrap_or(0),
+            pause,
             has_met_sends,
         });
         Ok(TransferReply::Exported {
@@ -212,8 +197,7 @@ impl Node {
     }
 
     /// Checks that the sends have been paused since an export began.
-    fn check_pause(&self, pause: Option<u64>) -> Result<(), String> {
-        let id = pause.ok_or("actors use sends, which this shell cannot export; export with the shell of a later release")?;
+    fn check_pause(&self, id: u64) -> Result<(), String> {
         match self.shared.export_pause.borrow().holds(id) {
             true => Ok(()),
             false => Err(format!(
@@ -362,20 +346,11 @@ fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Resu
         return Err(format!("it has more than {CONTENT_BYTES_MAX} bytes"));
     } else if content.has_timers() && !content.is_paused {
         return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
-    }
-    let has_events = content.history.is_some();
-    for (what, is_used, older) in [
-        ("timers", content.has_timers(), &conditions.not_upgraded),
-        ("sends", content.mail.is_some(), &conditions.without_sends),
-        ("jobs", !content.jobs.is_empty(), &conditions.without_jobs),
-        ("events", has_events, &conditions.without_events),
-    ] {
-        if is_used && !older.is_empty() {
-            let older = listed(older);
-            return Err(format!(
-                "it has {what}, so upgrade these nodes first: {older}"
-            ));
-        }
+    } else if content.has_timers() && !conditions.not_upgraded.is_empty() {
+        let older = listed(&conditions.not_upgraded);
+        return Err(format!(
+            "it has timers, so upgrade these nodes first: {older}"
+        ));
     }
     Ok(())
 }
@@ -391,20 +366,6 @@ fn check_batch(actors: usize) -> Result<(), String> {
 
 fn listed(nodes: &[NodeName]) -> String {
     Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ")
-}
-
-/// Turns an incomplete page into an error for an older shell, which would mistake it for a complete
-/// one.
-fn checked(reply: TransferReply, allows_incomplete: bool) -> Result<TransferReply, String> {
-    match &reply {
-        TransferReply::Exported { missing, .. } if !missing.is_empty() && !allows_incomplete => {
-            Err(format!(
-                "the export would be incomplete, since these nodes are missing: {}; start them, or export with the shell of a later release",
-                missing.join(", ")
-            ))
-        }
-        _ => Ok(reply),
-    }
 }
 
 fn saved(
@@ -440,18 +401,5 @@ mod tests {
         assert!(error.ends_with("these nodes first: old@h"), "{error}");
         conditions.not_upgraded.clear();
         assert_eq!(check_content(&content, &conditions), Ok(()));
-    }
-
-    #[test]
-    fn an_old_shell_gets_an_error_in_place_of_an_incomplete_page() {
-        let page = |missing: &[&str]| TransferReply::Exported {
-            servers: Vec::new(),
-            next: None,
-            missing: missing.iter().map(ToString::to_string).collect(),
-        };
-        assert_eq!(checked(page(&[]), false), Ok(page(&[])));
-        assert_eq!(checked(page(&["a@h"]), true), Ok(page(&["a@h"])));
-        let error = checked(page(&["a@h", "b@h"]), false).expect_err("it is refused");
-        assert!(error.contains("missing: a@h, b@h;"), "{error}");
     }
 }

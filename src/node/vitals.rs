@@ -95,9 +95,8 @@ impl Node {
         }
     }
 
-    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached, or runs 0.2.4 or
-    /// earlier. Each request opens a connection of its own, and blocks if the member hangs, so use
-    /// a timeout.
+    /// The [`vitals`](Self::vitals) of any member. None if it cannot be reached. Each request
+    /// opens a connection of its own, and blocks if the member hangs, so use a timeout.
     pub async fn vitals_of(&self, member: &NodeName) -> Option<Vitals> {
         if member == self.name() {
             return Some(self.vitals());

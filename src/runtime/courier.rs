@@ -15,7 +15,7 @@ use crate::call::{self, StartedCall};
 use crate::log::{one_line, warn};
 use crate::protocol::sends::{Courier, CourierEffect, CourierInput};
 use crate::protocol::shard::requests;
-use crate::protocol::types::{Epoch, Key, NodeName};
+use crate::protocol::types::{Epoch, Key};
 use crate::util::sync::lock;
 
 use super::handle::pending_replies::TICK;
@@ -111,13 +111,7 @@ async fn drive(shared: &Shared) {
 /// Waits until the replies to requests that began in the epoch `since` are stable. A sync round
 /// starts no earlier than `begin`.
 async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(), String> {
-    let conditions = shared.conditions();
-    if !conditions.without_sends.is_empty() {
-        let names =
-            Vec::from_iter(conditions.without_sends.iter().map(NodeName::as_str)).join(", ");
-        return Err(format!("the release of {names} has no sends; upgrade it"));
-    }
-    if conditions.has_stores {
+    if shared.conditions().has_stores {
         if begin > Instant::now() {
             sleep_until(begin).await;
         }

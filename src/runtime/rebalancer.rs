@@ -44,7 +44,6 @@ pub(crate) struct Rebalancer {
     settled_at: Option<Instant>,
     /// Whether that change added no member.
     has_shrunk: bool,
-    shares_load: bool,
     own: Activity,
     peers: BTreeMap<NodeId, Activity>,
     /// How many local callers wait for a result.
@@ -85,8 +84,6 @@ pub(super) struct MoveProgress {
 /// The status of a rebalancing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RebalanceStatus {
-    /// A member runs a release that cannot move actors.
-    OlderRelease,
     /// A member is not serving with all copies in place, is leaving, or has not reported yet.
     Unavailable,
     UnderWay,
@@ -101,7 +98,6 @@ impl Rebalancer {
             members: Vec::new(),
             settled_at: None,
             has_shrunk: false,
-            shares_load: true,
             own: Activity {
                 release: xxhash_rust::xxh3::xxh3_64(release.as_bytes()),
                 ..Activity::default()
@@ -119,7 +115,6 @@ impl Rebalancer {
     pub(super) fn install(&mut self, view: &View) {
         let active = view.members.iter().filter(|it| view.is_active(&it.id));
         let members: Vec<Member> = active.cloned().collect();
-        self.shares_load = view.shares_load();
         if members != self.members {
             (self.settled_at, self.has_shrunk) =
                 (None, members.iter().all(|it| self.members.contains(it)));
@@ -236,9 +231,7 @@ impl Rebalancer {
 
     /// The status of the request with that number.
     pub(crate) fn status(&self, number: u64) -> RebalanceStatus {
-        if !self.shares_load {
-            RebalanceStatus::OlderRelease
-        } else if !self.is_available() {
+        if !self.is_available() {
             RebalanceStatus::Unavailable
         } else if self.all().all(|it| it.answers >= number) {
             RebalanceStatus::Done
@@ -261,7 +254,7 @@ impl Rebalancer {
     }
 
     fn is_available(&self) -> bool {
-        let have_reported = self.shares_load && self.peers.len() + 1 >= self.members.len();
+        let have_reported = self.peers.len() + 1 >= self.members.len();
         have_reported && self.all().all(|it| it.is_available)
     }
 
@@ -375,10 +368,9 @@ mod tests {
             fixture
         }
 
-        /// A member named "frontend" hosts nothing, and one named "old" runs an older release.
+        /// A member named "frontend" hosts nothing.
         fn install(&mut self, names: &[&str]) {
             let member = |name: &&str| Member {
-                reports_load: *name != "old",
                 hosts: Hosts::of(&["player"][..usize::from(*name != "frontend")])
                     .expect("it is short"),
                 ..Member::new(id(name), "")
@@ -461,10 +453,6 @@ mod tests {
             object(&mut fixture.peer);
             assert_eq!(fixture.after(AFTER), []);
         }
-        let mut fixture = Fixture::new(Some(AFTER));
-        fixture.install(&["a", "b", "old"]);
-        assert_eq!(fixture.after(AFTER), []);
-        assert_eq!(fixture.rebalancer.status(1), RebalanceStatus::OlderRelease);
     }
 
     #[test]

@@ -55,21 +55,21 @@ pub const SERVERS_MAX: usize = 1_000;
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TransferRequest {
-    /// Fetches the next page of actors.
+    /// Fetches the next page of actors. A node refuses a shell that lacks one of the flags, since
+    /// its file would be incomplete.
     Export {
         /// Where the last page ended. None for the first page.
         from: Option<ExportCursor>,
-        /// Whether the shell understands `missing` in the reply. Otherwise it gets an error while
-        /// nodes are missing.
+        /// Whether the shell understands `missing` in the reply.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         allows_incomplete: bool,
-        /// Whether the shell understands sends. Otherwise it gets an error if an actor uses them.
+        /// Whether the shell understands sends.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_sends: bool,
-        /// Whether the shell understands jobs. Otherwise it gets an error if an actor has one.
+        /// Whether the shell understands jobs.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_jobs: bool,
-        /// Whether the shell understands events. Otherwise it gets an error if an actor has any.
+        /// Whether the shell understands events.
         #[serde(default, skip_serializing_if = "codec::is_default")]
         knows_events: bool,
     },
@@ -80,8 +80,8 @@ pub enum TransferRequest {
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Imports actors of which some have sends or marks. An older node would drop those from an
-    /// [`Import`](Self::Import), but does not understand this.
+    /// Imports actors of which some have sends or marks. A node treats it like
+    /// [`Import`](Self::Import).
     ImportWithSends {
         /// At most [`SERVERS_MAX`].
         servers: Vec<Saved>,
@@ -143,7 +143,7 @@ pub struct ExportCursor {
     pub(crate) shard: u32,
     /// The lowest hash of the next range.
     pub(crate) from: u64,
-    /// The id of the export in the node's pause of sends. 0 if it has none.
+    /// The id of the export in the node's pause of sends.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub(crate) pause: u64,
     /// Whether an actor of an earlier page uses sends.

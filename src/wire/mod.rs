@@ -14,7 +14,7 @@
 //!
 //! A cluster is upgraded node by node, so nodes of two adjacent releases talk to each other.
 //! `protocol/src/codec/mod.rs` describes the serialization. `tests/wire` has recordings of what
-//! each release sends, and `wire/tests/recorded.rs` checks that we read all of them.
+//! each supported release sends, and `wire/tests/recorded.rs` checks that we read all of them.
 //!
 //! **A new field** comes last in its struct, and may be omitted: `protocol/src/codec/mod.rs` shows
 //! how. Old nodes skip it. If the struct has a `later`, the new field comes before that: old nodes
@@ -42,6 +42,11 @@
 //! nodes that know no newer one. The handshake negotiates the version (`Release::agree`). The
 //! following release may drop the old format. It then also raises the oldest version in
 //! `wire/versions.rs`, and deletes the recordings of the releases that it no longer understands.
+//!
+//! **Dropping a release** without a new version raises `OLDEST_RELEASE`. The handshake refuses an
+//! older node by the name of its release, and the membership refuses it by what its `Member` says.
+//! The recordings of snapshots and manifests must stay in some release's directory, since stores
+//! have those bytes for ever.
 
 use serde::{Deserialize, Serialize};
 

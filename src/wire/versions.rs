@@ -1,6 +1,8 @@
 //! Protocol version negotiation: which wire versions a release understands, and which of them two
 //! nodes use.
 
+use crate::protocol::types::OLDEST_RELEASE;
+
 /// The wire version that this release sends.
 pub(crate) const VERSION: u8 = 12;
 
@@ -30,6 +32,17 @@ impl Release {
             oldest: OLDEST,
             newest: VERSION,
             name: env!("CARGO_PKG_VERSION").to_owned(),
+        }
+    }
+
+    /// This release, as it answers a node that is [too old](Self::check_supported). It claims to
+    /// have no wire version in common with that node, which then also logs that it needs an
+    /// upgrade.
+    pub(crate) fn ours_for_unsupported() -> Self {
+        Self {
+            oldest: VERSION + 1,
+            newest: VERSION + 1,
+            ..Self::ours()
         }
     }
 
@@ -68,29 +81,54 @@ impl Release {
         if newest >= self.oldest.max(theirs.oldest) {
             return Ok(newest);
         }
+        let older = match self.newest < theirs.oldest {
+            true => "this node",
+            false => "that node",
+        };
         Err(IncompatibleRelease {
             ours: self.name.clone(),
             theirs: theirs.name.clone(),
-            older: match self.newest < theirs.oldest {
-                true => "this node",
-                false => "that node",
-            },
+            advice: format!("first upgrade {older} to a release between the two"),
+        })
+    }
+
+    /// Checks that `node`, which runs this release, is not older than [`OLDEST_RELEASE`].
+    ///
+    /// The wire version does not tell, since all 0.2 releases have the same. Nor do the flags of
+    /// the member in a handshake: release 0.2.17 omits them in every incarnation but its first.
+    ///
+    /// # Errors
+    /// The release is too old.
+    pub(crate) fn check_supported(&self, node: &str) -> Result<(), IncompatibleRelease> {
+        if precedence(&self.name).is_none_or(|it| Some(it) >= precedence(OLDEST_RELEASE)) {
+            return Ok(());
+        }
+        Err(IncompatibleRelease {
+            ours: Self::ours().name,
+            theirs: self.name.clone(),
+            advice: format!("first upgrade {node} to {OLDEST_RELEASE}"),
         })
     }
 }
 
-/// Two releases have no wire version in common.
+/// The order of a semantic version: its numbers, and then whether it is no pre-release.
+fn precedence(name: &str) -> Option<(Vec<u64>, bool)> {
+    let numbers = name.split('-').next()?.split('.');
+    let numbers: Option<_> = numbers.map(|it| it.parse().ok()).collect();
+    Some((numbers?, !name.contains('-')))
+}
+
+/// Two releases cannot be in one cluster.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "it runs release {theirs}, and this node {ours}, which is too far apart to be in one cluster: first upgrade {older} to a release \
-     between the two"
+    "it runs release {theirs}, and this node {ours}, which is too far apart to be in one cluster: {advice}"
 )]
 pub(crate) struct IncompatibleRelease {
     ours: String,
     /// The release of the other side.
     pub(crate) theirs: String,
-    /// Which of the two runs the older release.
-    pub(crate) older: &'static str,
+    /// Which node to upgrade, and to which release.
+    pub(crate) advice: String,
 }
 
 #[cfg(test)]
@@ -125,6 +163,17 @@ mod tests {
         assert!(old.starts_with("it runs release 0.9.0, and this node 0.2.0"));
         assert!(new.starts_with("it runs release 0.2.0, and this node 0.9.0"));
         assert!(old.contains("upgrade this node") && new.contains("upgrade that node"));
+    }
+
+    #[test]
+    fn releases_before_the_oldest_are_told_by_their_names() {
+        let is_supported = |name| release(name, 12, 12).check_supported("b@h").is_ok();
+        for name in ["0.2.0", "0.2.9", "0.2.16", "0.2.17-dev"] {
+            assert!(!is_supported(name), "{name}");
+        }
+        for name in ["0.2.17", "0.2.18-dev", "0.2.100", "0.3.0", "1.0.0", "other"] {
+            assert!(is_supported(name), "{name}");
+        }
     }
 
     /// Never change these bytes: nodes of all releases read them.

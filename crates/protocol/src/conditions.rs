@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::types::{ActorKind, Epoch, Member, NodeId, NodeName, PAGE_TYPES};
+use crate::types::{ActorKind, Epoch, NodeId, NodeName};
 use crate::view::View;
 
 /// How many members are remembered that have left, and how many that have outlived an eviction.
@@ -18,12 +18,6 @@ pub struct ClusterConditions {
     pub is_repairing: bool,
     /// Whether every member has a disk.
     pub has_stores: bool,
-    /// The members whose releases have no sends.
-    pub without_sends: Vec<NodeName>,
-    /// The members whose releases have no jobs.
-    pub without_jobs: Vec<NodeName>,
-    /// The members whose releases have no events.
-    pub without_events: Vec<NodeName>,
     /// The members of the previous release. The rules and formats of this one wait for them.
     pub not_upgraded: Vec<NodeName>,
     /// When this node installed the view, as Unix time.
@@ -54,10 +48,7 @@ impl ClusterConditions {
     pub fn next(&self, me: &NodeId, view: &View, left: &[NodeId], now_ms: u64) -> Self {
         let has_died = |id: &NodeId| !view.contains(id) && !left.contains(id);
         let members = view.members.iter();
-        let without = |knows: fn(&Member) -> bool| {
-            let older = members.clone().filter(|it| !knows(it));
-            older.map(|it| it.id.name.clone()).collect()
-        };
+        let not_upgraded = members.clone().filter(|it| !it.is_upgraded());
         let just_left = self.members.iter().filter(|it| left.contains(it));
         let predecessors = members.clone().filter_map(|it| {
             let (name, incarnation) = (it.id.name.clone(), it.stopped_in_order?);
@@ -78,10 +69,7 @@ impl ClusterConditions {
             epoch: view.epoch,
             is_repairing: view.members.len() > 1,
             has_stores: view.has_stores(),
-            without_sends: without(|it| it.knows_sends),
-            without_jobs: without(|it| it.knows_jobs),
-            without_events: without(|it| it.hosts.has(ActorKind::of(PAGE_TYPES[1]))),
-            not_upgraded: without(Member::is_upgraded),
+            not_upgraded: not_upgraded.map(|it| it.id.name.clone()).collect(),
             me: Some(me.clone()),
             installed_ms: now_ms,
             last_loss: match is_loss {

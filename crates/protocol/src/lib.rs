@@ -130,7 +130,7 @@
 //! - **Leave** (`membership/operator/leave.rs`). A leaver whose barrier is complete sends a
 //!   farewell, so that the other members need not wait for its lease to expire.
 //! - **Membership validation** (`membership/validate.rs`). The membership refuses messages that no
-//!   correct node sends.
+//!   correct node sends, and shares no view with a member whose release is too old.
 //!
 //! Each shard then moves its copies to where the new view places them:
 //!

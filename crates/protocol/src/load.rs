@@ -1,5 +1,5 @@
 //! The load that a member reports in each ping, for admission control, rebalancing, exports and
-//! imports. No membership rule reads it. Releases up to 0.2.8 send none.
+//! imports. No membership rule reads it.
 
 use serde::{Deserialize, Serialize};
 

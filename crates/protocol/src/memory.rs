@@ -15,8 +15,8 @@
 //! The owner refuses a write before committing it, so a refused write reaches no keeper. For that
 //! the owner must know how much room the keepers have. Each member reports its [`Usage`] in its
 //! pings, and each report grants a credit for growth, as in credit-based flow control. The credits
-//! of all members add up to half of the room, since reports arrive late. A member that sends no
-//! report runs an older release, and sets no limit.
+//! of all members add up to half of the room, since reports arrive late. A member sets no limit
+//! until its first report.
 //!
 //! [`MemoryLedger`] owns the credits. `engine/epoch/room.rs` describes what a shard does about a
 //! full member.
@@ -362,7 +362,7 @@ impl MemoryLedger {
             None => 0,
         };
         let others = self.reports().filter(|(other, _)| *other != at);
-        // A member of an older release stores about as much as this one.
+        // Until another member has reported, assume that it stores as much as this one.
         let assumed = || share((usize::MAX, *member));
         let share = others.map(share).max().unwrap_or_else(assumed);
         member

@@ -15,8 +15,7 @@
 //! since it has the directory entry. So such an owner gets one more keeper, the last of those
 //! `backups + 1` members, if that member is farther from the other keepers than the owner is.
 //!
-//! Members of release 0.2.0 do not report their site. While there is such a member, all members
-//! ignore machines and zones, since all must compute the same ranking.
+//! Machines and zones count only if every member has a site.
 
 use smallvec::SmallVec;
 

@@ -25,17 +25,16 @@ pub struct Snapshot {
     /// The dedup window: the latest requests that the state includes, with their replies. Most of a
     /// large window stays unchanged, and a patch omits the common suffix.
     pub dedup: DedupWindow,
-    /// The named timers, the next one first. A node of release 0.2.2 preserves them, but does not
-    /// fire them.
+    /// The named timers, the next one first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub named: Vec<StoredTimer>,
     /// The sends of the actor, and its marks. They outlive the state.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mailbox: Option<Box<Mailbox>>,
-    /// The jobs. A node of release 0.2.14 preserves them, but does not run them.
+    /// The jobs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: JobTable,
-    /// The history. A node of release 0.2.15 preserves it, but does not read it.
+    /// The history.
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: Option<Box<StoredHistory>>,
     /// The attempts that have not ended. A node of release 0.2.17 preserves them, but adds none.

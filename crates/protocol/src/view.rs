@@ -140,11 +140,6 @@ impl View {
         self.members.iter().all(Member::is_upgraded)
     }
 
-    /// Whether all members support moves and the rules for full members.
-    pub fn shares_load(&self) -> bool {
-        self.members.iter().all(|member| member.reports_load)
-    }
-
     /// The cluster config that all active members were started with, if it differs from the one in
     /// force.
     pub fn wanted_config(&self) -> Option<ClusterConfig> {

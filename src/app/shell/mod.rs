@@ -367,15 +367,10 @@ async fn outcome(target: &ShellTarget, line: &str, typed: LineSource) -> LineOut
     // The node may belong to another application, whose parser does not skip a byte-order mark.
     let line = line.trim_matches(is_blank).to_owned();
     let answer = target.ask(Question::Run { line, person }).await;
-    // A node of 0.2.7 answers --allow-incomplete with its usage, although only the shell needs to
-    // know the option.
-    let is_import = name_of(&command) == "import";
-    let is_for_shell = |error: &String| {
-        error == FOR_THE_SHELL || is_import && error.contains("usage: import FILE [--replace]")
-    };
-    if !answer.as_ref().is_err_and(is_for_shell) {
+    if !answer.as_ref().is_err_and(|error| error == FOR_THE_SHELL) {
         return LineOutcome { answer, last };
     }
+    let is_import = name_of(&command) == "import";
     let answer = match command {
         Ok(Some(command)) if is_import => {
             let has = |flag| command.option(flag).is_some();

@@ -5,9 +5,8 @@
 //!   {…,"version":{"generation":3,"number":4},…}
 //!   {…,"version":{"generation":3,"number":2,"export_end":{"count":3}},…}
 //! ```
-//! The marks are inside `version`, because releases up to 0.2.7 refuse an unknown field anywhere
-//! else. The check ignores the order of the lines, so a user may sort an export, concatenate
-//! several, or add lines.
+//! The marks are inside `version`, where an import ignores unknown fields. The check ignores the
+//! order of the lines, so a user may sort an export, concatenate several, or add lines.
 
 use std::collections::BTreeSet;
 

@@ -76,15 +76,8 @@ impl HistorySource {
         if let Some(since) = since {
             transport.on_disk(since, self.timeout).await?;
         }
-        let outcome = call::read_outcome(&outcome).map_err(|error| {
-            // An owner of a release without events fails the query.
-            let older = transport.conditions().without_events.clone();
-            match error {
-                CallError::Codec(_) if !older.is_empty() => CallError::Suspended(older),
-                error => error,
-            }
-        });
-        let slice: Blob = encoding::read(outcome?).map_err(CallError::Codec)?;
+        let slice: Blob =
+            encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Codec)?;
         codec::read(&slice).map_err(|_| CallError::Codec("another release answered".to_owned()))
     }
 }

@@ -25,9 +25,10 @@ use super::incarnation::is_credible;
 use super::noise::Channel;
 use super::refusal::{HandshakeError, HandshakeRefusal};
 use crate::host::names;
+use crate::log::one_line;
 use crate::protocol::codec;
 use crate::protocol::types::{Member, NodeName};
-use crate::wire::Release;
+use crate::wire::{IncompatibleRelease, Release};
 
 /// The maximum size of a handshake message.
 const MESSAGE_MAX: usize = 4096;
@@ -191,7 +192,9 @@ where
     let Some(answer) = cookie.open("acceptor", &hello, &answer) else {
         return refuse(io, HandshakeRefusal::Cookie).await;
     };
-    let ServerHello { identity, verdict } = decode(check_release(answer)?)?;
+    let (release, said) = check_release(answer)?;
+    let ServerHello { identity, verdict } = decode(said)?;
+    check_supported(&release, &identity)?;
     if let HandshakeVerdict::Refuse(_) = verdict {
         return Ok((identity, verdict));
     }
@@ -226,12 +229,12 @@ where
     let Some(opened) = cookie.open("initiator", &[], &hello) else {
         return refuse(io, HandshakeRefusal::Cookie).await;
     };
-    let said = match check_release(opened) {
-        Ok(said) => said,
+    // An incompatible initiator learns our release from this answer, and reads no further.
+    let only = |ours: Release| cookie.sign("acceptor", &hello, &ours.to_bytes());
+    let (release, said) = match check_release(opened) {
+        Ok(read) => read,
         Err(ended) => {
-            // The initiator learns our release from this, and reads no further.
-            let ours = cookie.sign("acceptor", &hello, &Release::ours().to_bytes());
-            send(io, HandshakeKind::ServerHello, &ours).await?;
+            send(io, HandshakeKind::ServerHello, &only(Release::ours())).await?;
             return Err(ended);
         }
     };
@@ -243,6 +246,11 @@ where
         expect,
         purpose,
     } = hello_said;
+    if let Err(too_old) = check_supported(&release, &identity) {
+        let ours = only(Release::ours_for_unsupported());
+        send(io, HandshakeKind::ServerHello, &ours).await?;
+        return Err(too_old.into());
+    }
     Ok(HandshakeRequest {
         peer: identity,
         expect,
@@ -328,14 +336,19 @@ fn encode_with_release<T: Serialize>(message: &T) -> Result<Vec<u8>, HandshakeEr
     Ok([Release::ours().to_bytes(), encode(message)?].concat())
 }
 
-/// Checks that the other side has a wire protocol version in common with us. Returns the message
-/// after the release prefix.
-fn check_release(said: &[u8]) -> Result<&[u8], HandshakeError> {
+/// Checks that the other side has a wire protocol version in common with us. Returns its release,
+/// and the message after it.
+fn check_release(said: &[u8]) -> Result<(Release, &[u8]), HandshakeError> {
     let read = Release::read(said);
     let (theirs, remainder) =
         read.ok_or(HandshakeError::NotANode("it does not name its release"))?;
     Release::ours().agree(&theirs)?;
-    Ok(remainder)
+    Ok((theirs, remainder))
+}
+
+/// Checks that the other side's release is not too old. Its name is not validated yet.
+fn check_supported(release: &Release, them: &NodeIdentity) -> Result<(), IncompatibleRelease> {
+    release.check_supported(&one_line(them.member.id.name.as_str()))
 }
 
 fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, HandshakeError> {
@@ -406,12 +419,14 @@ mod tests {
     use crate::net::auth::cookie::Cookie;
     use crate::net::auth::noise::{self, Binding};
     use crate::protocol::types::NodeId;
+    use crate::wire::tests::flagless;
     use crate::wire::tests::recorded::{check_all_variants, check_codec};
 
     type Channel = noise::Channel<DuplexStream>;
 
+    /// A node without release flags, as release 0.2.17 presents itself after an eviction.
     fn identity(name: &str, boot: u64) -> NodeIdentity {
-        let member = Member::new(NodeId::new(name, boot), "127.0.0.1:21500");
+        let member = flagless(NodeId::new(name, boot), "127.0.0.1:21500");
         NodeIdentity {
             member,
             boot,
@@ -780,6 +795,53 @@ mod tests {
             acceptor
         );
         assert!(ended.is_err_and(|ended| is_named(&ended)));
+    }
+
+    /// The recorded first messages of alice and bob. Releases 0.2.0 to 0.2.17 have the same.
+    const OLD_HELLO: &[u8] = b"\x26\x22\x09\x07alice@h\x01\x0f127.0.0.1:21500\x00\x06\xe8\x07\xe2\x09\x01\x00\x01\xe9\x07\x01\x05bob@h\x00";
+    const OLD_ANSWER: &[u8] = b"\x24\x20\x07\x05bob@h\x02\x0f127.0.0.1:21500\x00\x06\xe8\x07\xe2\x09\x01\x00\x02\xea\x07\x00\x01\x00";
+
+    #[tokio::test]
+    async fn a_release_before_the_oldest_is_refused_in_both_directions() {
+        let (cookie, us) = (cookie(), alice());
+        let bound = cookie.on(HERE);
+        for (name, is_refused) in [("0.2.0", true), ("0.2.16", true), ("0.2.17", false)] {
+            let release = [&[12, 12, name.len() as u8], name.as_bytes()].concat();
+            let check = |ended: Option<HandshakeError>, node: &str| {
+                let advice = ended.map(|ended| match ended {
+                    HandshakeError::OtherRelease(apart) => apart.advice,
+                    other => panic!("{other}"),
+                });
+                let expected = format!("first upgrade {node} to 0.2.17");
+                assert_eq!(advice, is_refused.then_some(expected), "{name}");
+            };
+
+            let (mut one, mut two) = channels().await;
+            let hello = bound.sign("initiator", &[], &[&release[..], OLD_HELLO].concat());
+            send(&mut one, HandshakeKind::ClientHello, &hello)
+                .await
+                .unwrap();
+            check(receive_request(&mut two, &bound).await.err(), "alice@h");
+            if is_refused {
+                let answer = receive(&mut one, HandshakeKind::ServerHello).await.unwrap();
+                let answer = bound.open("acceptor", &hello, &answer).unwrap();
+                let [old, new] = [&release[..], answer].map(|it| Release::read(it).unwrap().0);
+                let logged = old.agree(&new).unwrap_err().to_string();
+                assert!(logged.contains("first upgrade this node"), "{logged}");
+            }
+
+            let (mut one, mut two) = channels().await;
+            let acceptor = async {
+                let hello = receive(&mut two, HandshakeKind::ClientHello).await.unwrap();
+                let answer = bound.sign("acceptor", &hello, &[&release[..], OLD_ANSWER].concat());
+                send(&mut two, HandshakeKind::ServerHello, &answer)
+                    .await
+                    .unwrap();
+            };
+            let proposal = propose(&mut one, &bound, &us, None, ConnectionPurpose::Link);
+            let (proposed, ()) = tokio::join!(proposal, acceptor);
+            check(proposed.err(), "bob@h");
+        }
     }
 
     #[tokio::test]

@@ -66,8 +66,7 @@ pub(crate) enum HandshakeError {
     /// The other side speaks TLS.
     #[error("it speaks TLS, as nodes of release 0.1.0 do: start all nodes with the same release")]
     Tls,
-    /// The other side has the cookie, but its release has no wire protocol version in common with
-    /// ours.
+    /// The other side has the cookie, but its release cannot be in one cluster with ours.
     #[error(transparent)]
     OtherRelease(#[from] IncompatibleRelease),
     /// The other side refused.

@@ -350,8 +350,8 @@ pub(super) fn explain(hub: &Hub, ended: HandshakeError, addr: &str) -> DialError
         HandshakeError::Io(error) => broken(&error),
         HandshakeError::NotANode(_) => Why::NoNode,
         HandshakeError::Tls => Why::Tls,
-        HandshakeError::OtherRelease(IncompatibleRelease { theirs, older, .. }) => {
-            Why::AnotherRelease { theirs, older }
+        HandshakeError::OtherRelease(IncompatibleRelease { theirs, advice, .. }) => {
+            Why::AnotherRelease { theirs, advice }
         }
         HandshakeError::Refused(HandshakeRefusal::Stale(known)) => {
             return DialError::Stale { known };

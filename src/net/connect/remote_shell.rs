@@ -60,11 +60,6 @@ pub(crate) enum AskError {
         /// What happened, and what to do.
         reason: DialError,
     },
-    /// The node's release does not support proxied requests.
-    #[error(
-        "nothing was carried out: {0} runs a release that answers only the shells of its own machine; log in there, or upgrade it"
-    )]
-    OtherRelease(NodeName),
     /// The node has no admin socket open.
     #[error(
         "nothing was carried out: {0} lets no shell in, since it starts or stops; if that lasts, its log says why"
@@ -158,10 +153,6 @@ async fn agree(hub: &Hub, name: &NodeName, addr: &str) -> Result<Channel<TcpStre
     };
     match agreed.await {
         Ok(()) => Ok(channel),
-        // A node that does not know this purpose rejects our first message as malformed.
-        Err(HandshakeError::Refused(HandshakeRefusal::Malformed | HandshakeRefusal::NotKnown)) => {
-            Err(AskError::OtherRelease(name.clone()))
-        }
         Err(HandshakeError::Refused(HandshakeRefusal::NoAdminSocket)) => {
             Err(AskError::NoAdminSocket(name.clone()))
         }

@@ -122,8 +122,6 @@ async fn an_invalid_request_is_not_executed_and_holds_no_permit_for_long() {
 /// How a fake node treats a request.
 #[derive(Clone, Copy, Debug)]
 enum Treats {
-    /// Like an older release, it does not know the purpose.
-    Unknown,
     /// Refuses just before it would be ready.
     Refuses,
     /// Disconnects after it has received the request.
@@ -152,9 +150,6 @@ async fn treat(
     let cookie = cookie.on(binding);
     let request = receive_request(&mut channel, &cookie).await?;
     assert_eq!(request.purpose, ConnectionPurpose::Ask);
-    if let Treats::Unknown = how {
-        return refuse(&mut channel, HandshakeRefusal::Malformed).await;
-    }
     let accept = HandshakeVerdict::ACCEPT;
     answer(&mut channel, &cookie, us, &request, &accept).await?;
     if let Treats::Refuses = how {
@@ -167,7 +162,7 @@ async fn treat(
         .is_some_and(|chunk| !chunk.is_empty())
     {}
     match how {
-        Treats::Unknown | Treats::Refuses | Treats::Dies => {}
+        Treats::Refuses | Treats::Dies => {}
         Treats::Vanishes => drop(channel.receive(PLAIN_MAX).await),
         Treats::Garbles => channel.io.write_all(&[0xff; 70_000]).await?,
         Treats::BreaksOff => channel.send(b"the beg").await?,
@@ -193,11 +188,6 @@ async fn a_node_that_does_not_answer_leaves_the_outcome_open_only_if_it_had_the_
     let _link = Peer::link(&net, &identity).await;
     let name = &identity.member.id.name;
     for (how, said, error) in [
-        (
-            Treats::Unknown,
-            "",
-            "nothing was carried out: mallory@h runs a release",
-        ),
         (
             Treats::Refuses,
             "",

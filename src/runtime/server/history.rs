@@ -107,23 +107,16 @@ impl HistoryEditor<'_> {
     }
 
     fn check_append(self, has_room: bool) -> Result<(), CallFailure> {
-        let (transport, key) = (&self.this_node.transport, &self.instance.key);
-        let older = &transport.conditions().without_events;
-        let (failure, why) = if !older.is_empty() {
-            let why = "a member's release has no events; upgrade all nodes";
-            (Transient::Suspended(older.clone()), why)
-        } else if !has_room {
-            transport.wake_courier(key, false);
-            let why = "its pages wait to be archived; 'sends' shows what they wait for";
-            (Transient::Overloaded, why)
-        } else {
+        if has_room {
             return Ok(());
-        };
+        }
+        let key = &self.instance.key;
+        self.this_node.transport.wake_courier(key, false);
         if let Some(suppressed) = self.this_node.throttles.sends.pass() {
             let (node, key) = (&self.this_node.name, one_line(key.name()));
-            warn!(%node, %key, suppressed, "a call that emits events is not carried out: {why}");
+            warn!(%node, %key, suppressed, "a call that emits events is not carried out: its pages wait to be archived; 'sends' shows what they wait for");
         }
-        Err(CallFailure::Transient(failure))
+        Err(CallFailure::Transient(Transient::Overloaded))
     }
 }
 

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use crate::call::{CallFailure, Transient};
+use crate::call::CallFailure;
 use crate::gen_server::GenServer;
 use crate::gen_server::job_type::{AttemptStart, JobType};
-use crate::log::{one_line, warn};
+use crate::log::one_line;
 use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
 
 use super::super::handle::ThisNode;
@@ -33,21 +33,10 @@ pub(super) fn update_tasks<G: GenServer>(
 /// Checks the changes that a handler makes to these jobs.
 ///
 /// # Errors
-/// The jobs would exceed a limit, or a member has no jobs.
-pub(super) fn check_changes(
-    table: &JobTable,
-    this_node: &ThisNode,
-    changes: &[JobChange],
-) -> Result<(), CallFailure> {
+/// The jobs would exceed a limit.
+pub(super) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(), CallFailure> {
     if !changes.iter().any(|it| matches!(it, JobChange::Put(_))) {
         return Ok(());
-    }
-    let older = this_node.transport.conditions().without_jobs.clone();
-    if !older.is_empty() {
-        if let Some(suppressed) = this_node.jobs.throttle.pass() {
-            warn!(node = %this_node.name, suppressed, "a call that starts a job is not carried out: a member's release has no jobs; upgrade all nodes");
-        }
-        return Err(CallFailure::Transient(Transient::Suspended(older)));
     }
     table
         .after(changes)

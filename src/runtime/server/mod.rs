@@ -510,7 +510,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
         jobs.append(&mut cx.take_jobs());
-        job_list::check_changes(backup.jobs(), this_node, &jobs)?;
+        job_list::check_changes(backup.jobs(), &jobs)?;
         let change = BackupChange {
             state: StateChange::None,
             timers,
@@ -653,7 +653,7 @@ fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> R
     Ran::Done { reply, data: None }
 }
 
-/// When the client made the call. Nodes of 0.2.2 and before do not send this.
+/// When the client made the call, if the request says so.
 fn made_ms(request: &Request) -> Option<u64> {
     (request.made_ms > 0).then_some(request.made_ms)
 }

@@ -20,7 +20,7 @@ const RECENT_MS: u64 = 10_000;
 /// The change of the mailbox for a handler that has succeeded.
 ///
 /// # Errors
-/// The outbox is full, or a member has no sends.
+/// The outbox is full.
 pub(super) fn of_handler(
     backup: &Backup,
     instance: &Instance,
@@ -29,28 +29,16 @@ pub(super) fn of_handler(
     delivery: Option<&Delivery>,
 ) -> Result<MailChange, CallFailure> {
     let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
-    let conditions = transport.conditions();
-    let epoch = conditions.epoch_of(instance.gen_);
-    if !sends.is_empty() {
-        let refusal = if !conditions.without_sends.is_empty() {
-            let why = "a member's release has no sends; upgrade all nodes";
-            Some((Transient::Suspended(conditions.without_sends.clone()), why))
-        } else if !mailbox.has_room(&sends, delivery.is_some()) {
-            check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
-            // The courier may have receipts that make room.
-            transport.wake_courier(&instance.key, false);
-            let why = "its outbox is full; 'sends' shows what it waits for";
-            Some((Transient::Overloaded, why))
-        } else {
-            None
-        };
-        if let Some((failure, why)) = refusal {
-            if let Some(suppressed) = this_node.throttles.sends.pass() {
-                let (node, key) = (&this_node.name, one_line(instance.key.name()));
-                warn!(%node, %key, suppressed, "a call that sends is not carried out: {why}");
-            }
-            return Err(CallFailure::Transient(failure));
+    let epoch = transport.conditions().epoch_of(instance.gen_);
+    if !sends.is_empty() && !mailbox.has_room(&sends, delivery.is_some()) {
+        check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
+        // The courier may have receipts that make room.
+        transport.wake_courier(&instance.key, false);
+        if let Some(suppressed) = this_node.throttles.sends.pass() {
+            let (node, key) = (&this_node.name, one_line(instance.key.name()));
+            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'sends' shows what it waits for");
         }
+        return Err(CallFailure::Transient(Transient::Overloaded));
     }
     // Otherwise time would stand still along a chain of sends.
     let stream = stamp(

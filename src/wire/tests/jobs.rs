@@ -1,5 +1,6 @@
 //! A sample of a backup with a job, of its export, and of each request and reply about jobs.
 
+use super::flagless;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::call::{self, Operation};
 use crate::encoding;
@@ -50,7 +51,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
     let member = Member {
         knows_jobs: true,
         stopped_in_order: Some(6),
-        ..Member::new(NodeId::new("a@h", 7), "10.0.0.1:4000")
+        ..flagless(NodeId::new("a@h", 7), "10.0.0.1:4000")
     };
     check_codec("job_members", &[("a member with jobs", member)]);
 

@@ -10,14 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::super::*;
 use crate::protocol::blob::Blob;
-use crate::protocol::codec::{UnknownFields, is_default};
-use crate::protocol::dedup::DedupWindow;
+use crate::protocol::codec::is_default;
 use crate::protocol::durability::StoreInfo;
 use crate::protocol::engine::{CallAnswer, Request};
 use crate::protocol::membership::{ClusterConfig, Hello, Role};
 use crate::protocol::shard::{Leased, OpenLinks, Settings, Shard, ShardFrame};
 use crate::protocol::site::Site;
-use crate::protocol::snapshot::{self, Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{
     ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
 };
@@ -374,32 +372,6 @@ fn an_answer_that_is_not_known_leaves_open_what_became_of_the_call() {
         let (token, answer) = (9, heard);
         assert_eq!(read::<_, Msg>(&reply(sent)), Msg::Reply { token, answer });
     }
-}
-
-/// A backup, as release 0.2.2 knows it.
-#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct OneTimer {
-    content: SnapshotContent<Blob>,
-    dedup: DedupWindow,
-    #[serde(default)]
-    later: UnknownFields,
-}
-
-#[test]
-fn an_old_node_keeps_the_named_timers_when_it_sets_its_own() {
-    let timer = |due, name: &str| StoredTimer {
-        name: name.into(),
-        ..StoredTimer::new(due, 50, Blob::from(b"ring"))
-    };
-    let backup = Snapshot {
-        content: SnapshotContent::State(Blob::from(b"state")),
-        named: vec![timer(400, "first"), timer(500, "second")],
-        ..Snapshot::default()
-    };
-    let mut heard: OneTimer = read(&backup);
-    heard.content = SnapshotContent::Timed(timer(450, ""), Blob::from(b"another state"));
-    assert_eq!(snapshot::due(&written(&heard)), Some(400));
-    assert_eq!(read::<_, Snapshot>(&heard).named, backup.named);
 }
 
 /// The shards of two nodes. The first one sends a frame as a later release would.

@@ -22,8 +22,21 @@ use proptest::prelude::*;
 use super::*;
 use crate::protocol::blob::Blob;
 use crate::protocol::shard::KeptCopies;
+use crate::protocol::types::{Member, NodeId};
 
 const CLUSTER: ClusterId = ClusterId(7);
+
+/// A member whose release flags are all false, as in most recordings.
+pub(crate) fn flagless(id: NodeId, addr: &str) -> Member {
+    Member {
+        reports_load: false,
+        knows_sends: false,
+        knows_jobs: false,
+        knows_delegation: false,
+        joins_in_groups: false,
+        ..Member::new(id, addr)
+    }
+}
 
 fn head() -> FrameHead {
     let copies = KeptCopies::Kept {

@@ -1,6 +1,6 @@
 //! Golden files for wire compatibility: what each release sends, byte by byte. `tests/wire` has a
-//! directory for each release, and `next` for the upcoming one. Each line of a file there is one
-//! message: its name and its bytes.
+//! directory for each supported release, and `next` for the upcoming one. Each line of a file there
+//! is one message: its name and its bytes.
 //!
 //! We must read each recorded message, and write the same bytes. So a field of a later release has
 //! its default in the old samples (`samples.rs`), and gets a new sample.
@@ -186,27 +186,27 @@ mod tests {
         let good: fn(&u8) -> Vec<u8> = written;
         let bad: fn(&u8) -> Vec<u8> = |_| vec![9];
         assert_eq!(
-            judge("0.2.0", &text, &[("seven", 7), ("eight", 8)], good),
+            judge("0.2.17", &text, &[("seven", 7), ("eight", 8)], good),
             ""
         );
         for (release, text, samples, write, words) in [
             (
-                "0.2.0",
+                "0.2.17",
                 &*text,
                 &[("seven", 8)][..],
                 good,
                 "change the code, and not the file",
             ),
             (
-                "0.2.0",
+                "0.2.17",
                 &text,
                 &[("seven", 7)],
                 bad,
-                "written in another way. Nodes of release 0.2.0",
+                "written in another way. Nodes of release 0.2.17",
             ),
-            ("0.2.0", &text, &[], good, "has no sample"),
+            ("0.2.17", &text, &[], good, "has no sample"),
             (
-                "0.2.0",
+                "0.2.17",
                 &text.replace("07", "08"),
                 &[("seven", 8)],
                 good,

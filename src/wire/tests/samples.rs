@@ -1,6 +1,7 @@
 //! A sample of each kind of message and record, for `recorded.rs`.
 
 use super::super::*;
+use super::flagless;
 use super::recorded::{check_all_variants, check_codec};
 use crate::protocol::agreement::{self, Ballot};
 use crate::protocol::blob::Blob;
@@ -30,7 +31,7 @@ fn member(name: &str) -> Member {
             backups: 2,
             on_possible_loss: OnPossibleLoss::Refuse,
         },
-        ..Member::new(id(name), "10.0.0.1:4000")
+        ..flagless(id(name), "10.0.0.1:4000")
     }
 }
 
@@ -47,7 +48,7 @@ pub(super) fn somewhere(name: &str) -> Member {
 }
 
 fn view() -> View {
-    let members = vec![member("a@h"), Member::new(id("b@h"), "[::1]:4001")];
+    let members = vec![member("a@h"), flagless(id("b@h"), "[::1]:4001")];
     View {
         epoch: Epoch(300),
         members,

@@ -1,5 +1,6 @@
 //! A sample of a backup with a mailbox, and of each request and reply about sends.
 
+use super::flagless;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{
@@ -94,7 +95,7 @@ fn backups_with_a_mailbox_are_read_and_written_as_recorded() {
 fn a_member_with_sends_is_read_and_written_as_recorded() {
     let member = Member {
         knows_sends: true,
-        ..Member::new(NodeId::new("a@h", 7), "10.0.0.1:4000")
+        ..flagless(NodeId::new("a@h", 7), "10.0.0.1:4000")
     };
     check_codec("mail_members", &[("a member with sends", member)]);
 }

@@ -1,6 +1,7 @@
 //! A sample of each kind of backup, and of what views and stores record about losses, for
 //! `recorded.rs`.
 
+use super::flagless;
 use super::recorded::{check_all_variants, check_codec};
 use super::samples::{id, restored_view, store_info};
 use crate::protocol::attempts::{AttemptLog, Evidence, MessageId};
@@ -110,7 +111,7 @@ fn the_evidence_against_poison_messages_is_read_and_written_as_recorded() {
     let member = Member {
         level: 1,
         responsive_since: Some(5),
-        ..Member::new(id("a@h"), "10.0.0.1:4000")
+        ..flagless(id("a@h"), "10.0.0.1:4000")
     };
     check_codec(
         "attempt_members",

@@ -1,13 +1,12 @@
 //! Call fingerprints, which show that a client has reused an idempotency key for another call.
 //!
 //! A fingerprint decides nothing about execution: a request with a known id is never executed,
-//! whatever its fingerprint. It only marks the reply. So nodes that do not know fingerprints can
-//! share a cluster with those that do.
+//! whatever its fingerprint. It only marks the reply.
 //!
 //! In the dedup window, a fingerprint follows the entry of its request. The window's format cannot
 //! change, so the fingerprint has the form of another entry: an empty reply to a node that does not
-//! exist. Releases up to 0.2.12 keep or evict it like any other, perhaps apart from its request.
-//! Therefore it includes some bits of the request's id.
+//! exist. A stored window may have lost the request and kept its fingerprint, which therefore
+//! includes some bits of the request's id.
 
 use serde::{Deserialize, Serialize};
 

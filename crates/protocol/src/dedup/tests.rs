@@ -419,7 +419,7 @@ fn a_fingerprint_is_evicted_with_its_reply() {
     assert_eq!(extra, 3 * fingerprint::STORED_BYTES);
 }
 
-/// A node of 0.2.12 may evict a reply, and keep its fingerprint.
+/// A window that release 0.2.12 has stored may have a fingerprint without its reply.
 #[test]
 fn a_fingerprint_without_its_request_is_an_entry_of_no_client() {
     let mut dedup = DedupWindow::default();

@@ -39,7 +39,7 @@ pub struct DiskProgress {
     /// Whether a full shutdown is under way.
     pub is_full_shutdown: bool,
     /// The [drain phase](super::DrainPhases) of a stopping sender. It is 0 if the sender hands
-    /// over, and in releases up to 0.2.6.
+    /// over.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub drain_phase: u8,
 }

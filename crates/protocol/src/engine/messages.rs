@@ -158,7 +158,7 @@ pub enum Msg {
         /// The range ends before this hash at the latest.
         #[serde(default, skip_serializing_if = "is_default")]
         to: Option<u64>,
-        /// The keys that the sender wants. A node of 0.2.2 sends no selection, and wants all.
+        /// The keys that the sender wants. None selects all.
         #[serde(default, skip_serializing_if = "is_default")]
         selection: Option<Box<Selection>>,
     },

@@ -30,12 +30,10 @@ pub struct Page {
     pub to: u64,
     /// The keys.
     pub keys: Vec<Key>,
-    /// How many keys of the range are selected. None from a node of 0.2.2, which knows no
-    /// [`Selection`] and lists all.
+    /// How many keys of the range are selected.
     #[serde(default, skip_serializing_if = "is_default")]
     pub count: Option<u64>,
-    /// The backups of the range. None if they are not wanted, or if a member's release does not
-    /// send them.
+    /// The backups of the range. None if they are not wanted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Option<Vec<ListedBackup>>,
     /// Whether unavailable keys may have been omitted. The scanning node knows this from the view,

@@ -122,7 +122,7 @@ impl Facts {
     /// Whether repair needs memory that only a newcomer can provide.
     pub(super) fn needs_room(&self) -> bool {
         let has_lasted = self.now - self.installed >= self.heartbeats(DEGRADED_HEARTBEATS);
-        self.is_degraded && !self.synced && has_lasted && self.view.shares_load()
+        self.is_degraded && !self.synced && has_lasted
     }
 
     /// Whether the view is so large that work for each heartbeat would overload the members: its

@@ -151,7 +151,7 @@ pub struct Hello {
     pub wants: Vec<NodeName>,
     /// The sender refuses to serve until an operator accepts the loss of this epoch.
     pub refuses: Option<Epoch>,
-    /// The names that an operator has given to the sender. Release 0.2.0 does not send them.
+    /// The names that an operator has given to the sender.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub listed: Option<Vec<NodeName>>,
     /// The sender's store, unless the sender is in a view that does not wait for stores.

@@ -10,7 +10,7 @@ use crate::agreement;
 use crate::dedup::INCARNATION_MAX;
 use crate::durability::StoreInfo;
 use crate::outage::{OUTAGES_MAX, Outage, RANKINGS_MAX, Ranking, ReportedLoss};
-use crate::types::{Epoch, NodeId};
+use crate::types::{Epoch, Member, NodeId, OLDEST_RELEASE};
 use crate::view::{LOSSES_MAX, View};
 
 /// The most members of a view. A larger view is refused, and nobody is admitted to a full one.
@@ -101,6 +101,21 @@ pub(super) fn check_view(view: &View) -> Result<(), String> {
         .try_for_each(|id| check_incarnation("a view", id))
 }
 
+/// Checks that this node may be in one view with these members.
+///
+/// No correct member proposes a view with both this node and an unsupported one, since the two
+/// never link: see `joining/admission.rs`. A view without this node is not checked. It may have
+/// evicted this node, which must then end its incarnation as usual.
+pub(super) fn check_releases(members: &[Member]) -> Result<(), String> {
+    let Some(older) = members.iter().find(|it| !it.is_supported()) else {
+        return Ok(());
+    };
+    let name = &older.id.name;
+    Err(format!(
+        "{name} runs a release before {OLDEST_RELEASE}, so this node enters no view with it: first upgrade {name} to {OLDEST_RELEASE}"
+    ))
+}
+
 /// Checks the losses and outages of a view or a manifest of `epoch`. They must be bounded, since a
 /// member keeps them and consults them for each key.
 fn check_losses(epoch: Epoch, losses: &[ReportedLoss], outages: &[Outage]) -> Result<(), String> {
@@ -125,8 +140,12 @@ fn check_losses(epoch: Epoch, losses: &[ReportedLoss], outages: &[Outage]) -> Re
     ))
 }
 
-/// Checks that the view in `step`, if any, can follow the `installed` one.
-pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), String> {
+/// Checks that the view in `step`, if any, can follow the one that `me` has `installed`.
+pub(super) fn check_step(
+    step: &agreement::Msg,
+    installed: &View,
+    me: &NodeId,
+) -> Result<(), String> {
     let view = match step {
         agreement::Msg::Accept { view, .. }
         | agreement::Msg::Promise {
@@ -155,7 +174,11 @@ pub(super) fn check_step(step: &agreement::Msg, installed: &View) -> Result<(), 
             "a proposal is for epoch {epoch}; expected epoch {next}, or the first after a loss"
         ));
     }
-    check_view(view)
+    check_view(view)?;
+    match view.contains(me) {
+        true => check_releases(&view.members),
+        false => Ok(()),
+    }
 }
 
 /// Checks the lists, the incarnations and the view in a hello.
@@ -194,13 +217,15 @@ pub(super) fn check_hello(hello: &Hello) -> Result<(), String> {
     hello.view.as_ref().map_or(Ok(()), check_view)
 }
 
-/// Checks that a node asks for its own admission.
-pub(super) fn check_join(from: &NodeId, joiner: &NodeId) -> Result<(), String> {
+/// Checks that a node asks for its own admission, and that its release is supported.
+pub(super) fn check_join(from: &NodeId, member: &Member) -> Result<(), String> {
+    let joiner = &member.id;
     if joiner != from {
         return Err(format!(
             "a request to join names {joiner}; expected its sender, {from}"
         ));
     }
+    check_releases(std::slice::from_ref(member))?;
     check_incarnation("a request to join", from)
 }
 
@@ -357,5 +382,66 @@ mod tests {
         let (member, met) = (member(2, 9), Vec::new());
         let reason = "a request to join names c@h#9; expected its sender, b@h#1";
         refuses(node, Msg::Join { member, met }, reason);
+    }
+
+    /// The node c, with the recorded bytes of a member of release 0.2.0, and of one of 0.2.16.
+    fn older_members() -> [Member; 2] {
+        let recorded: [&[u8]; 2] = [
+            b"\x0a\x03a@h\x80\xd0\x95\xff\xbc\x31\x0d10.0.0.1:4000\x01\x02\x06player\x04room\x06\xf4\x03\xbc\x05\x02\x01",
+            b"\x05\x03a@h\x07\x0d10.0.0.1:4000\x00\x06\xe8\x07\xe2\x09\x01\x00\x00\x00\x00\x00\x00\x00\x01\x01\x06",
+        ];
+        recorded.map(|bytes| Member {
+            id: member(2, 1).id,
+            ..crate::codec::read(bytes).expect("it is still readable")
+        })
+    }
+
+    const TOO_OLD: &str = "c@h runs a release before 0.2.17, so this node enters no view with it: first upgrade c@h to 0.2.17";
+
+    #[test]
+    fn a_member_neither_admits_an_older_node_nor_accepts_a_view_with_it() {
+        let node = &Net::cluster(2).sims[0].node;
+        for older in older_members() {
+            let out = asks_to_join(&mut node.clone(), &older, &older);
+            assert!(out.contains(&interface::refused(&older.id, TOO_OLD.to_owned())));
+            let view = node.view().next(&[], Some(&older), &[]);
+            refuses(node, shows(&view), TOO_OLD);
+            let ballot = agreement::Ballot {
+                round: 9,
+                node: member(1, 1).id,
+            };
+            let proposal = Msg::Agree {
+                epoch: node.view().epoch,
+                dead: Vec::new(),
+                handed_over: Vec::new(),
+                step: agreement::Msg::Accept { ballot, view },
+            };
+            refuses(node, proposal, TOO_OLD);
+        }
+    }
+
+    #[test]
+    fn a_newcomer_installs_no_view_with_an_older_member() {
+        let (mut a, b) = (Alone::listed(2, Planted::NONE), member(1, 1));
+        meet_member(&mut a, &b, 7, 1);
+        a.now = a.now + Millis(5_000);
+        a.step(Input::Tick);
+        for older in older_members() {
+            let view = View::alone(ClusterId(7), b.clone()).next(&[], Some(&older), &[]);
+            let admitted = view.next(&[], Some(a.node.me()), &[]);
+            let out = a.hear(&b, shows(&admitted));
+            assert!(out.contains(&interface::refused(&b.id, TOO_OLD.to_owned())));
+            assert_eq!(a.node.facts().role, Role::Following(b.id.clone()));
+        }
+    }
+
+    #[test]
+    fn a_view_with_an_older_member_still_evicts_this_node() {
+        let mut node = Net::cluster(2).sims[0].node.clone();
+        let ([older, _], asked) = (older_members(), node.view().epoch);
+        let view = node.view().next(&[member(0, 1).id], Some(&older), &[]);
+        let (from, msg) = (member(1, 1).id, Msg::ViewIs { view, asked });
+        let out = step(&mut node, Input::Message { from, msg });
+        assert!(out.contains(&Effect::Rejoin(member(0, 2))), "{out:?}");
     }
 }

@@ -66,8 +66,6 @@ struct ExportHistory {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PausePeer {
-    /// A release without sends has no courier, and echoes nothing.
-    knows_sends: bool,
     /// Its highest counter. None until it has reported one.
     counter: Option<u64>,
     /// The highest counter of this node that it has echoed.
@@ -94,7 +92,7 @@ impl ExportPause {
         }
         self.peers.retain(|id, _| view.contains(id));
         for member in view.members.iter().filter(|it| it.id != *me) {
-            self.peers.entry(member.id.clone()).or_default().knows_sends = member.knows_sends;
+            self.peers.entry(member.id.clone()).or_default();
         }
     }
 
@@ -156,10 +154,10 @@ impl ExportPause {
         self.update_counter();
     }
 
-    /// The members that have a courier, and have not echoed this node's running exports.
+    /// The members that have not echoed this node's running exports.
     pub fn awaited(&self) -> Vec<NodeName> {
         let is_running = is_exporting(self.counter);
-        let is_awaited = |it: &PausePeer| is_running && it.knows_sends && it.echoed != self.counter;
+        let is_awaited = |it: &PausePeer| is_running && it.echoed != self.counter;
         let peers = self.peers.iter().filter(|(_, peer)| is_awaited(peer));
         peers.map(|(id, _)| id.name.clone()).collect()
     }
@@ -192,10 +190,7 @@ mod tests {
     }
 
     fn view(names: &[&str]) -> View {
-        let member = |name: &&str| Member {
-            knows_sends: *name != "old",
-            ..Member::new(id(name), "")
-        };
+        let member = |name: &&str| Member::new(id(name), "");
         View {
             members: names.iter().map(member).collect(),
             ..View::alone(ClusterId(1), member(&names[0]))
@@ -215,7 +210,7 @@ mod tests {
 
     #[test]
     fn an_export_waits_for_each_echo_and_the_pause_ends_with_the_last_export() {
-        let names = ["a", "b", "old"];
+        let names = ["a", "b"];
         let (mut a, mut b) = (node("a", &names), node("b", &names));
         a.begin(1, UNTIL);
         a.record(&id("b"), &b.report());

@@ -124,16 +124,6 @@ fn only_the_sends_from_before_a_loss_are_in_doubt() {
     assert_eq!(batch.in_doubt, batch.deliveries[0].number);
 }
 
-#[test]
-fn the_members_without_sends_are_named() {
-    let mut view = view();
-    view.members[0].knows_sends = true;
-    let older = ClusterConditions::default()
-        .next(&me(), &view, &[], 0)
-        .without_sends;
-    assert!(older.iter().map(|it| it.as_str()).eq(["b@h", "c@h"]));
-}
-
 /// A courier between the sender `a` and the receiver `b`, whose facts are stable at once.
 struct TwoActors {
     courier: Courier,

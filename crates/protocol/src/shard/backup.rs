@@ -377,9 +377,8 @@ impl Backup {
         let blamed = request
             .quarantined()
             .and_then(|(_, call)| requests::time_of(call));
-        // A late duplicate must not end the next timer. Only a home of release 0.2.2 sends no exact
-        // time.
-        let is_blamed = |timer: &&StoredTimer| Some(timer.due) == blamed || request.made_ms == 0;
+        // A late duplicate must not end the next timer.
+        let is_blamed = |timer: &&StoredTimer| Some(timer.due) == blamed;
         self.fired = self
             .due_timer(request)
             .filter(is_blamed)

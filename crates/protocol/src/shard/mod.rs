@@ -597,8 +597,8 @@ impl Shard {
     /// Clears the state that no later step depends on, in a model that has only this key and one
     /// shard, and that chooses hints, passivations and installs itself. Two shards that are equal
     /// afterwards behave alike in that model.
-    pub fn forget_history(&mut self, key: &Key) {
-        self.engine.forget_history(key);
+    pub fn forget_history(&mut self, key: &Key, may_lack_memory: bool) {
+        self.engine.forget_history(key, may_lack_memory);
         self.out.exchange.tidy(|outbox| _ = outbox.was_expected());
         self.set_hint(key, None);
         self.stateless = Stateless::default();

@@ -188,18 +188,6 @@ fn a_move_tells_the_watchers_to_ask_again() {
     let notifies = |planted| {
         let mut pair = Pair::new();
         pair.owner.settings.planted = planted;
-        let mut view = pair.owner.engine.view().next(&[], None, &[]);
-        view.members
-            .iter_mut()
-            .for_each(|it| it.reports_load = true);
-        pair.lease = Leased::of(&view, true);
-        let install = Input::Install {
-            view,
-            left: Vec::new(),
-        };
-        pair.keeper.handle(pair.lease, install.clone());
-        pair.step(install);
-        pair.settle();
         let (key, to) = (pair.key.clone(), pair.keeper.me.clone());
         pair.call(requests::watch(&to.name), None);
         pair.step(Input::Move { key, gen_: GEN, to });

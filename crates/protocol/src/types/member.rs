@@ -12,9 +12,12 @@ use super::key::ActorKind;
 use super::node::{NodeId, StoreId, TEXT_BYTES_MAX};
 use super::time::Millis;
 
-/// The protocol level of this release. Releases up to 0.2.17 have level 0. The rules and formats of
-/// a level start when all members have it: see `View::is_upgraded`.
+/// The protocol level of this release. Release 0.2.17 has level 0. The rules and formats of a level
+/// start when all members have it: see `View::is_upgraded`.
 pub const PROTOCOL_LEVEL: u8 = 1;
+
+/// The oldest release whose nodes may be in one cluster with this one.
+pub const OLDEST_RELEASE: &str = "0.2.17";
 
 /// The most bytes of all actor type names of one node. Every view carries these names.
 const HOSTS_BYTES_MAX: usize = 4_096;
@@ -61,6 +64,9 @@ impl Default for ClusterConfig {
 
 /// A member as the others see it: its identity, the address that it listens on (`HOST:PORT`), and
 /// its capabilities.
+///
+/// Five *release flags* are true in every supported release. They stay on the wire, because release
+/// 0.2.17 turns rules off beside a member that lacks one. Only [`Self::is_supported`] reads them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
     /// Its identity.
@@ -73,7 +79,7 @@ pub struct Member {
     /// The cluster config that it was started with. The cluster adopts it when all members have it:
     /// see `membership/cluster_config.rs`.
     pub cluster_config: ClusterConfig,
-    /// Where it runs. Release 0.2.0 does not report this.
+    /// Where it runs. A solo node has no site.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub site: Option<Site>,
     /// The store to which it persists its records, if it has one.
@@ -82,27 +88,25 @@ pub struct Member {
     /// The actor types that it hosts, and that no member may write to disk.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub off_disk: Vec<ActorKind>,
-    /// Whether it has a store, and supports [outages](crate::outage). Releases up to
-    /// 0.2.7 do not.
+    /// Whether it takes part in [outages](crate::outage): it has a store, and is not solo.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_outages: bool,
-    /// Whether it reports its [load](crate::load), and supports moves and the rules for
-    /// full members. Releases up to 0.2.8 do not.
+    /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub reports_load: bool,
-    /// Whether it supports [sends](crate::sends). Releases up to 0.2.13 do not.
+    /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_sends: bool,
-    /// Whether it supports [jobs](crate::jobs). Releases up to 0.2.14 do not.
+    /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_jobs: bool,
     /// The last incarnation of its previous process, if that has stopped in order.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub stopped_in_order: Option<u64>,
-    /// Whether it passes replies on as a keeper. Releases up to 0.2.16 do not.
+    /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_delegation: bool,
-    /// Whether it may join a new cluster together with others. Releases up to 0.2.16 do not.
+    /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub joins_in_groups: bool,
     /// The [`PROTOCOL_LEVEL`] of its release.
@@ -118,8 +122,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// A node at `addr` with the default cluster config. Its actor types are unknown, so it counts
-    /// as a host of all.
+    /// A node of level 0 at `addr`, with the default cluster config. Its actor types are unknown,
+    /// so it counts as a host of all.
     pub fn new(id: NodeId, addr: impl Into<Arc<str>>) -> Self {
         Self {
             id,
@@ -130,16 +134,27 @@ impl Member {
             store: None,
             off_disk: Vec::new(),
             knows_outages: false,
-            reports_load: false,
-            knows_sends: false,
-            knows_jobs: false,
+            reports_load: true,
+            knows_sends: true,
+            knows_jobs: true,
             stopped_in_order: None,
-            knows_delegation: false,
-            joins_in_groups: false,
+            knows_delegation: true,
+            joins_in_groups: true,
             level: 0,
             responsive_since: None,
             later: UnknownFields::default(),
         }
+    }
+
+    /// Whether it runs [`OLDEST_RELEASE`] or a later release. This holds only for a member in a
+    /// view or in a request to join: release 0.2.17 may omit the flags in handshakes and in the
+    /// known nodes of a hello.
+    pub fn is_supported(&self) -> bool {
+        self.reports_load
+            && self.knows_sends
+            && self.knows_jobs
+            && self.knows_delegation
+            && self.joins_in_groups
     }
 
     /// Whether its release has the rules and formats of this one.

@@ -10,7 +10,7 @@ mod time;
 pub(crate) use key::Unhashed;
 pub use key::{ActorKind, KEY_BYTES_MAX, Key, KeyHasher, KeyRef};
 pub use key::{FixedTables, set_table_secret, spread};
-pub use member::{ClusterConfig, Hosts, Member, OnPossibleLoss, PROTOCOL_LEVEL};
+pub use member::{ClusterConfig, Hosts, Member, OLDEST_RELEASE, OnPossibleLoss, PROTOCOL_LEVEL};
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;

@@ -86,10 +86,7 @@ fn id(n: usize, incarnation: u64) -> NodeId {
 }
 
 fn member(id: &NodeId) -> Member {
-    Member {
-        reports_load: true,
-        ..Member::new(id.clone(), "h:1")
-    }
+    Member::new(id.clone(), "h:1")
 }
 
 fn shard(me: &NodeId, view: View) -> Shard {

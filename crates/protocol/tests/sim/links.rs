@@ -23,11 +23,7 @@ impl Cluster {
         if self.plan.has_frontends && place % 2 == 1 {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
-        me.reports_load = self.plan.moves > 0 || self.plan.has_budgets;
-        me.knows_delegation = self.plan.delegates;
-        me.joins_in_groups = self.plan.delegates;
         if self.plan.has_workflows {
-            (me.reports_load, me.knows_sends, me.knows_jobs) = (true, true, true);
             me.level = PROTOCOL_LEVEL;
             me.stopped_in_order = before.filter(|_| self.stopped_in_order.remove(&place));
         }

@@ -18,8 +18,6 @@ const RATE_MAX: u64 = 1_110;
 pub struct Plan {
     pub planted: Planted,
     pub backups: usize,
-    /// Whether keepers pass replies on and nodes join in groups, as they do since 0.2.17.
-    pub delegates: bool,
     /// How many nodes there are at first.
     pub nodes: usize,
     /// How many of them are on the seed list that every node has.
@@ -162,7 +160,6 @@ impl Plan {
             by_number: false,
             absence: Millis(600_000),
             shares_machines: false,
-            delegates: false,
             has_disks: false,
             store_timeout: Millis(60_000),
             give_up_after: None,
@@ -173,7 +170,6 @@ impl Plan {
         // No RNG here: another draw would change the runs of all seeds.
         plan.shares_machines = plan.clients == 3;
         plan.by_number = plan.clients == 4;
-        plan.delegates = plan.clients.is_multiple_of(2);
         if plan.clients == 5 {
             plan.absence = Millis(3_000);
         }

@@ -80,9 +80,8 @@ async fn check_fault_tolerance(node: &Node) -> Result<u64, String> {
             .await
             .ok()
             .flatten();
-        let vitals = vitals.ok_or_else(|| {
-            format!("{member} does not report its vitals; see its log, or upgrade it")
-        })?;
+        let vitals =
+            vitals.ok_or_else(|| format!("{member} does not report its vitals; see its log"))?;
         if let Some(alarm) = vitals.alarms.iter().find(|it| forbids_a_drill(it.kind)) {
             return Err(format!("{member} has the alarm {alarm}"));
         }

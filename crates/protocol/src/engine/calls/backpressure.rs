@@ -154,13 +154,10 @@ mod tests {
         let forward = shard.forward(5, request(5));
         assert_eq!(runs(&shard.hear("c@h", forward.clone())), 1);
         assert_eq!(shard.hear("c@h", forward.clone()), []);
-        shard.ran("five", Some("5"));
+        let effects = shard.ran("five", Some("5"));
+        assert!(matches!(sent_to("b@h", &effects)[..], [Msg::Delegate(_)]));
         assert_eq!(shard.hear("c@h", forward.clone()), []);
-        let answer = Msg::Reply {
-            token: 5,
-            answer: CallAnswer::Reply(data("five")),
-        };
-        assert_eq!(sent_to("c@h", &shard.acked("b@h", 1)), [&answer]);
+        shard.acked("b@h", 1);
         // The answer may have been lost. So the actor gets the duplicate, and recognises it.
         assert_eq!(runs(&shard.hear("c@h", forward)), 1);
     }
@@ -208,8 +205,11 @@ mod tests {
         };
         assert_eq!(runs(&shard.hear("b@h", forward(7))), 1);
         assert_eq!(runs(&shard.hear("c@h", forward(8))), 1);
+        // Without a lease, the owner leaves no reply to the keeper.
+        shard.leased = false;
         shard.ran("seven", Some("7"));
         shard.ran("eight", Some("8"));
+        shard.leased = true;
         assert_eq!(
             runs(&shard.hear("c@h", forward(8))),
             0,

@@ -211,10 +211,7 @@ impl Router<'_> {
     ) {
         let layout = &self.cx.layout;
         self.slots.hold_ack(self.cx, from, key, gen_, ver);
-        if self.unrouted.count(&key) > 0
-            && layout.view().shares_load()
-            && layout.placement().home(&key) == Some(from)
-        {
+        if self.unrouted.count(&key) > 0 && layout.placement().home(&key) == Some(from) {
             self.claim(key, out);
         }
     }

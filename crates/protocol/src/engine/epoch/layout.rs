@@ -27,8 +27,6 @@ pub(crate) struct Layout {
     /// The members of `view`. All records share these ids to name their owners.
     ids: Vec<Arc<NodeId>>,
     placement: Placement,
-    /// Whether every member of `view` supports delegated replies.
-    delegates: bool,
     /// The placement of this node's last complete barrier, followed by all placements installed
     /// since. Empty if there is no such barrier.
     lineage: Vec<Placement>,
@@ -59,7 +57,6 @@ impl Layout {
             me,
             backups,
             ids: view.ids().cloned().map(Arc::new).collect(),
-            delegates: view.members.iter().all(|it| it.knows_delegation),
             view,
             lineage: vec![placement.clone()],
             placement,
@@ -93,7 +90,6 @@ impl Layout {
             self.lineage.push(placement.clone());
         }
         self.ids = view.ids().cloned().map(Arc::new).collect();
-        self.delegates = view.members.iter().all(|it| it.knows_delegation);
         (self.view, self.placement, self.backups) = (view, placement, backups);
         Some(change)
     }
@@ -126,11 +122,6 @@ impl Layout {
 
     pub(crate) fn placement(&self) -> &Placement {
         &self.placement
-    }
-
-    /// Whether keepers may pass replies on: see `delegation.rs`.
-    pub(crate) fn delegates(&self) -> bool {
-        self.delegates
     }
 
     /// All members but this node.

@@ -198,13 +198,7 @@ impl Lister<'_> {
 
     /// Records an answer, and ends the scan if it was the last one. Returns whether the answer has
     /// shortened the range.
-    fn record_page(
-        &mut self,
-        from: NodeId,
-        token: u64,
-        mut page: Page,
-        out: &mut dyn Effects,
-    ) -> bool {
+    fn record_page(&mut self, from: NodeId, token: u64, page: Page, out: &mut dyn Effects) -> bool {
         let Some(scan) = self.scans.by_token.get_mut(&token) else {
             return false;
         };
@@ -215,12 +209,6 @@ impl Lister<'_> {
             heard,
             ..
         } = scan;
-        if page.count.is_none() {
-            let to = page.to.min(hashes.end);
-            page.keys
-                .retain(|key| key.hash() < to && selection.has(key.name()));
-            page = selection.page(to, page.keys);
-        }
         // The page may answer an earlier request, for a longer range.
         if page.to > hashes.end || page.to <= hashes.start {
             return false;
@@ -318,7 +306,7 @@ mod tests {
         }
     }
 
-    fn page(to: u64, names: &[&str], count: Option<u64>) -> Page {
+    fn page(to: u64, names: &[&str], count: u64) -> Page {
         let keys = names
             .iter()
             .map(|name| Key::new(ActorKind(1), *name))
@@ -327,12 +315,12 @@ mod tests {
             is_incomplete: false,
             to,
             keys,
-            count,
+            count: Some(count),
             backups: None,
         }
     }
 
-    fn answer(to: u64, names: &[&str], count: Option<u64>) -> Msg {
+    fn answer(to: u64, names: &[&str], count: u64) -> Msg {
         Msg::Keys {
             token: TOKEN,
             page: page(to, names, count),
@@ -342,7 +330,7 @@ mod tests {
     fn listed(to: u64, names: &[&str], count: u64) -> [Effect; 1] {
         [Effect::Listed {
             token: TOKEN,
-            page: page(to, names, Some(count)),
+            page: page(to, names, count),
         }]
     }
 
@@ -361,7 +349,7 @@ mod tests {
     fn keys_are_listed_when_all_members_have_answered_in_one_view() {
         let (mut shard, all) = (Fixture::of("a@h"), Selection::default());
         shard.put("b@h", 1, 1, "1");
-        let nothing = answer(END, &[], Some(0));
+        let nothing = answer(END, &[], 0);
         shard.step(list(&all));
         assert_eq!(shard.hear("b@h", nothing.clone()), []);
         shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
@@ -380,7 +368,7 @@ mod tests {
         shard.put("b@h", 1, 1, "1");
         assert_eq!(
             shard.hear("b@h", question(END, &counting())),
-            to_b(answer(END, &[], Some(1)))
+            to_b(answer(END, &[], 1))
         );
     }
 
@@ -388,33 +376,14 @@ mod tests {
     fn only_counts_of_one_range_are_added() {
         let mut shard = Fixture::of("a@h");
         shard.step(list(&counting()));
-        let of_all = answer(END, &[], Some(100));
+        let of_all = answer(END, &[], 100);
         shard.hear("b@h", of_all.clone());
         assert_eq!(
-            shard.hear("c@h", answer(500, &[], Some(3))),
+            shard.hear("c@h", answer(500, &[], 3)),
             to_b(question(500, &counting()))
         );
         assert_eq!(shard.hear("b@h", of_all), []);
-        assert_eq!(
-            shard.hear("b@h", answer(500, &[], Some(4))),
-            listed(500, &[], 7)
-        );
-    }
-
-    #[test]
-    fn the_node_that_lists_selects_for_a_member_of_the_release_before() {
-        let mut shard = Fixture::of("a@h");
-        shard.step(list(&Selection {
-            prefix: "a".to_owned(),
-            after: "a1".to_owned(),
-            most: Some(1),
-            backups: false,
-        }));
-        shard.hear("b@h", answer(END, &["a4", "b1", "a1", "a2"], None));
-        assert_eq!(
-            shard.hear("c@h", answer(END, &["a3"], Some(5))),
-            listed(END, &["a2"], 7)
-        );
+        assert_eq!(shard.hear("b@h", answer(500, &[], 4)), listed(500, &[], 7));
     }
 
     #[test]
@@ -423,11 +392,7 @@ mod tests {
             token: TOKEN,
             page: Page::of_backups(END, Vec::new()),
         };
-        for (of_c, count) in [
-            (none.clone(), Some(1)),
-            (answer(END, &[], Some(0)), None),
-            (answer(END, &[], None), None),
-        ] {
+        for (of_c, count) in [(none.clone(), Some(1)), (answer(END, &[], 0), None)] {
             let mut shard = Fixture::of("a@h");
             shard.put("b@h", 1, 1, "1");
             shard.step(list(&Selection::backups()));

@@ -124,19 +124,20 @@ impl Engine {
     }
 
     /// Clears the state that no later step depends on, provided that `key` is the only key. Two
-    /// shards that are equal afterwards behave alike.
+    /// shards that are equal afterwards behave alike. Only if `may_lack_memory` may a member ever
+    /// refuse copies.
     #[doc(hidden)]
-    pub fn forget_history(&mut self, key: &Key) {
+    pub fn forget_history(&mut self, key: &Key, may_lack_memory: bool) {
         self.cx.layout.forget_history(key);
         self.cx.barrier.forget_history(self.slots.has_tombstones());
         self.forwards.forget_history();
-        if self.cx.room.refusing.is_empty() && !self.view().shares_load() {
+        if !may_lack_memory {
             self.cx.lost = Default::default();
         }
         if self.slots.timers().is_empty() {
             self.probation.forget_losses();
         }
-        self.slots.forget_history(&self.cx, key);
+        self.slots.forget_history(&self.cx, key, may_lack_memory);
     }
 
     /// The slots, for the tests of their own files.

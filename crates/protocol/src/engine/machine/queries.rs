@@ -222,7 +222,7 @@ impl Engine {
     }
 
     fn allows_moves(&self) -> bool {
-        self.cx.barrier.is_complete() && self.view().shares_load()
+        self.cx.barrier.is_complete()
     }
 
     pub(super) fn own(&self, key: &Key) -> Option<&Own> {

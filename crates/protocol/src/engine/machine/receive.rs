@@ -84,9 +84,6 @@ impl Engine {
 
     /// Records that a keeper may have refused the copy of `key`, and dropped its delegated replies.
     pub(crate) fn not_kept(&mut self, key: &Key, out: &mut dyn Effects) {
-        if !self.cx.layout.delegates() {
-            return;
-        }
         let key = self.touch(key, out);
         if let Some(mut own) = self.slots.owned(key) {
             own.revoke_delegations();

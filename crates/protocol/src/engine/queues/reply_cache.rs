@@ -265,7 +265,7 @@ mod tests {
     fn upgraded(epoch: u64, names: &[&str]) -> View {
         let mut view = view(epoch, names);
         for member in &mut view.members {
-            (member.level, member.knows_delegation) = (PROTOCOL_LEVEL, true);
+            member.level = PROTOCOL_LEVEL;
         }
         view
     }

@@ -11,8 +11,8 @@
 //!   client still waits.
 //! - *It is not deferred* for a move or a leave, since it gives the actor no work. Its held reply
 //!   delays a passivation like any other.
-//! - *An actor may answer it too*, in order. An idle actor does so for a local client, and releases
-//!   up to 0.2.14 always do: they ignore the second byte, and see a plain request for the state.
+//! - *An actor may answer it too*, in order. An idle actor does so for a local client: it ignores
+//!   the second byte, and sees a plain request for the state.
 //! - *A query about the history* is a committed read too, with another opcode.
 //!
 //! This file has the formats of the request and the reply. `owner.rs` holds the reply.

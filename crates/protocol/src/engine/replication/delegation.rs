@@ -20,8 +20,8 @@
 //!   the request is retransmitted. If the keeper's message is late or lost, a retransmission finds
 //!   the reply in the owner's reply cache.
 //!
-//! The rule starts when every member has it. Its state is a flag in [`HeldReply`], which
-//! `revoke_delegations` clears. The shard's outbox sends each delegated reply after its copy.
+//! The rule's state is a flag in [`HeldReply`], which `revoke_delegations` clears. The shard's
+//! outbox sends each delegated reply after its copy.
 
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
@@ -48,11 +48,7 @@ pub(crate) fn send(
     };
     // A keeper without memory may refuse the copy. A retry may follow a reply that was lost.
     let is_delivery_likely = cx.room.refusing.is_empty() && !pending.request().again;
-    if !layout.delegates()
-        || !is_delivery_likely
-        || held.reply().len() > REPLY_BYTES_MAX
-        || !layout.serves()
-    {
+    if !is_delivery_likely || held.reply().len() > REPLY_BYTES_MAX || !layout.serves() {
         return;
     }
     let Some(caller) = layout.placement().position(caller) else {
@@ -92,17 +88,6 @@ mod tests {
     use crate::engine::{CallAnswer, Effect, Input, Request};
     use crate::types::Epoch;
 
-    const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
-
-    /// A member of a view in which `old` has an earlier release. a owns the key, and b keeps it.
-    fn member_beside(me: &str, old: &str) -> Fixture {
-        let mut view = view(1, &NAMES);
-        for member in &mut view.members {
-            member.knows_delegation = member.id.name.as_str() != old;
-        }
-        Fixture::in_view(me, view, ranked(&NAMES))
-    }
-
     /// The owner handles a write from c. Returns its message to the keeper, if any.
     fn write(owner: &mut Fixture, request: Request) -> Option<Msg> {
         owner.hear("c@h", owner.forward(7, request));
@@ -118,9 +103,9 @@ mod tests {
 
     #[test]
     fn the_keeper_passes_a_reply_on_only_with_its_version() {
-        let mut owner = member_beside("a@h", "");
+        let mut owner = Fixture::of("a@h");
         let delegated = write(&mut owner, request(1)).expect("it delegates");
-        let mut keeper = member_beside("b@h", "");
+        let mut keeper = Fixture::of("b@h");
         assert_eq!(keeper.hear("a@h", delegated.clone()), []);
         keeper.put("a@h", 1, 0, "0");
         assert_eq!(keeper.hear("a@h", delegated.clone()), []);
@@ -136,7 +121,7 @@ mod tests {
 
     #[test]
     fn a_keeper_that_is_the_caller_answers_its_client_at_once() {
-        let mut keeper = member_beside("b@h", "");
+        let mut keeper = Fixture::of("b@h");
         keeper.ask_with(Some("a@h"), 11, request(1));
         keeper.put("a@h", 1, 1, "1");
         let delegated = DelegatedReply {
@@ -152,14 +137,12 @@ mod tests {
     }
 
     #[test]
-    fn the_owner_replies_itself_without_a_lease_and_beside_an_earlier_release() {
-        for (old, leased) in [("", false), ("c@h", true)] {
-            let mut owner = member_beside("a@h", old);
-            owner.leased = leased;
-            assert_eq!(write(&mut owner, request(1)), None);
-            owner.leased = true;
-            assert_eq!(sent_to("c@h", &owner.acked("b@h", 1)), [&direct_reply()]);
-        }
+    fn the_owner_replies_itself_after_it_had_no_lease() {
+        let mut owner = Fixture::of("a@h");
+        owner.leased = false;
+        assert_eq!(write(&mut owner, request(1)), None);
+        owner.leased = true;
+        assert_eq!(sent_to("c@h", &owner.acked("b@h", 1)), [&direct_reply()]);
     }
 
     #[test]
@@ -177,7 +160,7 @@ mod tests {
         };
         let refuse = |owner: &mut Fixture| owner.engine.not_kept(&owner.key, &mut Vec::new());
         for fail in [retransmit_copy as fn(&mut Fixture), retry, refuse] {
-            let mut owner = member_beside("a@h", "");
+            let mut owner = Fixture::of("a@h");
             write(&mut owner, request(1)).expect("it delegates");
             fail(&mut owner);
             assert_eq!(sent_to("c@h", &owner.acked("b@h", 1)), [&direct_reply()]);

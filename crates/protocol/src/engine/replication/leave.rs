@@ -158,11 +158,7 @@ mod tests {
 
     #[test]
     fn a_node_that_quiesces_moves_an_actor_to_the_peer_that_waits_for_it() {
-        let mut view = view(1, &["a@h", "b@h", "c@h"]);
-        view.members
-            .iter_mut()
-            .for_each(|it| it.reports_load = true);
-        let mut shard = Fixture::in_view("a@h", view, ranked(&["a@h", "b@h", "c@h"]));
+        let mut shard = Fixture::of("a@h");
         shard.ask(1, request(1));
         shard.ran("one", Some("1"));
         shard.step(Input::Quiesce);

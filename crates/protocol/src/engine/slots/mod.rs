@@ -538,7 +538,7 @@ impl Slots {
 
     /// Clears the state that no later step depends on, provided that `key` is the only key. For the
     /// model checker.
-    pub(super) fn forget_history(&mut self, cx: &StepContext, key: &Key) {
+    pub(super) fn forget_history(&mut self, cx: &StepContext, key: &Key, may_lack_memory: bool) {
         let slot = self.inventory.table().get(key);
         let is_surplus = matches!(slot, Some(Slot::Rec(_))) && !cx.layout.belongs_here(key);
         let is_under_replicated = slot.is_some_and(Slot::is_under_replicated);
@@ -547,9 +547,7 @@ impl Slots {
         self.repair
             .forget_history(is_under_replicated.then_some(key));
         self.tombstones.forget_history();
-        if !cx.layout.view().shares_load()
-            && let Some(mut own) = self.inventory.owned(key)
-        {
+        if !may_lack_memory && let Some(mut own) = self.inventory.owned(key) {
             own.waiting_mut()
                 .iter_mut()
                 .for_each(|it| it.forget_history());

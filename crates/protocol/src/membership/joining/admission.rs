@@ -8,6 +8,9 @@
 //! gossips the candidate to the members that the candidate has not met, and they dial it:
 //! connections may work in that direction only.
 //!
+//! The rule also keeps incompatible releases out of one view, even if a member of a release between
+//! them admits the newcomer: such nodes never link.
+//!
 //! A cluster admits one node per view, since the rules for losses and disks assume that all other
 //! members have their copies. A new cluster has no actors yet: its only member has never served. So
 //! its first view change admits a whole group. Otherwise n nodes would need n view changes, each
@@ -115,13 +118,9 @@ impl Admission {
         {
             return None;
         }
-        // Guards against older releases. A node without a store might answer clients in a waiting
-        // view. One that predates outages would serve the unavailable keys, and one that reports no
-        // load would assume that the missing copies exist.
+        // A node without a store has no part in the recovery from stores, so it waits for its end.
         let is_welcome = |c: &&JoinCandidate| {
-            (c.member.store.is_some() || !facts.view.waits())
-                && (c.member.knows_outages || facts.view.outages().is_empty())
-                && (c.member.reports_load || settled)
+            c.member.store.is_some() || !facts.view.waits() && facts.view.outages().is_empty()
         };
         let mut welcome = self.queue.iter().filter(is_welcome);
         let next = welcome.find(|c| c.is_admissible(facts, health));
@@ -140,9 +139,8 @@ impl Admission {
         let (view, planted) = (&facts.view, facts.planted);
         let has_never_served =
             view.epoch == Epoch(1) && view.cluster_config.backups > 0 && !view.waits();
-        let may_join = |c: &&JoinCandidate| {
-            c.member.joins_in_groups && has_no_records(&c.member) && c.is_admissible(facts, health)
-        };
+        let may_join =
+            |c: &&JoinCandidate| has_no_records(&c.member) && c.is_admissible(facts, health);
         let candidates = || self.queue.iter().filter(may_join);
         let first = (has_never_served || planted.has(Defect::GroupJoinsLater))
             .then(|| candidates().find(|c| c.member.id == first.id));
@@ -280,31 +278,16 @@ mod tests {
         net.until(3_000, "four", |net| net.serving(&[0, 1, 2, 3]));
     }
 
-    /// Nodes that may join in groups, and have one list.
-    fn listed_for_groups(nodes: usize, planted: Planted) -> Net {
-        let mut net = Net::new(0);
-        for place in 0..nodes {
-            let mut sim = Net::boot(Member {
-                joins_in_groups: true,
-                ..member(place, 1)
-            });
-            sim.list(nodes);
-            sim.node.plant(planted);
-            net.sims.push(sim);
-        }
-        net
-    }
-
     #[test]
     fn a_new_cluster_admits_all_its_nodes_in_one_view() {
-        let (mut net, all) = (listed_for_groups(12, Planted::NONE), Vec::from_iter(0..12));
+        let (mut net, all) = (listed(12), Vec::from_iter(0..12));
         net.until(4_000, "one cluster", |net| net.serving(&all));
         assert_eq!(net.sims[0].node.view().epoch, Epoch(2));
     }
 
     #[test]
     fn a_large_cluster_forms_and_evicts_both_a_dead_member_and_one_end_of_a_broken_link() {
-        let (mut net, all) = (listed_for_groups(20, Planted::NONE), Vec::from_iter(0..20));
+        let (mut net, all) = (listed(20), Vec::from_iter(0..20));
         net.until(4_000, "one cluster", |net| net.serving(&all));
         net.power_off(19);
         net.isolate(&[17], &[18]);
@@ -314,7 +297,8 @@ mod tests {
     #[test]
     fn a_group_has_no_two_nodes_without_a_link() {
         breaks(Defect::UnmetAdmitted, |planted| {
-            let mut net = listed_for_groups(4, planted);
+            let mut net = listed(4);
+            net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
             net.isolate(&[2], &[3]);
             net.until(4_000, "a cluster", |net| net.seen_by(0).len() > 1);
             net.seen_by(0).len() == 3
@@ -324,14 +308,12 @@ mod tests {
     #[test]
     fn a_cluster_that_has_served_admits_no_group() {
         breaks(Defect::GroupJoinsLater, |planted| {
-            let mut net = listed_for_groups(2, planted);
+            let mut net = listed(2);
+            net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
             net.until(4_000, "two", |net| net.serving(&[0, 1]));
             let mut node = net.sims[0].node.clone();
             node.facts_mut().synced = false;
-            let joiners = [2, 3].map(|place| Member {
-                joins_in_groups: true,
-                ..member(place, 1)
-            });
+            let joiners = [2, 3].map(|place| member(place, 1));
             let met = [1, 2, 3].map(|place| member(place, 1).id);
             for member in joiners.clone() {
                 let (from, met) = (member.id.clone(), met.clone());
@@ -547,6 +529,8 @@ mod tests {
         net.until(6_000, "the newcomer replaces it", |net| {
             net.serving(&[0, 1, 3])
         });
+        let has_both = |it: &View| it.named(&name(2)).is_some() && it.named(&name(3)).is_some();
+        assert!(!net.decided.values().any(has_both));
     }
 
     #[test]
@@ -563,18 +547,9 @@ mod tests {
         net.until(12_000, "it is back", |net| net.serving(&[0, 1, 2, 3]));
     }
 
-    fn boot(place: usize, incarnation: u64, reports_load: bool) -> Sim {
-        Net::boot(Member {
-            reports_load,
-            ..member(place, incarnation)
-        })
-    }
-
-    /// Nodes that support the rules for full members, and complete no further barrier.
+    /// A cluster whose nodes complete no further barrier.
     fn without_barriers(nodes: usize, planted: Planted) -> Net {
-        let mut net = Net::new(0);
-        net.sims
-            .extend((0..nodes).map(|place| boot(place, 1, true)));
+        let mut net = Net::new(nodes);
         net.sims.iter_mut().for_each(|sim| sim.node.plant(planted));
         for place in 1..nodes {
             net.connect(place, 0, place as u64);
@@ -588,9 +563,9 @@ mod tests {
 
     /// A cluster of three loses its third node, and lacks the memory to replace its copies. A
     /// fourth node asks to join.
-    fn degraded(planted: Planted, newcomer_reports_load: bool) -> Net {
+    fn degraded(planted: Planted) -> Net {
         let mut net = without_barriers(3, planted);
-        net.sims.push(boot(3, 1, newcomer_reports_load));
+        net.sims.push(Net::boot(member(3, 1)));
         net.kill(2);
         net.until(4_000, "it is evicted", |net| net.seen_by(0) == [0, 1]);
         net.connect(3, 0, 7);
@@ -605,7 +580,7 @@ mod tests {
     #[test]
     fn a_newcomer_to_a_degraded_cluster_reports_the_next_loss() {
         breaks(Defect::NewcomerUnwarned, |planted| {
-            let mut net = degraded(planted, true);
+            let mut net = degraded(planted);
             assert_eq!(net.seen_by(3), [0, 1, 3]);
             net.kill(1);
             net.until(4_000, "it is evicted", |net| net.seen_by(3) == [0, 3]);
@@ -614,17 +589,11 @@ mod tests {
     }
 
     #[test]
-    fn a_degraded_cluster_admits_no_node_of_an_earlier_release() {
-        assert_eq!(degraded(Planted::NONE, false).seen_by(0), [0, 1]);
-    }
-
-    #[test]
     fn a_node_that_replaces_its_last_incarnation_hears_of_that_loss_before_anybody_lacks_memory() {
         let mut net = without_barriers(2, Planted::NONE);
         net.kill(1);
         net.run(3_000);
         net.restart(1, 2);
-        net.sims[1] = boot(1, 2, true);
         net.until(4_000, "both again", |net| net.seen_by(1) == [0, 1]);
         assert_eq!(
             net.sims[1].node.view().vanished(),

@@ -233,10 +233,7 @@ impl Contacts {
     pub(crate) fn forget_unlisted(&mut self, hellos: &Hellos) {
         self.contacts.retain(|name, contact| {
             let is_met = contact.member.id.incarnation != NEVER_MET;
-            let has_it = |hello: &Hello| match &hello.listed {
-                Some(listed) => listed.contains(name),
-                None => hello.known.iter().any(|member| member.id.name == *name),
-            };
+            let has_it = |hello: &Hello| hello.listed.iter().any(|it| it.contains(name));
             is_met || contact.listed || hellos.iter().any(|(_, it)| has_it(it))
         });
     }

@@ -163,7 +163,7 @@ impl Members {
             Msg::ViewWanted { epoch } => gossip::on_view_wanted(&self.facts, from, epoch, out),
             Msg::Hello(hello) => self.on_hello(from, *hello, out)?,
             Msg::Join { member, met } => {
-                validate::check_join(from, &member.id)?;
+                validate::check_join(from, &member)?;
                 self.admission
                     .on_join(&self.facts, &self.health, &self.contacts, member, met, out);
             }

@@ -143,9 +143,8 @@ impl Members {
         (incarnations.collect(), dead.cloned().collect())
     }
 
-    /// Adapts the view that admits `joiner` to the contents of its store. `have_all`: whether the
-    /// other disks have all copies.
-    pub(super) fn admit(&self, mut view: View, joiner: &Member, have_all: bool) -> View {
+    /// Adapts the view that admits `joiner` to the contents of its store.
+    pub(super) fn admit(&self, mut view: View, joiner: &Member) -> View {
         let shown = self
             .hellos
             .of(&joiner.id)
@@ -159,11 +158,7 @@ impl Members {
         if view.tracks_losses() && store.manifest().is_ahead_of(&view) {
             view.report_loss((view.epoch, vec![joiner.id.clone()]));
         }
-        // A node of an earlier release keeps its records only after a possible loss.
-        match have_all || joiner.knows_outages {
-            true => view,
-            false => view.after_loss(),
-        }
+        view
     }
 
     /// Whether a joiner has no store, or has shown an empty one.

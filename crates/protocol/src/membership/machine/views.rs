@@ -63,10 +63,10 @@ impl Members {
             if let Some(joiner) = joiner.filter(|it| view.contains(&it.id)) {
                 // The view that evicts a member may admit its next incarnation, and its barrier may
                 // lack memory, too.
-                if view.shares_load() && !facts.planted.has(Defect::NewcomerUnwarned) {
+                if !facts.planted.has(Defect::NewcomerUnwarned) {
                     view.set_vanished(self.losses.vanished_in(facts, health, &view));
                 }
-                view = self.admit(view, joiner, have_all == Some(true));
+                view = self.admit(view, joiner);
                 let has_no_records = |it: &_| self.has_no_records(it);
                 let group = self
                     .admission
@@ -102,7 +102,7 @@ impl Members {
         }
         // A death may have completed this node's own proposal, and with it this epoch.
         if epoch == self.facts.view.epoch {
-            validate::check_step(&step, &self.facts.view)?;
+            validate::check_step(&step, &self.facts.view, &self.facts.me.id)?;
             self.turn.on_step(self.facts.now, &step);
             self.with_voter(out, |voter| voter.on_step(from, step));
         }

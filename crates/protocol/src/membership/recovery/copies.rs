@@ -194,7 +194,7 @@ mod tests {
     fn a_machine_that_is_lost_takes_nothing_with_it_if_all_members_say_where_they_run() {
         assert!(survives(&[&[1, 1, 2, 3]]));
         assert!(!survives(&[&[1, 2, 3, 4]]), "two machines, one backup");
-        assert!(!survives(&[&[1, 1, 2, 0]]), "one is of an old release");
+        assert!(!survives(&[&[1, 1, 2, 0]]), "one has no site");
         assert!(
             !survives(&[&[1, 1, 2, 3], &[1, 1, 2, 3, 0]]),
             "one has come"

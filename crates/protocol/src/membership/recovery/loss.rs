@@ -205,7 +205,7 @@ impl Losses {
             }
             return next.after_loss();
         }
-        let serves = !refuses && !after_loss && !copies.outnumber(&next) && next.tracks_losses();
+        let serves = !refuses && !after_loss && !copies.outnumber(&next);
         let known = copies.rankings().zip(manifest).filter(|_| serves);
         let outage = known.and_then(|((base, rankings), manifest)| {
             let first_only = facts.planted.has(Defect::FirstRankingOnly);
@@ -353,11 +353,7 @@ impl Losses {
         let view = &facts.view;
         let after_loss = self.may_have_served(view, vanished, after_loss);
         let refuses = facts.config.on_possible_loss() == OnPossibleLoss::Refuse;
-        // With a real loss this view would wait for stores. So its proposer must know of a barrier
-        // that this node has not learnt of.
-        let is_judged = refuses && view.has_stores();
         if vanished.is_empty()
-            || is_judged
             || self.copies.all_survive(facts.config.backups(), view) && !after_loss
         {
             return;

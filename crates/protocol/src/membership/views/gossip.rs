@@ -38,6 +38,7 @@ pub(crate) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<GossipAc
     // The members of a view without this node may have died since, and this node may hold the only
     // remaining data. So it drops its data only when a running member confirms the view.
     let confirmed = asked == own.epoch || facts.planted.has(Defect::NotAskedBack);
+    let install = || validate::check_releases(&view.members).map(|()| GossipAction::Install);
     Ok(match facts.role {
         Role::Looking if admitted => {
             return Err(format!(
@@ -45,13 +46,13 @@ pub(crate) fn judge(facts: &Facts, view: &View, asked: Epoch) -> Result<GossipAc
                 view.epoch
             ));
         }
-        Role::Following(_) if admitted => GossipAction::Install,
+        Role::Following(_) if admitted => install()?,
         Role::Looking | Role::Following(_) => GossipAction::Ignore,
         Role::Member if view.cluster != own.cluster || view.epoch == own.epoch => {
             GossipAction::Ignore
         }
         Role::Member if view.epoch < own.epoch => GossipAction::Correct,
-        Role::Member if admitted => GossipAction::Install,
+        Role::Member if admitted => install()?,
         Role::Member if confirmed => GossipAction::Evicted,
         Role::Member => GossipAction::AskBack,
     })

@@ -159,7 +159,7 @@ fn an_answer_before_the_copy_is_there_is_lost() {
 #[test]
 fn a_reply_that_is_delegated_without_its_copy_is_lost() {
     let passed_on = Cfg {
-        delegates: true,
+        short_replies: true,
         ops: 2,
         ..ONE
     };

@@ -244,7 +244,7 @@ fn a_hint_may_be_wrong() {
 #[test]
 fn replies_that_the_keeper_passes_on() {
     let passed_on = Cfg {
-        delegates: true,
+        short_replies: true,
         live_every: 8,
         ..THREE
     };

@@ -29,7 +29,6 @@ const THREE: Cfg = Cfg {
     nodes: 3,
     formed: true,
     listed: false,
-    groups: false,
     files: true,
     reckless: false,
     recovers: true,
@@ -347,7 +346,6 @@ fn a_new_cluster_admits_a_group_beside_a_crash() {
     };
     let cfg = Cfg {
         formed: false,
-        groups: true,
         budget,
         ..LISTED
     };

@@ -88,7 +88,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
     };
     let mut run = Run::new(Cluster::new(seed, planted, traced), 0);
     let (plan, rng) = (&mut run.cluster.plan, &mut run.cluster.side_rng);
-    (plan.has_workflows, plan.delegates, plan.has_disks) = (true, true, rng.percent(80));
+    (plan.has_workflows, plan.has_disks) = (true, rng.percent(80));
     plan.nodes = rng.pick(&[3, 3, 4, 5]).unwrap_or_default();
     // A poison request is counted only while its caller's node survives.
     if scenario == Scenario::Poison(Kind::Request) {

@@ -185,7 +185,7 @@ pub fn recovers(cfg: &Cfg, w: &World) -> Result<(), String> {
     let is_empty = |it: &Engine| it.held_bytes() == 0 || it.has_requests_on_probation();
     let is_through = |node: &Node| node.engine().is_complete() && is_empty(node.engine());
     let mut active = iter(view.active()).filter_map(|n| w.node(n));
-    if cfg.shares_load() && !active.all(is_through) {
+    if (cfg.moves > 0 || cfg.lacks_memory()) && !active.all(is_through) {
         return Err(format!("the barrier or a request waits for ever: {w:?}"));
     }
     for n in iter(view.active()) {

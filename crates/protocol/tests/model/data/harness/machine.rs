@@ -330,7 +330,10 @@ impl Cfg {
             return None;
         }
         let data = (!known).then(|| val.encode());
-        let reply = encode_reply(op, val);
+        let reply = match self.short_replies {
+            true => encode_reply(op, val),
+            false => encode_long_reply(op, val),
+        };
         Some(outcome(Ran::Done { reply, data }))
     }
 

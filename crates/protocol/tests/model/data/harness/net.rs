@@ -243,10 +243,17 @@ pub fn encode_reply(op: u8, val: Val) -> Blob {
     Blob::from(&[op, low, high])
 }
 
-/// The inverse of [`encode_reply`].
+/// The same reply, padded to a length that no keeper passes on.
+pub fn encode_long_reply(op: u8, val: Val) -> Blob {
+    let mut reply = encode_reply(op, val).to_vec();
+    reply.resize(1_025, 0);
+    reply.into()
+}
+
+/// The inverse of [`encode_reply`] and [`encode_long_reply`].
 pub fn decode_reply(reply: &Blob) -> (u8, Val) {
     match **reply {
-        [op, low, high] => (op, Val(u16::from_le_bytes([low, high]))),
+        [op, low, high, ..] => (op, Val(u16::from_le_bytes([low, high]))),
         _ => panic!("not a reply of the model: {reply:?}"),
     }
 }

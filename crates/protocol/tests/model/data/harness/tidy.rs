@@ -20,7 +20,7 @@ impl Cfg {
     /// Runs after every action: updates the flags and the losses, and drops irrelevant state.
     pub fn finish(&self, w: &mut World) {
         for node in w.nodes.iter_mut().flatten().filter(|node| node.dirty) {
-            Arc::make_mut(node).seal();
+            Arc::make_mut(node).seal(self.lacks_memory());
         }
         for epoch in 1..=w.last {
             let owners = w

@@ -89,8 +89,9 @@ pub struct Cfg {
     pub slow_reports: bool,
     /// Requests may go to any other member first, as if it had been the owner a moment ago.
     pub hints: bool,
-    /// Keepers pass replies on. Each is a message of its own, which may overtake its copy.
-    pub delegates: bool,
+    /// Replies are so short that keepers pass them on. Each is a message of its own, which may
+    /// overtake its copy.
+    pub short_replies: bool,
     /// The nodes that do not host the actor type of the key.
     pub frontends: Set,
     /// The nodes that share a machine, and may be lost together. Each other node has its own
@@ -133,7 +134,7 @@ impl Cfg {
         give_ups: 0,
         slow_reports: true,
         hints: false,
-        delegates: false,
+        short_replies: false,
         frontends: 0,
         together: 0,
         live_every: 64,
@@ -144,11 +145,6 @@ impl Cfg {
     pub fn read_ops(&self) -> Set {
         let of_client = (0..self.ops).filter(|_| self.reads);
         of_client.map(|i| bit(self.ops + i)).sum::<Set>() | bit(READ_PROBE)
-    }
-
-    /// Whether the rules for moves and for full members are in force.
-    pub fn shares_load(&self) -> bool {
-        self.moves > 0 || self.lacks_memory()
     }
 
     pub fn lacks_memory(&self) -> bool {
@@ -174,12 +170,7 @@ impl Cfg {
     }
 
     fn view_of(&self, membership: Membership, epoch: u8) -> View {
-        let mut view = membership.view(epoch, self.frontends, self.together, self.backups);
-        for member in &mut view.members {
-            member.reports_load = self.shares_load();
-            member.knows_delegation = self.delegates;
-        }
-        view
+        membership.view(epoch, self.frontends, self.together, self.backups)
     }
 
     /// Whether a state contains all of these operations that it must contain. Once nothing is left
@@ -221,20 +212,20 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(shard: Shard) -> Arc<Self> {
+    fn new(shard: Shard, may_lack_memory: bool) -> Arc<Self> {
         let mut node = Self {
             shard,
             running: VecDeque::new(),
             dirty: true,
             hash: 0,
         };
-        node.seal();
+        node.seal(may_lack_memory);
         Arc::new(node)
     }
 
     /// Computes the identity of the node's state.
-    pub(super) fn seal(&mut self) {
-        self.shard.forget_history(&KEY);
+    pub(super) fn seal(&mut self, may_lack_memory: bool) {
+        self.shard.forget_history(&KEY, may_lack_memory);
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
         self.shard.hash(&mut hasher);
         self.running.hash(&mut hasher);
@@ -466,7 +457,7 @@ impl Cfg {
                 planted: self.planted,
                 ..Settings::default()
             };
-            Node::new(Shard::new(member.id, view, settings))
+            Node::new(Shard::new(member.id, view, settings), self.lacks_memory())
         };
         let mut w = World {
             views,

@@ -6,7 +6,7 @@ use std::iter::from_fn;
 use std::sync::Arc;
 
 use statekeeper_protocol::blob::Blob;
-use statekeeper_protocol::engine::{BarrierProgress, Engine, Msg, Ran, Request};
+use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Engine, Msg, Ran, Request};
 use statekeeper_protocol::membership::{self, Members, MembershipRecord, Status};
 use statekeeper_protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Settings, Shard};
 use statekeeper_protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
@@ -14,13 +14,23 @@ use statekeeper_protocol::types::{ClusterId, Epoch, Member, NodeId, RequestId};
 use super::world::*;
 use crate::model::loose;
 
+/// Where the answers to clients come from that one step of a shard gives.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Answers {
+    /// The node is the owner.
+    Own,
+    /// The node is the keeper, and passes the owner's reply on.
+    Delegated,
+    /// Another node has sent the reply, which is in the ledger already.
+    Relayed,
+}
+
 impl Cfg {
     /// Starts a process, in a view of its own.
     pub fn start(&self, w: &mut World, at: Place) {
         let before = (w.incarnations[at] > 0).then_some(w.incarnations[at]);
         w.incarnations[at] = NodeId::next_incarnation(1, before, self.planted);
-        let mut me = member(at, w.incarnations[at]);
-        me.joins_in_groups = self.groups;
+        let me = member(at, w.incarnations[at]);
         let cluster = ClusterId(at as u64 * 100 + w.incarnations[at] + w.now.0);
         let mut members = Members::new(me.clone(), cluster, TIMINGS, 1, at as u64);
         members.plant(self.planted);
@@ -137,13 +147,20 @@ impl Cfg {
 
     /// Gives the shard one input.
     pub fn shard(&self, w: &mut World, at: Place, input: Input) {
-        self.drive(w, at, false, |shard, lease| shard.handle(lease, input));
+        self.drive(w, at, Answers::Own, |shard, lease| {
+            shard.handle(lease, input)
+        });
     }
 
-    /// Runs one step of the shard and of its actor, which handles each request at once. `relays`:
-    /// whether the shard is relaying an owner's answer.
-    fn drive(&self, w: &mut World, at: Place, relays: bool, step: impl FnOnce(&mut Shard, Leased)) {
-        let mut given = VecDeque::from(w.step_shard(at, relays, step));
+    /// Runs one step of the shard and of its actor, which handles each request at once.
+    fn drive(
+        &self,
+        w: &mut World,
+        at: Place,
+        answers: Answers,
+        step: impl FnOnce(&mut Shard, Leased),
+    ) {
+        let mut given = VecDeque::from(w.step_shard(at, answers, step));
         while let Some(node) = w.node(at) {
             let input = if let Some((gen_, request)) = given.pop_front() {
                 let Some(ran) = run(node.engine(), gen_, &request) else {
@@ -160,7 +177,7 @@ impl Cfg {
             } else {
                 return;
             };
-            given.extend(w.step_shard(at, false, |shard, lease| shard.handle(lease, input)));
+            given.extend(w.step_shard(at, Answers::Own, |shard, lease| shard.handle(lease, input)));
         }
     }
 
@@ -192,8 +209,12 @@ impl Cfg {
             }
             Item::Control(msg) => self.members(w, at, membership::Input::Message { from, msg }),
             Item::Shard(cluster, epoch, msg) => {
-                let relays = matches!(msg, Msg::Reply { .. });
-                self.drive(w, at, relays, |shard, lease| {
+                let answers = match msg {
+                    Msg::Delegate(_) => Answers::Delegated,
+                    Msg::Reply { .. } | Msg::KeeperReply { .. } => Answers::Relayed,
+                    _ => Answers::Own,
+                };
+                self.drive(w, at, answers, |shard, lease| {
                     loose::take_in(shard, lease, &from, cluster, epoch, msg);
                 });
             }
@@ -316,7 +337,7 @@ impl World {
     fn step_shard(
         &mut self,
         at: Place,
-        relays: bool,
+        answers: Answers,
         step: impl FnOnce(&mut Shard, Leased),
     ) -> Vec<(Epoch, Request)> {
         let mut given = Vec::new();
@@ -334,8 +355,17 @@ impl World {
         let (line, epoch) = (view.cluster, view.epoch);
         let effects: Vec<Effect> = from_fn(|| shard.next_effect()).collect();
         for (to, msg) in loose::take_out(shard, &mut OpenLinks) {
-            if let Msg::Reply { answer, .. } = &msg {
-                self.answered(at, answer);
+            match &msg {
+                Msg::Reply {
+                    answer: CallAnswer::Reply(reply),
+                    ..
+                } => {
+                    self.answers_as_owner(at);
+                    self.acknowledged(reply);
+                }
+                Msg::Delegate(_) => self.answers_as_owner(at),
+                Msg::KeeperReply { reply, .. } => self.acknowledged(reply),
+                _ => {}
             }
             self.send(&me, &to, true, Item::Shard(line, epoch, msg));
         }
@@ -343,8 +373,13 @@ impl World {
             match effect {
                 Effect::Run { gen_, request, .. } => given.push((gen_, request)),
                 Effect::Answer { token, answer } => {
-                    if !relays {
-                        self.answered(at, &answer);
+                    if let CallAnswer::Reply(reply) = &answer
+                        && answers != Answers::Relayed
+                    {
+                        if answers == Answers::Own {
+                            self.answers_as_owner(at);
+                        }
+                        self.acknowledged(reply);
                     }
                     self.client_hears(at, token, &answer);
                 }

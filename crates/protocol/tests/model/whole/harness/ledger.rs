@@ -58,12 +58,8 @@ impl World {
         }
     }
 
-    /// Records an owner's answer to a request, and checks I1 and I2.
-    pub fn answered(&mut self, at: Place, answer: &CallAnswer) {
-        let CallAnswer::Reply(reply) = answer else {
-            return;
-        };
-        let (op, state) = (reply[0], &reply[1..]);
+    /// Records that a node answers a request as the owner, itself or through its keeper. Checks I1.
+    pub fn answers_as_owner(&mut self, at: Place) {
         let Some(node) = self.nodes[at].as_deref() else {
             return;
         };
@@ -77,6 +73,11 @@ impl World {
         if *acker != me {
             self.ledger.violated.insert(checks::I1);
         }
+    }
+
+    /// Records a reply that is on its way to the client, and checks I2.
+    pub fn acknowledged(&mut self, reply: &[u8]) {
+        let (op, state) = (reply[0], &reply[1..]);
         let before = self
             .ledger
             .open

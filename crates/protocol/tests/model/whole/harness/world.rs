@@ -139,8 +139,6 @@ pub struct Cfg {
     pub formed: bool,
     /// Whether every node has a list of all.
     pub listed: bool,
-    /// A new cluster admits several nodes in one view.
-    pub groups: bool,
     /// Whether membership records survive a restart.
     pub files: bool,
     /// Whether nodes may crash between two ticks however few remain. Any resulting loss must be
