@@ -1,19 +1,17 @@
 //! Wire compatibility: nodes of the previous release and of the current build form one cluster,
 //! through a rolling upgrade under load.
 //!
-//! `releases.txt` lists the releases. From the depth `merge` on, the latest one is built from its
-//! commit. At `quick`, or if its wire protocol differs, the current binary stands in for it.
+//! `releases.txt` lists the releases. The latest one is built from its commit.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use crate::support::cluster::Cluster;
-use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, Reward, check_totals, failures};
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::skipped::say;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
@@ -26,34 +24,31 @@ fn releases() -> Vec<(&'static str, &'static str)> {
 }
 
 /// The binary of the previous release.
-pub(crate) static BEFORE: LazyLock<PathBuf> = LazyLock::new(|| {
-    let today = PathBuf::from(PROGRAM);
-    if at_depth(true, false, false) {
-        return today;
-    }
-    let (version, commit) = releases()[0];
-    let records = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/wire");
-    if !records.join(version).exists() {
-        say(&format!(
-            "\nNodes of release {version} do not understand today's: today's binary stands in for the previous release.\n\n"
-        ));
-        return today;
-    }
-    build(version, commit).unwrap_or_else(|reason| {
-        say(&format!(
-            "\nSKIPPED, nodes of release {version}: {reason}\n\n"
-        ));
-        today
-    })
-});
-
-/// Builds the binary of a release. The build is cached for the next run.
-///
-/// # Errors
-/// This clone does not have the commit.
 ///
 /// # Panics
-/// The binary cannot be built.
+/// This clone does not have its commit, or it does not build.
+pub(crate) fn previous_release() -> &'static Path {
+    static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let (version, commit) = releases()[0];
+    let built = BUILT.get_or_init(|| build(version, commit)).as_ref();
+    let program = built.unwrap_or_else(|reason| panic!("release {version}: {reason}"));
+    assert_eq!(version_of(program), version, "commit {commit}");
+    assert_ne!(
+        version_of(Path::new(PROGRAM)),
+        version,
+        "raise the version in Cargo.toml"
+    );
+    program
+}
+
+/// The version that a binary reports.
+fn version_of(program: &Path) -> String {
+    let said = run(Command::new(program).arg("--version")).expect("it tells its version");
+    let version = said.split_whitespace().last();
+    version.expect("a name and a version").to_owned()
+}
+
+/// Builds the binary of a release. The build is cached for the next run.
 fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases");
     let (sources, archive, target) = (
@@ -66,47 +61,65 @@ fn build(version: &str, commit: &str) -> Result<PathBuf, String> {
     git.current_dir(env!("CARGO_MANIFEST_DIR"))
         .args(["archive", commit, "--output"])
         .arg(&archive);
-    run(&mut git).map_err(|said| format!("{said}They are built from commit {commit}. 'git fetch --unshallow' gets it, if this clone was made with --depth."))?;
+    let advice = "'git fetch --unshallow' gets it, if this clone was made with --depth";
+    run(&mut git).map_err(|said| format!("commit {commit} is missing; {advice}\n{said}"))?;
     let mut tar = Command::new("tar");
-    tar.arg("-xf").arg(&archive).arg("-C").arg(&sources);
-    run(&mut tar).expect("the sources");
+    run(tar.arg("-xf").arg(&archive).arg("-C").arg(&sources))?;
+    make_workspace_root(&sources.join("Cargo.toml")).expect("a manifest to extend");
     // Other tests run meanwhile, and have priority.
     let mut cargo = Command::new("nice");
     cargo
         .arg(env!("CARGO"))
         .current_dir(&sources)
+        .env("CARGO_INCREMENTAL", "0")
+        .env("CARGO_PROFILE_DEV_DEBUG", "0")
         .args(["build", "--locked", "--bin", "statekeeper"])
         .args(["--no-default-features", "--features", "cli"])
         .arg("--target-dir")
         .arg(&target);
-    run(&mut cargo).unwrap_or_else(|said| panic!("release {version} does not build: {said}"));
+    run(&mut cargo).map_err(|said| format!("it does not build\n{said}"))?;
     Ok(target.join("debug/statekeeper"))
 }
 
-/// Runs a command to its end.
+/// Gives a manifest a `[workspace]` table if it has none. The sources lie below our own workspace,
+/// where cargo refuses to build a package that is no member. The file keeps its mtime, so the build
+/// stays cached.
+fn make_workspace_root(manifest: &Path) -> io::Result<()> {
+    let text = fs::read_to_string(manifest)?;
+    if text.lines().any(|line| line.trim() == "[workspace]") {
+        return Ok(());
+    }
+    let mut file = File::options().append(true).open(manifest)?;
+    let modified = file.metadata()?.modified()?;
+    file.write_all(b"\n[workspace]\n")?;
+    file.set_modified(modified)
+}
+
+/// Runs a command to its end, and returns its output.
 ///
 /// # Errors
 /// The command fails, or does not start. The error holds its message.
-fn run(command: &mut Command) -> Result<(), String> {
+fn run(command: &mut Command) -> Result<String, String> {
     let ended = command
         .output()
-        .map_err(|error| format!("{command:?}: {error}. "))?;
+        .map_err(|error| format!("{command:?}: {error}"))?;
     match ended.status.success() {
-        true => Ok(()),
+        true => Ok(String::from_utf8_lossy(&ended.stdout).into_owned()),
         false => Err(String::from_utf8_lossy(&ended.stderr).into_owned()),
     }
 }
 
 /// A rolling upgrade of three nodes, and then a rollback, while clients call all of them.
 #[test]
+#[ignore = "builds the previous release"]
 fn a_cluster_goes_from_one_release_to_the_next_and_back() {
+    let previous = previous_release();
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
-        spec.program(&BEFORE).option("--connect", "a,b,c")
+        spec.program(previous).option("--connect", "a,b,c")
     });
     let players = load::players("player", 30);
-    let ways = [Path::new(PROGRAM), &BEFORE];
     let ledger = Load::run(&cluster, &NODES, &players, |load| {
-        for program in ways.into_iter().take(at_depth(1, 2, 2)) {
+        for program in [Path::new(PROGRAM), previous] {
             for name in NODES {
                 let node = cluster.take(name);
                 assert_eq!(node.ask_to_exit("leave"), "left");
@@ -134,9 +147,10 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
 }
 
 #[test]
+#[ignore = "builds the previous release"]
 fn nodes_of_two_releases_keep_backups_for_each_other() {
     let cluster = Cluster::empty(Sandbox::lenient());
-    for (name, program) in [("a", BEFORE.as_path()), ("b", Path::new(PROGRAM))] {
+    for (name, program) in [("a", previous_release()), ("b", Path::new(PROGRAM))] {
         cluster.add_as(cluster.spec(name).program(program));
     }
     assert_eq!(cluster.node("a").ask("connect b"), "true");

@@ -8,7 +8,7 @@
 //!
 //! ```text
 //!   # five minutes, and the planted defects
-//!   TEST_DEPTH=merge cargo test --test all chaos::
+//!   TEST_DEPTH=merge cargo test --test all chaos:: -- --include-ignored
 //!   # an hour; a failure prints its seed
 //!   TEST_DEPTH=nightly cargo test --test all chaos::whatever -- --nocapture
 //! ```
@@ -26,7 +26,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::support::depth::at_depth;
 use crate::support::skipped::{say, skipped};
-use crate::support::slow::skip_at_quick_depth;
 use faults::Fault;
 use fleet::Plan;
 use run::{Report, Setup};
@@ -179,8 +178,8 @@ mod planted {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn without_a_defect_the_same_faults_show_nothing() {
-        skip_at_quick_depth!();
         let mut setup = setup("three", 1, at_depth(8, 20, 20));
         setup.faults = vec![
             Fault::Spreading,
@@ -206,14 +205,14 @@ mod planted {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_sync_that_waits_for_no_copy_is_found() {
-        skip_at_quick_depth!();
         assert_detected("DoneWithoutAcks", 3, &[Fault::Deaf, Fault::UnplugLong]);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn two_halves_that_both_go_on_are_found() {
-        skip_at_quick_depth!();
         assert_detected("Half", 4, &[Fault::Shatter]);
     }
 }

@@ -27,7 +27,6 @@ use self::clients::Clients;
 use self::machine::Machines;
 use crate::support::sandbox::bank;
 use crate::support::skipped::skipped;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 /// A deployment platform that runs the nodes.
@@ -163,8 +162,8 @@ fn survive_each_full_shutdown(platform: &dyn Platform) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
-    skip_at_quick_depth!();
     match systemd::Systemd::new("") {
         Ok(machines) => survive_each_full_shutdown(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
@@ -172,8 +171,8 @@ fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn containers_have_their_players_after_a_full_shutdown() {
-    skip_at_quick_depth!();
     match containers::Containers::new() {
         Ok(containers) => survive_each_full_shutdown(&containers),
         Err(reason) => skipped("containers, which need root", &reason),
@@ -181,8 +180,8 @@ fn containers_have_their_players_after_a_full_shutdown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn pods_have_their_players_after_a_full_shutdown() {
-    skip_at_quick_depth!();
     match pods::Pods::new() {
         Ok(pods) => survive_each_full_shutdown(&pods),
         Err(reason) => skipped("pods, which need root", &reason),
@@ -192,8 +191,8 @@ fn pods_have_their_players_after_a_full_shutdown() {
 /// The rolling update that the compose file shows leaves five stores in the volume, and the
 /// members' stores are not the first three.
 #[test]
+#[ignore = "slow"]
 fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
-    skip_at_quick_depth!();
     let containers = match containers::Containers::new() {
         Ok(containers) => containers,
         Err(reason) => return skipped("containers, which need root", &reason),
@@ -212,8 +211,8 @@ fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_with_systemd_go_through_a_year_without_a_loss() {
-    skip_at_quick_depth!();
     match systemd::Systemd::new("") {
         Ok(machines) => simulate_a_year(&machines),
         Err(reason) => skipped("machines with systemd, which need root", &reason),
@@ -221,8 +220,8 @@ fn machines_with_systemd_go_through_a_year_without_a_loss() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn systemd_starts_a_node_again_that_hangs_and_no_other() {
-    skip_at_quick_depth!();
     let machines = match systemd::Systemd::new("WatchdogSec=5") {
         Ok(machines) => machines,
         Err(reason) => return skipped("machines with systemd, which need root", &reason),
@@ -241,8 +240,8 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn containers_behind_one_name_go_through_a_year_without_a_loss() {
-    skip_at_quick_depth!();
     match containers::Containers::new() {
         Ok(containers) => simulate_a_year(&containers),
         Err(reason) => skipped("containers, which need root", &reason),

@@ -21,7 +21,7 @@ pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 /// This node makes durable calls (`--sure`). The others make ordinary ones.
 pub(super) const DURABLE: &str = "c";
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/virtual_machines");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/system/virtual_machines");
 
 /// This variable names the directory into which a kernel's package was unpacked. Without it, the
 /// kernel must be installed.

@@ -8,8 +8,12 @@
 //! also loses unflushed writes to blocks that were never written before (see `image.sh`). Other
 //! unflushed writes survive in the host's page cache, and no sector is torn.
 //!
-//! The test runs only at `TEST_DEPTH=nightly`. It asserts no time, since emulation is slow: an
-//! ordinary answer must survive if the disks had passed it by their own counters.
+//! The test asserts no time, since emulation is slow: an ordinary answer must survive if the disks
+//! had passed it by their own counters.
+//!
+//! ```text
+//!   cargo test --test all virtual_machines:: -- --ignored
+//! ```
 
 mod guests;
 mod ledger;
@@ -21,7 +25,6 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, outcome_of};
 use crate::support::lock;
 use crate::support::node::Node;
@@ -42,10 +45,8 @@ const ANSWERS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(20);
 
 #[test]
+#[ignore = "boots virtual machines, which needs QEMU and a kernel"]
 fn killed_machines_lose_only_ordinary_answers_that_no_disk_had_synced() {
-    if at_depth(true, true, false) {
-        return;
-    }
     let guests = match Guests::build() {
         Ok(guests) => guests,
         Err(reason) => return skipped("power losses of virtual machines", &reason),

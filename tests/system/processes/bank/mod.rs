@@ -18,7 +18,6 @@ use fixture::Bank;
 use node::NODES;
 
 use crate::support::depth::at_depth;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 #[test]
@@ -65,8 +64,8 @@ fn kills_do_not_change_the_sum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rolling_restarts_do_not_change_the_sum() {
-    skip_at_quick_depth!();
     let rounds = at_depth(1, 1, 20);
     run_rounds(Bank::new(), "rolling restart", rounds, |bank, _| {
         for node in 0..NODES {
@@ -80,8 +79,8 @@ fn rolling_restarts_do_not_change_the_sum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partitions_do_not_change_the_sum() {
-    skip_at_quick_depth!();
     let rounds = at_depth(1, 3, 50);
     run_rounds(Bank::with_proxies(), "partition", rounds, |bank, node| {
         bank.isolate(Some(node));

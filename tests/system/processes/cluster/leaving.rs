@@ -263,7 +263,7 @@ fn requests_typed_before_the_end_of_the_input_are_all_answered() {
 /// There is no command and no signal, and the input stays open. (Only a debug build supports this
 /// injected failure.)
 #[test]
-#[cfg_attr(not(debug_assertions), ignore)]
+#[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
     for options in [&["a"][..], &["a", "--no-shell"]] {
         let sandbox = Sandbox::lenient();

@@ -8,7 +8,6 @@ use crate::support::namespaces::Namespaces;
 use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 const OURS: [&str; 3] = ["a", "b", "c"];
@@ -67,8 +66,8 @@ fn all_have(cluster: &Cluster, names: &[&str], total: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn after_a_mistyped_connect_two_clusters_stay_two_through_all_restarts() {
-    skip_at_quick_depth!();
     let cluster = two_clusters();
     let d = format!("d@{}", cluster.node("d").addr());
     let refused = cluster.node("a").ask(&format!("connect {d}"));
@@ -84,8 +83,8 @@ fn after_a_mistyped_connect_two_clusters_stay_two_through_all_restarts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_back() {
-    skip_at_quick_depth!();
     let cluster = two_clusters();
     let c = cluster.take("c");
     c.ask_to_exit("leave");

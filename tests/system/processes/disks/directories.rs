@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use super::stage::{ABC, Stage, copy, files};
 use crate::support::sandbox::{Ended, Sandbox};
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 #[test]
@@ -67,8 +66,8 @@ fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_directory_of_another_cluster_is_called_so() {
-    skip_at_quick_depth!();
     let (other, stage) = (Stage::new(), Stage::new());
     for stage in [&other, &stage] {
         stage.wait_safe("a");

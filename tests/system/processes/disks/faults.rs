@@ -5,12 +5,11 @@ use std::fs;
 use nix::sys::signal::Signal;
 
 use super::stage::{ABC, Stage, awaited_by, copy, counter, disk_line};
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 #[test]
+#[ignore = "slow"]
 fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_power_loss() {
-    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.wait_on_disk();
@@ -101,8 +100,8 @@ fn a_full_disk_and_a_former_member_know_that_the_cluster_may_have_gone_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
-    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.break_disk("a", "slow");
@@ -149,8 +148,8 @@ fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejo
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_that_hangs_across_an_eviction_is_given_up_and_keeps_no_node_from_joining() {
-    skip_at_quick_depth!();
     let stage = Stage::with(&ABC, |spec| {
         spec.option("--lease", "2000").option("--suspicion", "3000")
     });
@@ -176,8 +175,8 @@ fn a_disk_that_hangs_across_an_eviction_is_given_up_and_keeps_no_node_from_joini
 
 /// The stores of a and b have no record of the last incarnation of c, which has everything.
 #[test]
+#[ignore = "slow"]
 fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_without_it() {
-    skip_at_quick_depth!();
     let stage = Stage::new();
     assert!(stage.terminate(&["c"]));
     stage.wait_safe("a");

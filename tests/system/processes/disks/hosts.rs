@@ -7,7 +7,6 @@ use std::sync::Arc;
 use super::stage::{ABC, POWER_CUTS, Stage, copy};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 const PORT: u16 = 21_500;
@@ -100,8 +99,8 @@ fn nodes_of_one_short_name_share_a_data_directory_and_come_back_on_other_hosts()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_a_store_that_runs_beside_its_original_is_not_admitted() {
-    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     let (host, data) = (Sandbox::lenient(), stage.data("copy"));

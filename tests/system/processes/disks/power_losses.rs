@@ -7,7 +7,6 @@ use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, counter, disk_line}
 use crate::support::depth::at_depth;
 use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 const BY_ITSELF: &str = "this wait ends by itself";
@@ -225,8 +224,8 @@ fn the_wait_ends_by_itself_also_if_the_list_calls_the_nodes_by_other_hosts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_may_lack_something_go_on_waiting() {
-    skip_at_quick_depth!();
     let stage = Stage::with(&FIVE, |spec| spec.env(POWER_CUTS, "1"));
     stage.wait_safe("a");
     stage.lose_power();
@@ -247,8 +246,8 @@ fn nodes_that_may_lack_something_go_on_waiting() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_script_gets_an_error_with_the_command_that_ends_the_wait() {
-    skip_at_quick_depth!();
     let stage = Stage::new();
     stage.wait_safe("a");
     stage.lose_power();

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use super::stage::{ABC, POWER_CUTS, Stage, copy, disk_line, files};
 use crate::support::load::players;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 const COUNT: usize = 120;
@@ -71,8 +70,8 @@ fn accept(stage: &Stage, cause: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_backup_that_was_taken_node_by_node_has_all_players() {
-    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         for name in ABC {
             restart(stage, name, || {
@@ -146,8 +145,8 @@ fn snapshots_of_one_view_ask_for_accept_loss_and_not_for_forget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_stores_with_one_wrong_bit_each_have_all_players_together() {
-    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         stage.stop_all();
         let place = |name: &str, player: &str| {
@@ -213,8 +212,8 @@ fn a_previous_store_is_deleted_when_the_new_one_has_all_its_copies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
-    skip_at_quick_depth!();
     with_players(Stage::new(), |stage| {
         ABC.iter().for_each(|name| stage.break_disk(name, "full"));
         for name in ABC {

@@ -1,13 +1,11 @@
 //! A graceful shutdown loses nothing.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use super::random::seeded_rng;
 use super::stage::{ABC, Stage, files};
 use crate::support::sandbox::PROGRAM;
-use crate::support::slow::skip_at_quick_depth;
-use crate::system::releases::BEFORE;
+use crate::system::releases::previous_release;
 
 /// Three nodes have stopped one after the other: c, b, and a as the last one.
 fn stopped_in_turn() -> Stage {
@@ -30,8 +28,8 @@ fn the_nodes_that_stopped_first_wait_for_the_last_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_last_node_may_be_forgotten_since_it_answered_nobody_while_it_was_alone() {
-    skip_at_quick_depth!();
     let stage = stopped_in_turn();
     stage.start(&["c", "b"]);
     stage.forget("a");
@@ -132,23 +130,11 @@ fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() 
     stage.check_all();
 }
 
-/// The binary of the previous release, if that has disks. Otherwise the current binary stands in
-/// for it.
-fn release_before() -> PathBuf {
-    let help = Command::new(&*BEFORE)
-        .arg("--help")
-        .output()
-        .expect("a program");
-    match String::from_utf8_lossy(&help.stdout).contains("--no-disk") {
-        true => BEFORE.clone(),
-        false => PROGRAM.into(),
-    }
-}
-
 #[test]
+#[ignore = "builds the previous release"]
 fn the_next_release_recovers_from_the_stores_of_the_one_before() {
-    let before = release_before();
-    let stage = Stage::with(&ABC, move |spec| spec.program(&before));
+    let previous = previous_release();
+    let stage = Stage::with(&ABC, move |spec| spec.program(previous));
     stage.check("a");
     stage.stop_all();
     stage.start_as(

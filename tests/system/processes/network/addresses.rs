@@ -14,7 +14,6 @@ use crate::support::namespaces::Namespaces;
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 /// Adds a node whose host name no other node can resolve.
@@ -62,8 +61,8 @@ fn nodes_whose_host_names_nobody_else_knows_are_reached_where_they_were_seen() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_whose_machine_gets_another_address_stays_in_its_cluster() {
-    skip_at_quick_depth!();
     let names = ["a", "b", "c"];
     let machines = match Namespaces::new(&names) {
         Ok(machines) => machines,

@@ -13,7 +13,6 @@ use crate::support::cluster::Cluster;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::Node;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 /// A connection attempt times out within 5 s. The remainder is a margin for a busy machine.
@@ -180,8 +179,8 @@ fn nodes_that_wait_for_one_with_another_cookie_say_so() {
 
 /// Cookie rotation in two rounds: all nodes add the new secret, then all remove the old one.
 #[test]
+#[ignore = "slow"]
 fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
-    skip_at_quick_depth!();
     let (old, new) = (
         "an old secret that somebody has seen",
         "a new secret that nobody has ever seen",
@@ -317,8 +316,8 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_second_node_of_the_same_name_is_not_taken_in() {
-    skip_at_quick_depth!();
     let cluster = Cluster::lenient(2);
     let sandbox = &cluster.sandbox;
     // The registry prevents duplicate names on one machine, so this node gets another data

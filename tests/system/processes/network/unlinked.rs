@@ -12,7 +12,6 @@ use crate::support::cluster::Cluster;
 use crate::support::node::Node;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 /// Waits until the node refuses with an error that contains this text, and returns the error.
@@ -25,8 +24,8 @@ fn refused(node: &Node, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_reason_has_its_own_advice() {
-    skip_at_quick_depth!();
     let cluster = Cluster::empty(Sandbox::new());
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
     let silent = silent.local_addr().expect("its address");

@@ -10,7 +10,6 @@ use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::Sandbox;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{wait_for, wait_until};
 
 fn counter(lines: &[String], name: &str) -> u64 {
@@ -109,8 +108,8 @@ fn a_state_near_its_limit_is_an_alarm_that_forbids_no_drill() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn busy_players_move_by_themselves_after_the_given_time() {
-    skip_at_quick_depth!();
     with_one_busy_node("1", |cluster| {
         let moves = || counter(&cluster.node("a").lines("counters"), "moves");
         wait_until("players move", || moves() > 0);

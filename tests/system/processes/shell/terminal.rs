@@ -7,7 +7,6 @@ use rexpect::session::{PtySession, spawn_with_options};
 
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::{WAIT_TIMEOUT, wait_until};
 
 /// A node in its own terminal.
@@ -213,8 +212,8 @@ fn the_history_lasts_across_starts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_suspended_node_says_so_at_the_prompt() {
-    skip_at_quick_depth!();
     let cluster = Cluster::start(2);
     let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a"]);
     terminal.prompt(1);
