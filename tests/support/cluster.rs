@@ -1,6 +1,8 @@
-//! A test cluster: starts, kills, freezes and restarts nodes, and waits for their views.
+//! The fixture of all process tests: starts, kills, freezes and restarts nodes, and waits for their
+//! views.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use nix::sys::signal::Signal;
@@ -11,7 +13,7 @@ use super::node::{Node, Spec, Whereis};
 use super::sandbox::Sandbox;
 use super::{wait_for, wait_until};
 
-/// The first node's port; the address is the sandbox's own.
+/// The library's default port. On loopback it is the first node's, at the sandbox's own address.
 const PORT: u16 = 21_500;
 
 /// The running nodes of one sandbox, by their short names: `a`, `b`, `c` and so on.
@@ -47,12 +49,22 @@ impl Cluster {
 
     /// Like `start`, with further options for each node.
     pub(crate) fn start_with(sandbox: Sandbox, count: u8, options: impl Fn(Spec) -> Spec) -> Self {
+        Self::start_in(sandbox, count, |_, spec| options(spec))
+    }
+
+    /// Like `start_with`, for options that name files or addresses of the sandbox.
+    pub(crate) fn start_in(
+        sandbox: Sandbox,
+        count: u8,
+        options: impl Fn(&Sandbox, Spec) -> Spec,
+    ) -> Self {
         let cluster = Self::empty(sandbox);
         let names: Vec<String> = (b'a'..)
             .take(count.into())
             .map(|name| char::from(name).to_string())
             .collect();
-        cluster.add_all(names.iter().map(|name| options(cluster.spec(name))));
+        let spec = |name: &String| options(&cluster.sandbox, cluster.spec(name));
+        cluster.add_all(names.iter().map(spec));
         for other in &names[1..] {
             assert_eq!(
                 cluster.node(&names[0]).ask(&format!("connect {other}")),
@@ -73,14 +85,8 @@ impl Cluster {
     ) -> Result<(Namespaces, Self), String> {
         let machines = Namespaces::new(names)?;
         let cluster = Self::empty(Sandbox::new());
-        cluster.add_all(names.iter().map(|name| {
-            let address = machines.address(name);
-            let spec = Spec::new(&format!("{name}@{address}")).listen((address, PORT).into());
-            let data = cluster.sandbox.path(&format!("data-{name}"));
-            let mut spec = options(spec).option("--data", &data.to_string_lossy());
-            spec.namespace = Some(machines.file(name));
-            spec
-        }));
+        let spec = |name: &&str| cluster.with_own_data(options(spec_on(&machines, name)));
+        cluster.add_all(names.iter().map(spec));
         for name in &names[1..] {
             let peer = format!("connect {name}@{}", machines.address(name));
             assert_eq!(
@@ -99,6 +105,25 @@ impl Cluster {
         Spec::new(name).listen(self.sandbox.addr(port))
     }
 
+    /// A node as if it were on its own machine: its seed list has the addresses of `seeds`, and it
+    /// sees no files of the others.
+    pub(crate) fn spec_among(&self, name: &str, seeds: &[&str]) -> Spec {
+        let place = |name: &&str| format!("{name}@{}", self.spec(name).listen.expect("an address"));
+        let list: Vec<String> = seeds.iter().map(place).collect();
+        self.with_own_data(self.spec(name).option("--connect", &list.join(",")))
+    }
+
+    /// Gives a node a data directory that no other node sees.
+    pub(crate) fn with_own_data(&self, spec: Spec) -> Spec {
+        let data = self.data(spec.short());
+        spec.option("--data", &data.to_string_lossy())
+    }
+
+    /// The data directory of a node that has its own.
+    pub(crate) fn data(&self, name: &str) -> PathBuf {
+        self.sandbox.path(&format!("data-{name}"))
+    }
+
     /// Starts one more node, without connecting it.
     pub(crate) fn add(&self, name: &str) -> Arc<Node> {
         self.add_as(self.spec(name))
@@ -113,21 +138,35 @@ impl Cluster {
     /// Starts nodes in parallel, and waits until all of them listen.
     #[track_caller]
     pub(crate) fn add_all(&self, specs: impl IntoIterator<Item = Spec>) -> Vec<Arc<Node>> {
-        let start = |spec| {
-            let node = Arc::new(Node::start(&self.sandbox, spec));
-            lock(&self.nodes).insert(node.name().to_owned(), Arc::clone(&node));
-            node
-        };
-        let nodes: Vec<Arc<Node>> = specs.into_iter().map(start).collect();
+        let nodes: Vec<Arc<Node>> = specs.into_iter().map(|spec| self.spawn(spec)).collect();
         for node in nodes.iter().filter(|node| node.has_shell()) {
             node.lines("help nodes");
         }
         nodes
     }
 
+    /// Starts a node, and does not wait until it listens.
+    pub(crate) fn spawn(&self, spec: Spec) -> Arc<Node> {
+        let node = Arc::new(Node::start(&self.sandbox, spec));
+        lock(&self.nodes).insert(node.name().to_owned(), Arc::clone(&node));
+        node
+    }
+
+    /// Types `connect` on a node, and waits until all running nodes serve as one cluster.
+    #[track_caller]
+    pub(crate) fn connect(&self, name: &str, peer: &str) {
+        assert_eq!(self.node(name).ask(&format!("connect {peer}")), "true");
+        self.wait_serving();
+    }
+
+    /// None if no node of that name runs.
+    pub(crate) fn find(&self, name: &str) -> Option<Arc<Node>> {
+        lock(&self.nodes).get(name).cloned()
+    }
+
     #[track_caller]
     pub(crate) fn node(&self, name: &str) -> Arc<Node> {
-        let node = lock(&self.nodes).get(name).cloned();
+        let node = self.find(name);
         node.unwrap_or_else(|| panic!("no node is called {name}"))
     }
 
@@ -136,10 +175,40 @@ impl Cluster {
         lock(&self.nodes).values().cloned().collect()
     }
 
+    /// The sorted names of the running nodes.
+    pub(crate) fn names(&self) -> Vec<String> {
+        lock(&self.nodes).keys().cloned().collect()
+    }
+
     /// Kills a node's process with SIGKILL.
     pub(crate) fn kill9(&self, name: &str) -> Arc<Node> {
         let node = self.take(name);
         node.kill9();
+        node
+    }
+
+    /// Kills nodes at the same moment. They freeze first, so that none sees the end of another.
+    pub(crate) fn kill_at_once(&self, names: &[&str]) {
+        names.iter().for_each(|name| self.stop(name));
+        for name in names {
+            self.kill9(name);
+        }
+    }
+
+    /// Sends SIGTERM to a node, and waits until it has ended, with any exit code.
+    #[track_caller]
+    pub(crate) fn terminate(&self, name: &str) -> Arc<Node> {
+        let node = self.take(name);
+        node.terminate();
+        node
+    }
+
+    /// Types `leave` on a node, and waits until it has ended with success.
+    #[track_caller]
+    pub(crate) fn leave(&self, name: &str) -> Arc<Node> {
+        let node = self.take(name);
+        assert_eq!(node.ask_to_exit("leave"), "left");
+        assert_eq!(node.wait_for_end().code(), Some(0));
         node
     }
 
@@ -167,7 +236,7 @@ impl Cluster {
     /// Waits until all running nodes serve as one cluster.
     #[track_caller]
     pub(crate) fn wait_serving(&self) {
-        let names: Vec<String> = lock(&self.nodes).keys().cloned().collect();
+        let names = self.names();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         self.wait_members(&names);
     }
@@ -192,6 +261,14 @@ impl Cluster {
     pub(crate) fn wait_state(&self, name: &str, state: &str) {
         let node = self.node(name);
         wait_until(&format!("{name} is {state}"), || node.view().state == state);
+    }
+
+    /// Checks that no running node reports a possible loss.
+    #[track_caller]
+    pub(crate) fn assert_no_loss(&self) {
+        for node in self.nodes() {
+            assert!(!node.view().possible_loss, "{:?}", node.lines("view"));
+        }
     }
 
     /// Creates players on the node `owner` until one has its keeper on `keeper`, and returns its
@@ -222,4 +299,18 @@ impl Cluster {
             node.whereis(player)
         })
     }
+}
+
+/// The spec for a node on the machine of that name, with the default port.
+pub(crate) fn spec_on(machines: &Namespaces, name: &str) -> Spec {
+    let address = machines.address(name);
+    Spec {
+        namespace: Some(machines.file(name)),
+        ..Spec::new(&format!("{name}@{address}")).listen((address, PORT).into())
+    }
+}
+
+/// All of these names but one.
+pub(crate) fn without<'a>(names: &[&'a str], name: &str) -> Vec<&'a str> {
+    names.iter().copied().filter(|it| *it != name).collect()
 }

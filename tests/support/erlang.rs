@@ -10,9 +10,9 @@ use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 
+pub(crate) use super::has;
 use super::process::KillOnDrop;
 use super::sandbox::Sandbox;
-use super::skipped::skipped;
 use super::{WAIT_TIMEOUT, wait_for};
 
 /// An Erlang loop that reads expressions, and prints each value on one line. An exception prints as
@@ -24,17 +24,6 @@ const EVALUATE: &str = r#"io:setopts([{encoding, unicode}]),
         io:format("~0p~n", [Value]),
         Next(After)
     end)([])."#;
-
-/// Whether that program is on the `PATH`. If not, reports the test as skipped.
-pub(crate) fn has(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
-    if !is_there {
-        let test = thread::current().name().unwrap_or_default().to_owned();
-        skipped(&test, &format!("there is no '{program}' on the PATH"));
-    }
-    is_there
-}
 
 /// Writes a cookie file that only we can read.
 pub(crate) fn write_cookie(path: &Path, secret: &str) {

@@ -3,8 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::sandbox::{Sandbox, run};
-use super::skipped::skipped;
+use super::sandbox::Sandbox;
 
 /// Writes the sandbox's hosts file. Running programs see the change.
 pub(crate) fn write(sandbox: &Sandbox, text: &str) {
@@ -14,25 +13,17 @@ pub(crate) fn write(sandbox: &Sandbox, text: &str) {
 /// A command that resolves names only through the sandbox's hosts file. Its first argument is the
 /// program.
 pub(crate) fn command(sandbox: &Sandbox) -> Command {
-    let (hosts, names) = (sandbox.path("hosts"), sandbox.path("names"));
-    fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
-    let mount = format!(
-        "mount --bind '{}' /etc/hosts && mount --bind '{}' /etc/nsswitch.conf && exec \"$0\" \"$@\"",
-        hosts.display(),
-        names.display()
-    );
-    let mut command = sandbox.isolate(Command::new("unshare"));
-    command.args(["-m", "sh", "-c", &mount]);
-    command
+    sandbox.with_mounts(&mounts(sandbox))
 }
 
 /// Whether [`command`] works with the sandbox's hosts file. If not, reports the test as skipped.
 pub(crate) fn is_permitted(sandbox: &Sandbox) -> bool {
-    let mut trial = command(sandbox);
-    trial.arg("true");
-    let tried = run(trial, "");
-    if tried.code != Some(0) {
-        skipped("names of one's own, which need root", &tried.stderr);
-    }
-    tried.code == Some(0)
+    sandbox.can_mount(&mounts(sandbox))
+}
+
+fn mounts(sandbox: &Sandbox) -> String {
+    let (hosts, names) = (sandbox.path("hosts"), sandbox.path("names"));
+    fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
+    let (hosts, names) = (hosts.display(), names.display());
+    format!("mount --bind '{hosts}' /etc/hosts && mount --bind '{names}' /etc/nsswitch.conf")
 }

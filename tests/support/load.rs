@@ -1,18 +1,16 @@
-//! A load generator: clients that call continuously, and a ledger of their replies that is checked
+//! A load generator: clients that call continuously, and a history of their replies that is checked
 //! for linearizability.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::{Duration, Instant};
 
+use super::clients::ClientLoop;
 use super::cluster::Cluster;
 use super::depth::at_depth;
 use super::lock;
 use super::node::{Gone, Node};
-use super::wait_until;
 
 /// The pause between two requests of one client, since all tests share the machine.
 fn pause() -> Duration {
@@ -64,13 +62,13 @@ pub(crate) enum Outcome {
 pub(crate) struct Load<'a> {
     cluster: &'a Cluster,
     players: Vec<String>,
-    ledger: Mutex<Vec<Reward>>,
-    stop: AtomicBool,
+    history: Mutex<Vec<Reward>>,
+    clients: ClientLoop,
 }
 
 impl<'a> Load<'a> {
     /// Runs one client at each of `nodes` while `disturb` injects faults, and then checks the
-    /// answers. Returns the ledger of all requests.
+    /// answers. Returns the history of all requests.
     #[track_caller]
     pub(crate) fn run(
         cluster: &'a Cluster,
@@ -81,29 +79,35 @@ impl<'a> Load<'a> {
         let load = Self {
             cluster,
             players: players.to_vec(),
-            ledger: Mutex::default(),
-            stop: AtomicBool::new(false),
+            history: Mutex::default(),
+            clients: ClientLoop::default(),
         };
-        thread::scope(|scope| {
-            // Stop the clients also if `disturb` panics, because the scope waits for them.
-            let _stopped = StopOnDrop(&load.stop);
-            for (number, node) in nodes.iter().enumerate() {
-                let load = &load;
-                scope.spawn(move || load.client(number, node));
-            }
+        let clients = nodes.iter().enumerate().map(|(number, node)| {
+            let load = &load;
+            move || load.client(number, node)
+        });
+        load.clients.run(clients, || {
             load.wait_progress();
             disturb(&load);
             load.wait_progress();
         });
-        let ledger = load.ledger.into_inner().expect("no client failed");
-        check(&ledger);
-        ledger
+        let history = load.history.into_inner().expect("no client failed");
+        check(&history);
+        history
     }
 
     /// Waits until the clients make progress: a hundred more acknowledged requests, on any nodes.
     #[track_caller]
     pub(crate) fn wait_progress(&self) {
         self.wait_acknowledged(100, |_| true);
+    }
+
+    /// Waits until each of these nodes in turn has acknowledged `more` new requests.
+    #[track_caller]
+    pub(crate) fn wait_for_each(&self, nodes: &[&str], more: usize) {
+        for name in nodes {
+            self.wait_acknowledged(more, |reward| reward.node == *name);
+        }
     }
 
     /// Waits until `more` new requests that match `which` are acknowledged. At `TEST_DEPTH=quick`,
@@ -114,9 +118,9 @@ impl<'a> Load<'a> {
         let now = Instant::now();
         let mut seen = 0;
         let mut count = 0;
-        wait_until("the load goes on", || {
-            let ledger = lock(&self.ledger);
-            for reward in &ledger[seen..] {
+        self.clients.wait_until("the load goes on", || {
+            let history = lock(&self.history);
+            for reward in &history[seen..] {
                 if let Outcome::Wrong(answer) = &reward.outcome {
                     panic!(
                         "{} answered a reward of {} with: {answer}",
@@ -126,49 +130,26 @@ impl<'a> Load<'a> {
                 let counts = reward.asked >= now && matches!(reward.outcome, Outcome::Total(_));
                 count += usize::from(counts && which(reward));
             }
-            seen = ledger.len();
+            seen = history.len();
             count >= more
         });
     }
 
     /// Sends one reward after another to the node of that name, across its restarts.
     fn client(&self, number: usize, name: &str) {
-        for round in number.. {
-            if self.stop.load(Ordering::Relaxed) {
-                return;
-            }
-            let Some(node) = self
-                .cluster
-                .nodes()
-                .into_iter()
-                .find(|node| node.name() == name)
-            else {
-                thread::sleep(RETRY);
-                continue;
+        let mut rounds = number..;
+        self.clients.repeat(|| {
+            let round = rounds.next().expect("it has no end");
+            let Some(node) = self.cluster.find(name) else {
+                return RETRY;
             };
             let player = &self.players[(round * 7 + number) % self.players.len()];
             let amount = i64::try_from(round % 9 + 1).expect("a small number");
             let reward = reward(&node, player, amount);
-            let pause = if matches!(reward.outcome, Outcome::Total(_)) {
-                pause()
-            } else {
-                RETRY
-            };
-            let wrong = matches!(reward.outcome, Outcome::Wrong(_));
-            lock(&self.ledger).push(reward);
-            if wrong {
-                return;
-            }
-            thread::sleep(pause);
-        }
-    }
-}
-
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
+            let is_acknowledged = matches!(reward.outcome, Outcome::Total(_));
+            lock(&self.history).push(reward);
+            if is_acknowledged { pause() } else { RETRY }
+        });
     }
 }
 
@@ -220,8 +201,8 @@ pub(crate) fn outcome_of(answer: &str) -> Outcome {
 /// disjoint, and only unanswered requests can fill the gaps between them. A request that was sent
 /// after another's answer has the higher total.
 #[track_caller]
-fn check(ledger: &[Reward]) {
-    for (player, rewards) in by_player(ledger) {
+fn check(history: &[Reward]) {
+    for (player, rewards) in by_player(history) {
         let mut acknowledged: Vec<(i64, &Reward)> = rewards
             .iter()
             .filter_map(|reward| match reward.outcome {
@@ -259,8 +240,8 @@ fn check(ledger: &[Reward]) {
     }
 }
 
-/// The range of possible totals for each player in the ledger.
-fn expected(ledger: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
+/// The range of possible totals for each player in the history.
+fn expected(history: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
     let range = |(player, rewards): (&str, Vec<&Reward>)| {
         let acknowledged: i64 = rewards
             .iter()
@@ -272,13 +253,13 @@ fn expected(ledger: &[Reward]) -> BTreeMap<String, RangeInclusive<i64>> {
             acknowledged..=acknowledged + unknown(&rewards),
         )
     };
-    by_player(ledger).into_iter().map(range).collect()
+    by_player(history).into_iter().map(range).collect()
 }
 
-/// Checks the totals that `node` reports for all players in the ledger.
+/// Checks the totals that `node` reports for all players in the history.
 #[track_caller]
-pub(crate) fn check_totals(ledger: &[Reward], node: &Node) {
-    for (player, expected) in expected(ledger) {
+pub(crate) fn check_totals(history: &[Reward], node: &Node) {
+    for (player, expected) in expected(history) {
         let points = node.points(&player);
         assert!(
             expected.contains(&points),
@@ -287,9 +268,18 @@ pub(crate) fn check_totals(ledger: &[Reward], node: &Node) {
     }
 }
 
+/// Checks the totals through each running node, and that none reports a possible loss.
+#[track_caller]
+pub(crate) fn check_nothing_lost(history: &[Reward], cluster: &Cluster) {
+    for node in cluster.nodes() {
+        check_totals(history, &node);
+    }
+    cluster.assert_no_loss();
+}
+
 /// The requests that were not acknowledged.
-pub(crate) fn failures(ledger: &[Reward]) -> Vec<&Reward> {
-    ledger
+pub(crate) fn failures(history: &[Reward]) -> Vec<&Reward> {
+    history
         .iter()
         .filter(|reward| !matches!(reward.outcome, Outcome::Total(_)))
         .collect()
@@ -302,9 +292,9 @@ fn unknown(rewards: &[&Reward]) -> i64 {
     unknown.map(|reward| reward.amount).sum()
 }
 
-fn by_player(ledger: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
+fn by_player(history: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
     let mut players: BTreeMap<&str, Vec<&Reward>> = BTreeMap::new();
-    for reward in ledger {
+    for reward in history {
         players.entry(&reward.player).or_default().push(reward);
     }
     players
@@ -313,8 +303,8 @@ fn by_player(ledger: &[Reward]) -> BTreeMap<&str, Vec<&Reward>> {
 mod tests {
     use super::*;
 
-    /// A ledger of sequential rewards of one player, from their amounts and outcomes.
-    fn ledger(rewards: &[(i64, Outcome)]) -> Vec<Reward> {
+    /// A history of sequential rewards of one player, from their amounts and outcomes.
+    fn history(rewards: &[(i64, Outcome)]) -> Vec<Reward> {
         let start = Instant::now();
         let at = |number: u32| start + number * Duration::from_secs(1);
         let reward = |(number, (amount, outcome)): (u32, &(i64, Outcome))| Reward {
@@ -333,29 +323,29 @@ mod tests {
     }
 
     #[test]
-    fn a_ledger_without_contradictions_passes() {
+    fn a_history_without_contradictions_passes() {
         let refused = Outcome::Refused(String::new());
-        let ledger = ledger(&[
+        let history = history(&[
             (5, Outcome::Total(5)),
             (7, unknown()),
             (9, refused),
             (1, Outcome::Total(13)),
             (2, unknown()),
         ]);
-        check(&ledger);
-        assert_eq!(expected(&ledger)["player1"], 6..=15);
+        check(&history);
+        assert_eq!(expected(&history)["player1"], 6..=15);
     }
 
     #[test]
     #[should_panic(expected = "lost or given twice")]
     fn a_lost_reward_is_found() {
-        check(&ledger(&[(5, Outcome::Total(5)), (1, Outcome::Total(1))]));
+        check(&history(&[(5, Outcome::Total(5)), (1, Outcome::Total(1))]));
     }
 
     #[test]
     #[should_panic(expected = "given twice")]
     fn a_reward_given_twice_is_found() {
-        check(&ledger(&[
+        check(&history(&[
             (5, Outcome::Total(5)),
             (1, unknown()),
             (2, Outcome::Total(9)),
@@ -365,7 +355,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "is older than")]
     fn an_answer_from_the_past_is_found() {
-        check(&ledger(&[
+        check(&history(&[
             (5, unknown()),
             (1, Outcome::Total(6)),
             (5, Outcome::Total(5)),

@@ -4,17 +4,21 @@
 //! ```text
 //!   Cluster ──► Node ──► a process, and a client of its shell; the log goes to a file
 //!      ▲          └────► Sandbox: HOME, runtime directory, a loopback address of its own
-//!   Load: one client per node, and a ledger of what each was answered
+//!
+//!   ClientLoop ──► Load: one client per node, and a check of their history for linearizability
+//!        └───────► Ledger: which rewards must survive a power loss, and which may
 //! ```
 
 pub(crate) mod advice;
 pub(crate) mod browser;
+pub(crate) mod clients;
 pub(crate) mod cluster;
 #[path = "../../crates/protocol/tests/support/depth.rs"]
 pub(crate) mod depth;
 pub(crate) mod erlang;
 pub(crate) mod hosts;
 pub(crate) mod http;
+pub(crate) mod ledger;
 pub(crate) mod load;
 pub(crate) mod memory;
 pub(crate) mod namespaces;
@@ -34,6 +38,8 @@ pub(crate) mod slow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use rng::Rng;
 
 /// The timeout of every wait. It is far more than needed, since the machine may be busy.
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -74,6 +80,31 @@ pub(crate) fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T 
         found.is_some()
     });
     found.expect("it was just found")
+}
+
+/// The seed in that variable, or else a random one.
+pub(crate) fn seed(variable: &str) -> u64 {
+    let random = u64::from(rand::random::<u32>());
+    std::env::var(variable).map_or(random, |seed| seed.parse().expect("a number"))
+}
+
+/// An RNG whose seed a failed test prints.
+pub(crate) fn seeded_rng() -> Rng {
+    const SEED: &str = "STATEKEEPER_TEST_SEED";
+    let seed = seed(SEED);
+    eprintln!("to reproduce these faults: {SEED}={seed}");
+    Rng::new(seed)
+}
+
+/// Whether that program is on the `PATH`. If not, reports the test as skipped.
+pub(crate) fn has(program: &str) -> bool {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_there = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    if !is_there {
+        let test = thread::current().name().unwrap_or_default().to_owned();
+        skipped::skipped(&test, &format!("there is no '{program}' on the PATH"));
+    }
+    is_there
 }
 
 /// Ignores poisoning, so that a test that panicked with a lock held can still print its

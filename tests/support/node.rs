@@ -5,10 +5,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
@@ -17,7 +16,7 @@ use super::process::KillOnDrop;
 use super::sandbox::{PROGRAM, Sandbox};
 use super::shell::{Reply, Shell};
 use super::{WAIT_TIMEOUT, lock, wait_for};
-use super::{memory, namespaces};
+use super::{memory, namespaces, reexec};
 
 /// The options of `unshare` for a PID namespace that ends with `unshare` itself.
 const OWN_PROCESSES: [&str; 4] = ["--pid", "--fork", "--kill-child", "--mount-proc"];
@@ -48,6 +47,9 @@ pub(crate) struct Spec {
     pub(crate) namespace: Option<String>,
     /// Whether the program is process 1 of a PID namespace, as in a container. That needs root.
     pub(crate) is_first_process: bool,
+    /// The test that is re-executed in place of the program, as a node built on the library. It
+    /// gets no options, and must number its answers as `--concurrent` does.
+    pub(crate) test: Option<String>,
 }
 
 impl Spec {
@@ -60,6 +62,7 @@ impl Spec {
             env: Vec::new(),
             namespace: None,
             is_first_process: false,
+            test: None,
         }
     }
 
@@ -104,6 +107,14 @@ impl Spec {
     }
 
     pub(crate) fn command(&self, sandbox: &Sandbox) -> Command {
+        if let Some(test) = &self.test {
+            let mut command = sandbox.isolate(reexec::again(test));
+            // With more threads, the harness reports a test that runs long amid the answers.
+            command.env("RUST_TEST_THREADS", "1");
+            command.env(reexec::NODE, &self.name);
+            command.envs(self.env.iter().cloned());
+            return command;
+        }
         let mut command = match &self.namespace {
             Some(file) => sandbox.isolate(namespaces::enter(file, &self.program)),
             None if self.is_first_process => {
@@ -157,7 +168,7 @@ impl fmt::Debug for Node {
 impl Node {
     pub(crate) fn start(sandbox: &Arc<Sandbox>, spec: Spec) -> Self {
         let mut command = spec.command(sandbox);
-        if spec.has_shell() {
+        if spec.has_shell() && spec.test.is_none() {
             // In this mode, answers and errors go to one stream, and the last line of each is
             // marked.
             command.arg("--concurrent");
@@ -208,7 +219,8 @@ impl Node {
 
     fn exchange(&self, line: &str) -> Reply {
         let _asking = lock(&self.asking);
-        self.reply_within(line, WAIT_TIMEOUT).unwrap_or_else(|| {
+        let reply = self.shell.request(line).recv_timeout(WAIT_TIMEOUT);
+        reply.unwrap_or_else(|_| {
             panic!(
                 "{} did not answer '{line}' within {WAIT_TIMEOUT:?}",
                 self.name()
@@ -216,17 +228,10 @@ impl Node {
         })
     }
 
-    fn reply_within(&self, line: &str, timeout: Duration) -> Option<Reply> {
-        let (to, replies) = channel();
-        self.shell.send(line, 0, &to);
-        replies.recv_timeout(timeout).ok()
-    }
-
     /// Types a line, whatever else is pending. None if the node has exited, or does not answer in
     /// time.
     pub(crate) fn ask_within(&self, line: &str, timeout: Duration) -> Option<Vec<String>> {
-        let reply = self.reply_within(line, timeout)?;
-        reply.is_complete.then_some(reply.lines)
+        self.shell.ask_within(line, timeout)
     }
 
     pub(crate) fn view_within(&self, timeout: Duration) -> Option<View> {
@@ -269,6 +274,22 @@ impl Node {
         self.ask(&format!("reward_player {player} {amount}"))
     }
 
+    /// Creates these players with so many points each.
+    #[track_caller]
+    pub(crate) fn create_players(&self, players: &[String], points: i64) {
+        for player in players {
+            assert_eq!(self.reward(player, points), points.to_string(), "{player}");
+        }
+    }
+
+    /// Checks that each of these players has so many points.
+    #[track_caller]
+    pub(crate) fn assert_points(&self, players: &[String], points: i64) {
+        for player in players {
+            assert_eq!(self.points(player), points, "{player}");
+        }
+    }
+
     /// The player's points.
     #[track_caller]
     pub(crate) fn points(&self, player: &str) -> i64 {
@@ -280,6 +301,24 @@ impl Node {
 
     pub(crate) fn view(&self) -> View {
         View::of(&self.lines("view"))
+    }
+
+    /// What follows `key` in a line of the answer to a command.
+    pub(crate) fn value(&self, command: &str, key: &str) -> Option<String> {
+        let lines = self.lines(command);
+        let value = lines.iter().find_map(|line| line.strip_prefix(key));
+        value.map(str::to_owned)
+    }
+
+    pub(crate) fn counter(&self, name: &str) -> Option<u64> {
+        self.value("counters", &format!("{name}: "))?.parse().ok()
+    }
+
+    /// The moment before which the node's disk has all changes, by its own counter.
+    pub(crate) fn synced(&self) -> Option<Instant> {
+        let asked = Instant::now();
+        // The counter is rounded down.
+        asked.checked_sub(Duration::from_millis(self.counter("disk_behind_ms")? + 1))
     }
 
     /// Locates a player. None if the node cannot answer now, or there is no such player.
@@ -329,18 +368,7 @@ impl Node {
     /// The pid of the node's guardian.
     #[track_caller]
     pub(crate) fn guardian(&self) -> Pid {
-        let processes = fs::read_dir("/proc").expect("the processes").flatten();
-        let is_guardian = |pid: &i32| {
-            let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-            let parent = stat
-                .rsplit(") ")
-                .next()
-                .and_then(|tail| tail.split(' ').nth(1));
-            let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            parent == Some(&self.pid.to_string()) && line.contains("--guardian")
-        };
-        let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        Pid::from_raw(pids.find(is_guardian).expect("a guardian"))
+        guardian_of(self.pid).expect("a guardian")
     }
 
     /// For a node in a container: its process 1, and the child of that.
@@ -363,6 +391,13 @@ impl Node {
         lock(&self.process).kill9().expect("a child to kill");
     }
 
+    /// Sends SIGTERM, and waits until the process has ended.
+    #[track_caller]
+    pub(crate) fn terminate(&self) -> ExitStatus {
+        self.signal(Signal::SIGTERM);
+        self.wait_for_end()
+    }
+
     /// Closes the shell's input.
     pub(crate) fn end_input(&self) {
         self.shell.end_input();
@@ -370,7 +405,7 @@ impl Node {
 
     /// None while the process runs.
     pub(crate) fn exit_status(&self) -> Option<ExitStatus> {
-        lock(&self.process).0.try_wait().expect("its status")
+        lock(&self.process).exit_status()
     }
 
     /// Waits until the process ends by itself.
@@ -444,6 +479,18 @@ impl Whereis {
             _ => None,
         }
     }
+}
+
+/// The guardian of a node's process, once it runs.
+pub(crate) fn guardian_of(node: u32) -> Option<Pid> {
+    let is_guardian = |pid: &i32| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        status.contains(&format!("PPid:\t{node}\n")) && line.contains("--guardian")
+    };
+    let processes = fs::read_dir("/proc").expect("the processes").flatten();
+    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.find(is_guardian).map(Pid::from_raw)
 }
 
 pub(crate) fn short(name: &str) -> &str {

@@ -8,7 +8,7 @@
 use std::io::Read;
 use std::path::Path;
 use std::process::{Command, Stdio, exit};
-use std::{env, io};
+use std::{env, io, thread};
 
 use statekeeper::config::Config;
 use tokio::runtime::Runtime;
@@ -18,7 +18,16 @@ use super::process::Res;
 use super::sandbox::{PROGRAM, Sandbox};
 
 /// The variable that tells a process which node it is.
-const NODE: &str = "STATEKEEPER_TEST_NODE";
+pub(super) const NODE: &str = "STATEKEEPER_TEST_NODE";
+
+/// The path of the running test, for [`again`]. Call this on the test's own thread, which the
+/// harness names after it.
+pub(crate) fn this_test() -> String {
+    let thread = thread::current();
+    let name = thread.name().filter(|name| name.contains("::"));
+    let name = name.expect("the thread of a test");
+    format!("{}::{name}", env!("CARGO_CRATE_NAME"))
+}
 
 /// The command that re-executes the test of that path in a child process. The path begins with
 /// `module_path!()`.

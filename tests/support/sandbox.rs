@@ -5,7 +5,7 @@ use std::io::{Read, Seek, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread;
@@ -13,7 +13,8 @@ use std::thread;
 use tempfile::TempDir;
 
 use super::process::KillOnDrop;
-use super::wait_for;
+use super::skipped::skipped;
+use super::{wait_for, wait_until};
 
 /// The built binary.
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_statekeeper");
@@ -33,7 +34,8 @@ pub(crate) fn bank() -> &'static Path {
         };
         let mut newer = in_crate("find");
         newer
-            .args(["src", "examples/bank.rs", "-name", "*.rs", "-newer"])
+            .args(["src", "crates/protocol/src", "examples/bank.rs"])
+            .args(["-name", "*.rs", "-newer"])
             .arg(&bank);
         let newer = newer.output().expect("find runs");
         if !newer.status.success() || !newer.stdout.is_empty() {
@@ -127,6 +129,25 @@ impl Sandbox {
         command
     }
 
+    /// A command with a mount namespace of its own. It runs the shell line `mounts`, and then execs
+    /// its first argument. That needs root.
+    pub(crate) fn with_mounts(&self, mounts: &str) -> Command {
+        let mut command = self.command("unshare");
+        command.args(["-m", "sh", "-c", &format!("{mounts} && exec \"$0\" \"$@\"")]);
+        command
+    }
+
+    /// Whether these mounts are permitted. If not, reports the test as skipped.
+    pub(crate) fn can_mount(&self, mounts: &str) -> bool {
+        let mut trial = self.with_mounts(mounts);
+        trial.arg("true");
+        let tried = run(trial, "");
+        if tried.code != Some(0) {
+            skipped("mounts of one's own, which need root", &tried.stderr);
+        }
+        tried.code == Some(0)
+    }
+
     /// Runs the binary until it exits.
     pub(crate) fn run(&self, arguments: &[&str], input: &str) -> Ended {
         let mut command = self.command(PROGRAM);
@@ -134,9 +155,31 @@ impl Sandbox {
         run(command, input)
     }
 
+    /// Runs one command in a running node, through a remote shell.
+    pub(crate) fn eval(&self, node: &str, line: &str) -> Ended {
+        self.run(&["--remsh", node, "--eval", line], "")
+    }
+
+    /// Waits until the node called `name` has logged that text.
+    #[track_caller]
+    pub(crate) fn wait_logged(&self, name: &str, text: &str) {
+        wait_until(&format!("{name} logs '{text}'"), || {
+            self.log(name).contains(text)
+        });
+    }
+
     /// What the node called `name` logged so far.
     pub(crate) fn log(&self, name: &str) -> String {
         fs::read_to_string(self.log_file(name)).unwrap_or_default()
+    }
+
+    /// The name and the text of the log of each node that has run.
+    pub(crate) fn logs(&self) -> impl Iterator<Item = (String, String)> {
+        let logs = fs::read_dir(self.path("log")).into_iter().flatten();
+        logs.flatten().map(|log| {
+            let text = fs::read_to_string(log.path()).unwrap_or_default();
+            (log.file_name().to_string_lossy().into_owned(), text)
+        })
     }
 
     /// Opens the log of the node called `name`, to append to it.
@@ -181,14 +224,25 @@ impl Drop for Sandbox {
         if !thread::panicking() {
             return;
         }
-        let logs = fs::read_dir(self.path("log")).into_iter().flatten();
-        for log in logs.flatten() {
-            let text = fs::read_to_string(log.path()).unwrap_or_default();
+        for (name, text) in self.logs() {
             let lines: Vec<&str> = text.lines().collect();
             let shown = &lines[lines.len().saturating_sub(LOG_SHOWN)..];
-            let name = log.file_name();
-            eprintln!("---- log of {} ----\n{}", name.display(), shown.join("\n"));
+            eprintln!("---- log of {name} ----\n{}", shown.join("\n"));
         }
+    }
+}
+
+// The benches share `process.rs`, but not the waits of the tests.
+impl KillOnDrop {
+    /// None while the process runs.
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().expect("its status")
+    }
+
+    /// Waits until the process ends by itself.
+    #[track_caller]
+    pub(crate) fn wait_for_end(&mut self) -> ExitStatus {
+        wait_for("the process ends", || self.exit_status())
     }
 }
 
@@ -199,6 +253,21 @@ pub(crate) struct Ended {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
+}
+
+impl Ended {
+    /// Checks the exit code, and all of the standard output.
+    #[track_caller]
+    pub(crate) fn assert_stdout(&self, code: i32, stdout: &str) {
+        assert_eq!((self.code, &*self.stdout), (Some(code), stdout), "{self:?}");
+    }
+
+    /// Checks the exit code, and that the standard error has that text.
+    #[track_caller]
+    pub(crate) fn assert_stderr(&self, code: i32, text: &str) {
+        assert_eq!(self.code, Some(code), "{self:?}");
+        assert!(self.stderr.contains(text), "no '{text}' in {self:?}");
+    }
 }
 
 /// Runs a command until it exits by itself.
@@ -215,9 +284,7 @@ pub(crate) fn run(mut command: Command, input: &str) -> Ended {
         // The process may exit without reading an input that fits into the pipe.
         let _ = stdin.write_all(input.as_bytes());
     }
-    let status = wait_for(&format!("{command:?} ends"), || {
-        child.0.try_wait().expect("its status")
-    });
+    let status = wait_for(&format!("{command:?} ends"), || child.exit_status());
     let text = |mut file: File| {
         let mut text = String::new();
         file.rewind()

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use std::{mem, thread};
 
 use super::lock;
@@ -78,6 +79,19 @@ impl Shell {
         drop(state);
         // If the process has exited, the end of its output reports that.
         let _ = stdin.write_all(format!("{line}\n").as_bytes());
+    }
+
+    /// Sends a request, and returns the channel of its reply.
+    pub(crate) fn request(&self, line: &str) -> Receiver<Reply> {
+        let (to, replies) = channel();
+        self.send(line, 0, &to);
+        replies
+    }
+
+    /// The lines of a command's answer. None if the process has exited, or does not answer in time.
+    pub(crate) fn ask_within(&self, line: &str, timeout: Duration) -> Option<Vec<String>> {
+        let reply = self.request(line).recv_timeout(timeout).ok()?;
+        reply.is_complete.then_some(reply.lines)
     }
 
     pub(crate) fn end_input(&self) {

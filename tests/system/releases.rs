@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use crate::support::cluster::Cluster;
-use crate::support::load::{self, Load, Reward, check_totals, failures};
+use crate::support::load::{self, Load, Reward, failures};
 use crate::support::sandbox::{PROGRAM, Sandbox};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -118,17 +118,13 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
         spec.program(previous).option("--connect", "a,b,c")
     });
     let players = load::players("player", 30);
-    let ledger = Load::run(&cluster, &NODES, &players, |load| {
+    let history = Load::run(&cluster, &NODES, &players, |load| {
         for program in [Path::new(PROGRAM), previous] {
             for name in NODES {
-                let node = cluster.take(name);
-                assert_eq!(node.ask_to_exit("leave"), "left");
-                assert_eq!(node.wait_for_end().code(), Some(0));
+                let node = cluster.leave(name);
                 cluster.add_as(node.spec.clone().program(program));
                 cluster.wait_serving();
-                for name in NODES {
-                    load.wait_acknowledged(20, |reward| reward.node == name);
-                }
+                load.wait_for_each(&NODES, 20);
             }
         }
     });
@@ -137,13 +133,10 @@ fn a_cluster_goes_from_one_release_to_the_next_and_back() {
         let outcome = format!("{:?}", failure.outcome);
         outcome.contains("this node is leaving") || outcome.contains("the node ended")
     };
-    let failures = failures(&ledger);
+    let failures = failures(&history);
     let strange: Vec<_> = failures.iter().filter(|it| !is_reported(it)).collect();
     assert!(strange.is_empty(), "{strange:?}");
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
@@ -153,8 +146,7 @@ fn nodes_of_two_releases_keep_backups_for_each_other() {
     for (name, program) in [("a", previous_release()), ("b", Path::new(PROGRAM))] {
         cluster.add_as(cluster.spec(name).program(program));
     }
-    assert_eq!(cluster.node("a").ask("connect b"), "true");
-    cluster.wait_serving();
+    cluster.connect("a", "b");
     for (lost, other) in [("a", "b"), ("b", "a")] {
         let player = cluster.player_on(lost, other);
         assert_eq!(cluster.node(other).reward(&player, 5), "6");

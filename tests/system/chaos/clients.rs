@@ -7,17 +7,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::fleet::Fleet;
 use super::history::{Call, Outcome};
-use crate::support::load;
-use crate::support::lock;
+use crate::support::clients::ClientLoop;
 use crate::support::rng::Rng;
 use crate::support::shell::Reply;
+use crate::support::{load, lock};
 
 /// How many players are in use at a time. Now and then a new player replaces one of them.
 const PLAYERS: usize = 24;
@@ -90,7 +90,8 @@ pub(crate) struct Clients<'a> {
     ids: AtomicU64,
     calls: Mutex<Vec<Call>>,
     wrong: Mutex<Vec<WrongReply>>,
-    stop: AtomicBool,
+    /// The observer runs in this loop, too.
+    pub(crate) calling: ClientLoop,
 }
 
 /// A reply that must never be given, and the interval of its call.
@@ -121,12 +122,8 @@ impl<'a> Clients<'a> {
             ids: AtomicU64::new(0),
             calls: Mutex::default(),
             wrong: Mutex::default(),
-            stop: AtomicBool::new(false),
+            calling: ClientLoop::default(),
         }
-    }
-
-    pub(crate) fn stop(&self) {
-        self.stop.store(true, Ordering::Relaxed);
     }
 
     /// All calls so far, except those in progress.
@@ -155,7 +152,7 @@ impl<'a> Clients<'a> {
     /// Makes calls until the clients are stopped.
     pub(crate) fn run(&self, client: usize, mut rng: Rng) {
         let mut tails: Vec<LateReplies> = Vec::new();
-        while !self.stop.load(Ordering::Relaxed) {
+        self.calling.repeat(|| {
             tails.retain_mut(|tail| !self.collect_late_replies(tail));
             let player = self.player(&mut rng);
             let begun = lock(&self.tickets).begin(&player);
@@ -163,8 +160,8 @@ impl<'a> Clients<'a> {
                 let reward = rng.percent(65).then_some(ticket);
                 tails.push(self.call(client, player, reward, &mut rng));
             }
-            thread::sleep(Duration::from_millis(rng.between(1, 12)));
-        }
+            Duration::from_millis(rng.between(1, 12))
+        });
         let deadline = Instant::now() + LATE_MAX;
         while !tails.is_empty() && Instant::now() < deadline {
             tails.retain_mut(|tail| !self.collect_late_replies(tail));
@@ -262,7 +259,7 @@ impl<'a> Clients<'a> {
 
     /// Sends the request to a random node. Returns false if no node runs.
     fn ask(&self, call: &mut Call, line: &str, to: &Sender<Reply>, rng: &mut Rng) -> bool {
-        let mut nodes = self.fleet.nodes();
+        let mut nodes = self.fleet.cluster.nodes();
         if let (Some((last, _)), true) = (call.tries.last(), nodes.len() > 1) {
             nodes.retain(|node| node.name() != last);
         }

@@ -119,7 +119,7 @@ impl Fault {
 
     /// Injects the fault and undoes it. Afterwards all nodes run, and the network is intact.
     pub(crate) fn apply(self, fleet: &Fleet, rng: &mut Rng) -> Result<(), String> {
-        let mut names = fleet.running();
+        let mut names = fleet.cluster.names();
         shuffle(&mut names, rng);
         let (one, remaining) = names.split_first().ok_or("no node runs")?;
         let two = remaining.first().ok_or("one node runs")?;

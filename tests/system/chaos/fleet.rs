@@ -1,22 +1,19 @@
 //! The nodes under test, each on its own machine, and the operations on them. Every wait has a
 //! timeout. A cluster that is too slow yields a finding, not a panic.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
-use std::fs;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use crate::support::WAIT_TIMEOUT;
-use crate::support::lock;
+use crate::support::cluster::{Cluster, spec_on};
 use crate::support::namespaces::Namespaces;
-use crate::support::node::Node;
-use crate::support::node::{Spec, View};
+use crate::support::node::View;
 use crate::support::sandbox::Sandbox;
+use crate::support::{WAIT_TIMEOUT, lock};
 
 /// The timeout of a quick query to a node's shell.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -24,8 +21,6 @@ const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a request waits at a node for a failover.
 const CALL_TIMEOUT_MS: &str = "4000";
-/// The library's default port, on which nodes expect each other.
-const PORT: u16 = 21_500;
 
 /// How the nodes are started.
 #[derive(Clone, Debug)]
@@ -44,10 +39,10 @@ pub(crate) struct Plan {
 
 /// A cluster of separate hosts.
 pub(crate) struct Fleet {
-    pub(crate) sandbox: Arc<Sandbox>,
+    /// The running nodes, including frozen ones.
+    pub(crate) cluster: Cluster,
     plan: Plan,
     machines: Namespaces,
-    nodes: Mutex<BTreeMap<String, Arc<Node>>>,
     frozen: Mutex<BTreeSet<String>>,
     /// The unplugged machines. `broken` holds the blocked directions.
     unplugged: Mutex<BTreeSet<String>>,
@@ -67,9 +62,8 @@ impl Fleet {
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         Ok(Self {
             machines: Namespaces::new(&names)?,
-            sandbox: Arc::new(Sandbox::new()),
+            cluster: Cluster::empty(Sandbox::new()),
             plan: plan.clone(),
-            nodes: Mutex::default(),
             frozen: Mutex::default(),
             unplugged: Mutex::default(),
             broken: Mutex::default(),
@@ -84,7 +78,7 @@ impl Fleet {
         let names = names(self.plan.nodes);
         names.iter().for_each(|name| self.start(name));
         // If the first node were not listening yet, the others would form a cluster without it.
-        let first = self.node(&names[0])?;
+        let first = self.cluster.node(&names[0]);
         self.within("the first node runs", || {
             first.view_within(QUERY_TIMEOUT).is_some()
         })?;
@@ -113,28 +107,9 @@ impl Fleet {
         lock(&self.events).clone()
     }
 
-    /// The name and the text of the log of each node that has run.
-    pub(crate) fn logs(&self) -> impl Iterator<Item = (OsString, String)> {
-        let logs = fs::read_dir(self.sandbox.path("log")).into_iter().flatten();
-        logs.flatten().map(|log| {
-            let text = fs::read_to_string(log.path()).unwrap_or_default();
-            (log.file_name(), text)
-        })
-    }
-
-    /// The running nodes, including frozen ones.
-    pub(crate) fn nodes(&self) -> Vec<Arc<Node>> {
-        lock(&self.nodes).values().cloned().collect()
-    }
-
-    /// The names of the running nodes.
-    pub(crate) fn running(&self) -> Vec<String> {
-        lock(&self.nodes).keys().cloned().collect()
-    }
-
     /// The names of the nodes that are not running.
     pub(crate) fn idle(&self) -> Vec<String> {
-        let running = self.running();
+        let running = self.cluster.names();
         let mut idle = names(self.plan.nodes + self.plan.spares);
         idle.retain(|name| !running.contains(name));
         idle
@@ -145,28 +120,24 @@ impl Fleet {
     }
 
     pub(crate) fn start(&self, name: &str) {
-        let address = self.machines.address(name);
-        let mut spec = Spec::new(&format!("{name}@{address}"))
-            .listen((address, PORT).into())
+        let mut spec = spec_on(&self.machines, name)
             .option("--call-timeout", CALL_TIMEOUT_MS)
             .option("--backups", &self.plan.backups.to_string());
         // Alternate between starts with and without a guardian.
         if self.starts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
-            spec.options.push("--no-guardian".to_owned());
+            spec = spec.flag("--no-guardian");
         }
-        spec.namespace = Some(self.machines.file(name));
         if let Some(defect) = &self.plan.defect {
             // A disk would restore what the defect has lost.
             spec = spec.env("STATEKEEPER_DEFECT", defect).flag("--no-disk");
         }
-        let node = Arc::new(Node::start(&self.sandbox, spec));
-        lock(&self.nodes).insert(name.to_owned(), node);
+        self.cluster.spawn(spec);
     }
 
     /// Joins a node to the other running nodes.
     pub(crate) fn connect(&self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?;
-        let others: Vec<String> = self.running().into_iter().filter(|o| o != name).collect();
+        let (node, mut others) = (self.cluster.node(name), self.cluster.names());
+        others.retain(|other| other != name);
         let mut said = String::new();
         self.within(&format!("{name} joins"), || {
             let joined = others.iter().any(|other| {
@@ -188,17 +159,13 @@ impl Fleet {
 
     /// Kills a node without warning.
     pub(crate) fn kill(&self, name: &str) {
-        let node = lock(&self.nodes).remove(name);
+        self.cluster.kill9(name);
         lock(&self.frozen).remove(name);
-        if let Some(node) = node {
-            node.kill9();
-        }
     }
 
     /// Makes a node leave gracefully.
     pub(crate) fn leave(&self, name: &str) -> Result<(), String> {
-        let node = self.node(name)?;
-        lock(&self.nodes).remove(name);
+        let node = self.cluster.take(name);
         node.signal_without_waiting(Signal::SIGTERM);
         let mut status = None;
         self.within(&format!("{name} leaves"), || {
@@ -213,17 +180,9 @@ impl Fleet {
     }
 
     pub(crate) fn freeze(&self, name: &str) {
-        if let Some(node) = lock(&self.nodes).get(name) {
-            lock(&self.frozen).insert(name.to_owned());
-            node.signal_without_waiting(Signal::SIGSTOP);
-        }
-    }
-
-    pub(crate) fn thaw(&self, name: &str) {
-        if let Some(node) = lock(&self.nodes).get(name) {
-            node.signal_without_waiting(Signal::SIGCONT);
-            lock(&self.frozen).remove(name);
-        }
+        lock(&self.frozen).insert(name.to_owned());
+        let node = self.cluster.node(name);
+        node.signal_without_waiting(Signal::SIGSTOP);
     }
 
     /// Unplugs a machine from the network.
@@ -263,13 +222,13 @@ impl Fleet {
         for (from, to) in &broken {
             self.machines.heal_from(from, to);
         }
-        let frozen = lock(&self.frozen).clone();
-        frozen.iter().for_each(|name| self.thaw(name));
+        let frozen = std::mem::take(&mut *lock(&self.frozen));
+        frozen.iter().for_each(|name| self.cluster.cont(name));
     }
 
     /// Kills the actors of some players on that node.
     pub(crate) fn kill_actors(&self, name: &str) {
-        let Ok(node) = self.node(name) else { return };
+        let node = self.cluster.node(name);
         let players = node
             .ask_within("local_players", QUERY_TIMEOUT)
             .unwrap_or_default();
@@ -282,7 +241,7 @@ impl Fleet {
 
     /// Waits until all running nodes serve as one cluster, with their copies in place.
     pub(crate) fn wait_serving(&self) -> Result<(), String> {
-        self.wait_members(&self.running())
+        self.wait_members(&self.cluster.names())
     }
 
     /// Waits until these nodes serve, and are the only members of their cluster.
@@ -293,7 +252,7 @@ impl Fleet {
             || {
                 let views: Vec<(String, Option<View>)> = names
                     .iter()
-                    .filter_map(|name| self.node(name).ok())
+                    .filter_map(|name| self.cluster.find(name))
                     .map(|node| (node.name().to_owned(), node.view_within(QUERY_TIMEOUT)))
                     .collect();
                 last = format!("{views:?}");
@@ -318,11 +277,6 @@ impl Fleet {
             thread::sleep(POLL_INTERVAL);
         }
         Ok(())
-    }
-
-    fn node(&self, name: &str) -> Result<Arc<Node>, String> {
-        let node = lock(&self.nodes).get(name).cloned();
-        node.ok_or_else(|| format!("{name} does not run"))
     }
 }
 

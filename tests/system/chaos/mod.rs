@@ -22,9 +22,10 @@ mod linear_tests;
 mod run;
 mod witness;
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use crate::support::depth::at_depth;
+use crate::support::seed;
 use crate::support::skipped::{say, skipped};
 use faults::Fault;
 use fleet::Plan;
@@ -89,14 +90,6 @@ fn report_or_skip(ran: Result<Report, String>) -> Option<Report> {
         .ok()
 }
 
-fn seed() -> u64 {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("a clock after 1970");
-    let random = u64::from(now.subsec_nanos());
-    std::env::var("CHAOS_SEED").map_or(random, |seed| seed.parse().expect("a number"))
-}
-
 /// `CHAOS_SEED`, `CHAOS_RUN` and `CHAOS_DEFECT` reproduce a run.
 #[test]
 fn whatever_happens_no_answer_contradicts_another() {
@@ -108,7 +101,7 @@ fn whatever_happens_no_answer_contradicts_another() {
 /// Cycles through all kinds of runs, or repeats one kind.
 fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
     let start = Instant::now();
-    let first = seed();
+    let first = seed("CHAOS_SEED");
     for (number, name) in RUNS.into_iter().cycle().enumerate() {
         let left = length.saturating_sub(start.elapsed()).as_secs();
         if left < 5 {

@@ -10,7 +10,6 @@
 use std::fmt;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -71,21 +70,16 @@ impl Setup {
         if let Err(failure) = fleet.boot() {
             findings.push(failure);
         } else {
-            let stop = AtomicBool::new(false);
-            let (fleet, clients, observer, stop) = (&fleet, &clients, &mut observer, &stop);
-            thread::scope(|scope| {
-                // Stop the clients also if a fault cannot be injected, because the scope waits for
-                // them.
-                let _stop_on_drop = StopOnDrop(clients, stop);
-                for client in 0..self.clients {
-                    let rng = Rng::new(rng.next_u64());
-                    scope.spawn(move || clients.run(client, rng));
-                }
-                let observer_rng = Rng::new(rng.next_u64());
-                scope.spawn(move || observer.watch(fleet, clients, observer_rng, stop));
-                let failed = self.inject_faults(fleet, clients, &mut rng, &mut losses);
-                findings.extend(failed.err());
-            });
+            let (fleet, clients) = (&fleet, &clients);
+            let callers = Vec::from_iter((0..self.clients).map(|client| {
+                let rng = Rng::new(rng.next_u64());
+                move || clients.run(client, rng)
+            }));
+            let observer_rng = Rng::new(rng.next_u64());
+            let watch = || observer.watch(fleet, clients, observer_rng);
+            let inject = || self.inject_faults(fleet, clients, &mut rng, &mut losses);
+            let calling = &clients.calling;
+            findings.extend(calling.run([watch], || calling.run(callers, inject)).err());
         }
         observer.look_for_losses(&fleet);
         observer.read_logs(&fleet);
@@ -139,7 +133,7 @@ impl Setup {
             let done = fault.apply(fleet, rng);
             let until = fleet.now();
             pause_between_faults(rng);
-            let may_lose = fault.costs(fleet.running().len()) > self.plan.backups;
+            let may_lose = fault.costs(fleet.cluster.names().len()) > self.plan.backups;
             if may_lose && reported_losses(fleet) > reported {
                 losses.push(Loss { from, until });
             }
@@ -153,21 +147,11 @@ impl Setup {
     }
 }
 
-/// Stops the clients and the observer when dropped.
-struct StopOnDrop<'a>(&'a Clients<'a>, &'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.stop();
-        self.1.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Reads every player through every node of the quiescent cluster, and adds the reads to the
 /// history.
 fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Result<(), String> {
     for (player, sum) in history::sums(calls) {
-        for node in fleet.nodes() {
+        for node in fleet.cluster.nodes() {
             let (name, invoked) = (node.name(), fleet.now());
             let answer = node.ask_within(&format!("reward_player {player} 0"), WAIT_TIMEOUT);
             let answer = answer.unwrap_or_default().join(" / ");
@@ -198,7 +182,7 @@ fn last_reads(fleet: &Fleet, calls: &mut Vec<Call>, nothing_lost: bool) -> Resul
 /// ends when the nodes return with their disks.
 fn reported_losses(fleet: &Fleet) -> usize {
     let count = |(_, text): (_, String)| text.matches("possible loss").count();
-    fleet.logs().map(count).sum()
+    fleet.cluster.sandbox.logs().map(count).sum()
 }
 
 fn pause_between_faults(rng: &mut Rng) {
@@ -225,11 +209,9 @@ impl Report {
         let dir = PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
             .join("chaos")
             .join(name);
-        let logs = fs::read_dir(fleet.sandbox.path("log")).expect("the logs");
         fs::create_dir_all(&dir).expect("a directory to keep logs in");
-        for log in logs.flatten() {
-            let to = dir.join(log.file_name()).with_extension("log");
-            fs::copy(log.path(), to).expect("a log to keep");
+        for (name, text) in fleet.cluster.sandbox.logs() {
+            fs::write(dir.join(name).with_extension("log"), text).expect("a log to keep");
         }
         let mut calls = self.calls.clone();
         calls.sort_by_key(|call| call.invoked);

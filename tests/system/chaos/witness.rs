@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use super::clients::Clients;
@@ -38,16 +36,10 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// Polls the nodes until `stop` is set.
-    pub(crate) fn watch(
-        &mut self,
-        fleet: &Fleet,
-        clients: &Clients<'_>,
-        mut rng: Rng,
-        stop: &AtomicBool,
-    ) {
-        while !stop.load(Ordering::Relaxed) {
-            for node in fleet.nodes() {
+    /// Polls the nodes until the clients stop.
+    pub(crate) fn watch(&mut self, fleet: &Fleet, clients: &Clients<'_>, mut rng: Rng) {
+        clients.calling.repeat(|| {
+            for node in fleet.cluster.nodes() {
                 if fleet.is_frozen(node.name()) {
                     continue;
                 }
@@ -56,8 +48,8 @@ impl Observer {
                     self.place_of(fleet, &node, &player);
                 }
             }
-            thread::sleep(PAUSE);
-        }
+            PAUSE
+        });
     }
 
     fn find(&mut self, fleet: &Fleet, what: String) {
@@ -130,26 +122,26 @@ impl Observer {
 
     /// Collects the possible losses that the running nodes report now.
     pub(crate) fn look_for_losses(&mut self, fleet: &Fleet) {
-        for node in fleet.nodes() {
+        for node in fleet.cluster.nodes() {
             self.view_of(&node);
         }
     }
 
     /// Checks that no node exited by itself, and that none logged an error or a panic.
     pub(crate) fn read_logs(&mut self, fleet: &Fleet) {
-        for node in fleet.nodes() {
+        for node in fleet.cluster.nodes() {
             if node.shell.has_ended() {
                 self.find(fleet, format!("{} ended by itself", node.name()));
             }
         }
         let mut lines = BTreeSet::new();
-        for (name, text) in fleet.logs() {
+        for (name, text) in fleet.cluster.sandbox.logs() {
             let bad = |line: &&str| line.contains(" ERROR ") || line.contains("panicked at");
             lines.extend(
                 text.lines()
                     .filter(bad)
                     .take(3)
-                    .map(|line| format!("log of {}: {line}", name.display())),
+                    .map(|line| format!("log of {name}: {line}")),
             );
         }
         for line in lines {

@@ -2,16 +2,16 @@
 //! through whichever node answers. It retries with the same id until it has the reply. So every
 //! reply must equal the number of its rewards.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{ChildStdin, ChildStdout, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
+use std::process::Stdio;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::Platform;
+use crate::support::clients::ClientLoop;
 use crate::support::load::{Outcome, outcome_of};
 use crate::support::process::KillOnDrop;
-use crate::support::wait_until;
+use crate::support::shell::Shell;
+use crate::support::{WAIT_TIMEOUT, wait_until};
 
 /// How many clients there are.
 const CLIENTS: usize = 3;
@@ -26,31 +26,26 @@ const ENDED: &str = "does not run any more";
 pub(super) struct Clients<'a> {
     platform: &'a dyn Platform,
     rewards: [AtomicU64; CLIENTS],
-    stop: AtomicBool,
+    calling: ClientLoop,
 }
 
 impl<'a> Clients<'a> {
     /// Runs the clients while `disturb` injects faults. Then checks each client's total on every
     /// node.
     pub(super) fn run(platform: &'a dyn Platform, disturb: impl FnOnce(&Self)) {
-        let clients = Self {
+        let clients = &Self {
             platform,
             rewards: Default::default(),
-            stop: AtomicBool::new(false),
+            calling: ClientLoop::default(),
         };
-        thread::scope(|scope| {
-            // Stop the clients also if `disturb` panics, since the scope waits for them.
-            let _stopped = Stopped(&clients.stop);
-            for number in 0..CLIENTS {
-                let clients = &clients;
-                scope.spawn(move || clients.count(number));
-            }
+        let counters = (0..CLIENTS).map(|number| move || clients.count(number));
+        clients.calling.run(counters, || {
             clients.await_progress();
-            disturb(&clients);
+            disturb(clients);
             clients.await_progress();
         });
         for node in platform.names() {
-            let mut shell = Shell::open(platform, &node).expect("it runs");
+            let shell = RemoteShell::open(platform, &node).expect("it runs");
             for (number, rewards) in clients.rewards.iter().enumerate() {
                 let points = shell.ask(&format!("points client{number}"));
                 let total = rewards.load(Ordering::Relaxed).to_string();
@@ -63,41 +58,39 @@ impl<'a> Clients<'a> {
     pub(super) fn await_progress(&self) {
         let rewards = || self.rewards.each_ref().map(|it| it.load(Ordering::Relaxed));
         let before = rewards();
-        wait_until("each client makes progress", || {
-            assert!(!self.stop.load(Ordering::Relaxed), "a client has failed");
+        self.calling.wait_until("each client makes progress", || {
             let mut both = rewards().into_iter().zip(before);
             both.all(|(now, before)| now >= before + 5)
         });
     }
 
     fn count(&self, number: usize) {
-        let _stopped = Stopped(&self.stop);
         let mut shell = None;
         let mut nodes = number..;
-        while !self.stop.load(Ordering::Relaxed) {
+        self.calling.repeat(|| {
             let total = self.rewards[number].load(Ordering::Relaxed) + 1;
             let id: u64 = rand::random();
             let reward = format!("reward_player client{number} 1 --id {id}");
             wait_until("a client is answered", || {
-                let rewarded = self.is_rewarded(&mut shell, &reward, total);
+                let rewarded = self.is_rewarded(shell.as_ref(), &reward, total);
                 if !rewarded {
                     // Retry on another node, or on one that has started since.
                     let names = self.platform.names();
                     let node = nodes
                         .next()
                         .and_then(|next| names.get(next % names.len().max(1)));
-                    shell = node.and_then(|node| Shell::open(self.platform, node));
+                    shell = node.and_then(|node| RemoteShell::open(self.platform, node));
                 }
                 rewarded
             });
             self.rewards[number].store(total, Ordering::Relaxed);
-            thread::sleep(PAUSE);
-        }
+            PAUSE
+        });
     }
 
     /// Requests one more point. Returns whether the player certainly got it.
-    fn is_rewarded(&self, shell: &mut Option<Shell>, reward: &str, total: u64) -> bool {
-        let Some(answer) = shell.as_mut().and_then(|shell| shell.ask(reward)) else {
+    fn is_rewarded(&self, shell: Option<&RemoteShell>, reward: &str, total: u64) -> bool {
+        let Some(answer) = shell.and_then(|shell| shell.ask(reward)) else {
             return false;
         };
         match outcome_of(&answer) {
@@ -117,44 +110,27 @@ impl<'a> Clients<'a> {
     }
 }
 
-struct Stopped<'a>(&'a AtomicBool);
-
-impl Drop for Stopped<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// A shell attached to a node, as an operator opens it.
-struct Shell {
-    stdin: ChildStdin,
-    stdout: BufReader<ChildStdout>,
-    asked: u64,
+struct RemoteShell {
+    shell: Shell,
     _process: KillOnDrop,
 }
 
-impl Shell {
+impl RemoteShell {
     /// Opens a shell. None if the node is no longer running.
     fn open(platform: &dyn Platform, node: &str) -> Option<Self> {
         let mut command = platform.beside(node, &["--remsh", "app", "--concurrent"])?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = KillOnDrop::spawn(command.stderr(Stdio::null()));
         Some(Self {
-            stdin: process.0.stdin.take()?,
-            stdout: BufReader::new(process.0.stdout.take()?),
-            asked: 0,
+            shell: Shell::of(&mut process.0),
             _process: process,
         })
     }
 
     /// Runs a command, and returns its one line of output. None if the node or its machine ends
     /// first.
-    fn ask(&mut self, line: &str) -> Option<String> {
-        self.asked += 1;
-        writeln!(self.stdin, "{line}").ok()?;
-        let mut answer = String::new();
-        self.stdout.read_line(&mut answer).ok()?;
-        let answer = answer.strip_prefix(&format!("{}: ", self.asked))?;
-        Some(answer.trim_end().to_owned())
+    fn ask(&self, line: &str) -> Option<String> {
+        Some(self.shell.ask_within(line, WAIT_TIMEOUT)?.join("\n"))
     }
 }

@@ -23,10 +23,9 @@ pub(super) struct Containers {
 }
 
 impl Containers {
-    /// # Errors
-    /// This user or this system does not permit the setup.
-    pub(super) fn new() -> Result<Self, String> {
-        Ok(Self {
+    /// None if the test is skipped.
+    pub(super) fn new() -> Option<Self> {
+        Some(Self {
             machines: Machines::named(STARTS_MAX, |name, address| {
                 // The name of the service, and that of the container.
                 format!("{address} game {name}\n")
@@ -84,20 +83,8 @@ impl Platform for Containers {
             .start(&name, number, &root, &self.container.first_process());
     }
 
-    fn stop(&self, node: &str) {
-        self.machines.terminate(node);
-    }
-
-    fn lose(&self, node: &str) {
-        self.machines.lose(node);
-    }
-
     fn machines(&self) -> &Machines {
         &self.machines
-    }
-
-    fn names(&self) -> Vec<String> {
-        self.machines.names()
     }
 
     fn beside(&self, node: &str, arguments: &[&str]) -> Option<Command> {

@@ -45,13 +45,9 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
 /// Scrapes a node that has a lease, a disk and a call, since a node omits the metrics of features
 /// that it does not use.
 fn metrics_of_a_node() -> String {
-    let cluster = Cluster::empty(Sandbox::lenient());
-    let spec = |name| with_http(&cluster.sandbox, cluster.spec(name));
-    let nodes = cluster.add_all(["a", "b"].map(spec));
-    assert_eq!(nodes[0].ask("connect b"), "true");
-    cluster.wait_serving();
-    assert_eq!(nodes[0].reward("player1", 1), "1");
-    nodes[0].lines("wait_safe");
+    let cluster = Cluster::start_in(Sandbox::lenient(), 2, with_http);
+    assert_eq!(cluster.node("a").reward("player1", 1), "1");
+    cluster.node("a").lines("wait_safe");
     wait_for("the node has measured its state", || {
         let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, "a"));
         let metrics = response.and_then(|mut it| it.text()).expect("the metrics");

@@ -13,11 +13,11 @@ use std::sync::Mutex;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
-use crate::support::lock;
 use crate::support::namespaces::{Namespaces, enter};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{wait_for, wait_until};
+use crate::support::skipped::skipped;
+use crate::support::{lock, wait_for, wait_until};
 
 /// The script that makes a directory the root of a machine.
 const MACHINE: &str = include_str!("machine.sh");
@@ -50,27 +50,25 @@ struct Machine {
 }
 
 impl Machines {
-    /// # Errors
-    /// This user or this system does not permit the setup.
-    pub(super) fn new(cables: usize) -> Result<Self, String> {
+    /// Returns None, and reports the test as skipped, if this user or this system does not permit
+    /// the setup.
+    pub(super) fn new(cables: usize) -> Option<Self> {
         let cables: Vec<String> = (0..cables).map(|cable| cable.to_string()).collect();
         let cables: Vec<&str> = cables.iter().map(String::as_str).collect();
-        Ok(Self {
+        let skip = |reason: &String| skipped("machines of a platform, which need root", reason);
+        Some(Self {
             sandbox: Sandbox::new(),
             program: Path::new(PROGRAM),
-            network: Namespaces::new(&cables)?,
+            network: Namespaces::new(&cables).inspect_err(skip).ok()?,
             machines: Mutex::default(),
             entry: None,
         })
     }
 
     /// Like `new`, with a name service that lists the running machines.
-    ///
-    /// # Errors
-    /// This user or this system does not permit the setup.
-    pub(super) fn named(cables: usize, entry: Entry) -> Result<Self, String> {
+    pub(super) fn named(cables: usize, entry: Entry) -> Option<Self> {
         let machines = Self::new(cables)?;
-        Ok(Self {
+        Some(Self {
             entry: Some(entry),
             ..machines
         })
@@ -186,7 +184,7 @@ impl Machines {
 
 impl Machine {
     fn runs(&mut self) -> bool {
-        self.parent.0.try_wait().expect("its status").is_none()
+        self.parent.exit_status().is_none()
     }
 
     /// Signals the first process, unless it has ended: its pid may then have been reused.

@@ -24,9 +24,11 @@ use std::process::{Command, Stdio};
 use std::thread;
 
 use self::clients::Clients;
+use self::containers::Containers;
 use self::machine::Machines;
+use self::pods::Pods;
+use self::systemd::Systemd;
 use crate::support::sandbox::bank;
-use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
 /// A deployment platform that runs the nodes.
@@ -35,16 +37,22 @@ trait Platform: Sync {
     fn start(&self);
 
     /// Stops a node gracefully, as this platform does.
-    fn stop(&self, node: &str);
+    fn stop(&self, node: &str) {
+        self.machines().terminate(node);
+    }
 
     /// Makes the machine of a node vanish without warning.
-    fn lose(&self, node: &str);
+    fn lose(&self, node: &str) {
+        self.machines().lose(node);
+    }
 
     /// The machines that the nodes run on.
     fn machines(&self) -> &Machines;
 
     /// The names of the running nodes.
-    fn names(&self) -> Vec<String>;
+    fn names(&self) -> Vec<String> {
+        self.machines().names()
+    }
 
     /// A command that runs the binary with these arguments beside that node. None if the node is
     /// not running.
@@ -164,27 +172,24 @@ fn survive_each_full_shutdown(platform: &dyn Platform) {
 #[test]
 #[ignore = "slow"]
 fn machines_with_systemd_have_their_players_after_a_full_shutdown() {
-    match systemd::Systemd::new("") {
-        Ok(machines) => survive_each_full_shutdown(&machines),
-        Err(reason) => skipped("machines with systemd, which need root", &reason),
+    if let Some(machines) = Systemd::new("") {
+        survive_each_full_shutdown(&machines);
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn containers_have_their_players_after_a_full_shutdown() {
-    match containers::Containers::new() {
-        Ok(containers) => survive_each_full_shutdown(&containers),
-        Err(reason) => skipped("containers, which need root", &reason),
+    if let Some(containers) = Containers::new() {
+        survive_each_full_shutdown(&containers);
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn pods_have_their_players_after_a_full_shutdown() {
-    match pods::Pods::new() {
-        Ok(pods) => survive_each_full_shutdown(&pods),
-        Err(reason) => skipped("pods, which need root", &reason),
+    if let Some(pods) = Pods::new() {
+        survive_each_full_shutdown(&pods);
     }
 }
 
@@ -193,9 +198,8 @@ fn pods_have_their_players_after_a_full_shutdown() {
 #[test]
 #[ignore = "slow"]
 fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
-    let containers = match containers::Containers::new() {
-        Ok(containers) => containers,
-        Err(reason) => return skipped("containers, which need root", &reason),
+    let Some(containers) = Containers::new() else {
+        return;
     };
     (0..3).for_each(|_| containers.start());
     all_serve(&containers);
@@ -213,18 +217,16 @@ fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
 #[test]
 #[ignore = "slow"]
 fn machines_with_systemd_go_through_a_year_without_a_loss() {
-    match systemd::Systemd::new("") {
-        Ok(machines) => simulate_a_year(&machines),
-        Err(reason) => skipped("machines with systemd, which need root", &reason),
+    if let Some(machines) = Systemd::new("") {
+        simulate_a_year(&machines);
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn systemd_starts_a_node_again_that_hangs_and_no_other() {
-    let machines = match systemd::Systemd::new("WatchdogSec=5") {
-        Ok(machines) => machines,
-        Err(reason) => return skipped("machines with systemd, which need root", &reason),
+    let Some(machines) = Systemd::new("WatchdogSec=5") else {
+        return;
     };
     // The first node keeps waiting for the others throughout.
     (0..2).for_each(|_| machines.start());
@@ -242,17 +244,15 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
 #[test]
 #[ignore = "slow"]
 fn containers_behind_one_name_go_through_a_year_without_a_loss() {
-    match containers::Containers::new() {
-        Ok(containers) => simulate_a_year(&containers),
-        Err(reason) => skipped("containers, which need root", &reason),
+    if let Some(containers) = Containers::new() {
+        simulate_a_year(&containers);
     }
 }
 
 #[test]
 fn when_most_containers_vanish_at_once_their_successors_recover_from_their_stores() {
-    let containers = match containers::Containers::new() {
-        Ok(containers) => containers,
-        Err(reason) => return skipped("containers, which need root", &reason),
+    let Some(containers) = Containers::new() else {
+        return;
     };
     (0..3).for_each(|_| containers.start());
     all_are_safe(&containers);
@@ -264,10 +264,10 @@ fn when_most_containers_vanish_at_once_their_successors_recover_from_their_store
 
 #[test]
 fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
-    let containers = match containers::Containers::new() {
-        Ok(containers) => containers.of_program(bank()),
-        Err(reason) => return skipped("containers, which need root", &reason),
+    let Some(containers) = Containers::new() else {
+        return;
     };
+    let containers = containers.of_program(bank());
     (0..3).for_each(|_| containers.start());
     all_are_safe(&containers);
     let names = containers.names();
@@ -286,10 +286,10 @@ fn the_same_containers_run_an_example_and_its_guardian_reports_a_crash() {
 /// different stores.
 #[test]
 fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_that_helps() {
-    let containers = match containers::Containers::new() {
-        Ok(containers) => containers.on_new_machines(),
-        Err(reason) => return skipped("containers, which need root", &reason),
+    let Some(containers) = Containers::new() else {
+        return;
     };
+    let containers = containers.on_new_machines();
     (0..3).for_each(|_| containers.start());
     all_serve(&containers);
     let names = containers.names();
@@ -308,9 +308,8 @@ fn when_most_containers_vanish_with_their_volumes_the_others_show_the_command_th
 
 #[test]
 fn pods_go_through_a_year_without_a_loss() {
-    match pods::Pods::new() {
-        Ok(pods) => simulate_a_year(&pods),
-        Err(reason) => skipped("pods, which need root", &reason),
+    if let Some(pods) = Pods::new() {
+        simulate_a_year(&pods);
     }
 }
 
@@ -318,10 +317,7 @@ fn pods_go_through_a_year_without_a_loss() {
 /// file describes, do not.
 #[test]
 fn pods_that_were_scaled_down_are_not_waited_for() {
-    let pods = match pods::Pods::new() {
-        Ok(pods) => pods,
-        Err(reason) => return skipped("pods, which need root", &reason),
-    };
+    let Some(pods) = Pods::new() else { return };
     (0..5).for_each(|_| pods.start());
     all_serve(&pods);
     for node in ["app-4", "app-3"] {

@@ -18,10 +18,9 @@ pub(super) struct Pods {
 }
 
 impl Pods {
-    /// # Errors
-    /// This user or this system does not permit the setup.
-    pub(super) fn new() -> Result<Self, String> {
-        Ok(Self {
+    /// None if the test is skipped.
+    pub(super) fn new() -> Option<Self> {
+        Some(Self {
             machines: Machines::named(STARTS_MAX, |name, address| {
                 format!("{address} {name}.game game\n")
             })?,
@@ -63,20 +62,8 @@ impl Platform for Pods {
             .start(&name, cable, &root, &container.first_process());
     }
 
-    fn stop(&self, node: &str) {
-        self.machines.terminate(node);
-    }
-
-    fn lose(&self, node: &str) {
-        self.machines.lose(node);
-    }
-
     fn machines(&self) -> &Machines {
         &self.machines
-    }
-
-    fn names(&self) -> Vec<String> {
-        self.machines.names()
     }
 
     fn beside(&self, node: &str, arguments: &[&str]) -> Option<Command> {

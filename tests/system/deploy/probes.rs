@@ -1,16 +1,13 @@
 //! Tests each platform's liveness and readiness probes, as the files define them, and client access
 //! to the HTTP API.
 
-use std::process::Command;
-
 use super::containers::Containers;
 use super::files::{self, UNIT};
 use super::pods::{self, Pods};
 use super::systemd::Systemd;
 use super::{Platform, all_serve};
 use crate::support::http::TOKEN;
-use crate::support::skipped::skipped;
-use crate::support::wait_until;
+use crate::support::{has, wait_until};
 
 /// The commands that probe the first node, on its machine.
 struct Probes {
@@ -50,25 +47,10 @@ fn curl(url: &str) -> Vec<String> {
     ["curl", "--fail", url].map(str::to_owned).into()
 }
 
-/// Whether these programs are installed. If not, the test is reported as skipped.
-fn has(programs: &[&str]) -> bool {
-    let is_missing = |it: &&&str| Command::new(it).arg("--help").output().is_err();
-    let missing = programs.iter().find(is_missing);
-    if let Some(program) = missing {
-        skipped(
-            "the probes of a platform",
-            &format!("{program} is not installed"),
-        );
-    }
-    missing.is_none()
-}
-
 #[test]
 fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
-    let pods = match Pods::new() {
-        Ok(pods) if has(&["curl"]) => pods,
-        Ok(_) => return,
-        Err(reason) => return skipped("pods, which need root", &reason),
+    let Some(pods) = Pods::new().filter(|_| has("curl")) else {
+        return;
     };
     pods.start();
     // Kubernetes probes the pod's address, not its loopback.
@@ -83,10 +65,8 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
 
 #[test]
 fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
-    let pods = match Pods::new() {
-        Ok(pods) if has(&["curl"]) => pods,
-        Ok(_) => return,
-        Err(reason) => return skipped("pods, which need root", &reason),
+    let Some(pods) = Pods::new().filter(|_| has("curl")) else {
+        return;
     };
     pods.start();
     let (url, secret) = files::scrape(&pods.machines().address(0).to_string());
@@ -103,10 +83,8 @@ fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
 /// Swarm uses the image's health check, and lets a container discover only those that pass it.
 #[test]
 fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compose() {
-    let containers = match Containers::new() {
-        Ok(containers) if has(&["curl", "busybox"]) => containers,
-        Ok(_) => return,
-        Err(reason) => return skipped("containers, which need root", &reason),
+    let Some(containers) = Containers::new().filter(|_| has("curl") && has("busybox")) else {
+        return;
     };
     containers.start();
     // The wget of the image is that of BusyBox.
@@ -122,10 +100,9 @@ fn a_container_that_waits_for_others_is_healthy_for_the_image_but_not_for_compos
 #[test]
 fn a_machine_that_waits_for_others_is_alive_but_not_ready() {
     let for_balancer = UNIT.lines().find(|line| line.starts_with("#Environment="));
-    let machines = match Systemd::new(&for_balancer.expect("a line to add")[1..]) {
-        Ok(machines) if has(&["curl"]) => machines,
-        Ok(_) => return,
-        Err(reason) => return skipped("machines with systemd, which need root", &reason),
+    let settings = &for_balancer.expect("a line to add")[1..];
+    let Some(machines) = Systemd::new(settings).filter(|_| has("curl")) else {
+        return;
     };
     machines.start();
     let shown = |path| {

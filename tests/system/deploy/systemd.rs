@@ -10,8 +10,8 @@ use super::Platform;
 use super::files::{NO_DRAIN, UNIT, as_user};
 use super::machine::{COOKIE, Machines, give, write, write_names};
 use crate::support::http::TOKEN;
-use crate::support::lock;
-use crate::support::wait_until;
+use crate::support::skipped::skipped;
+use crate::support::{lock, wait_until};
 
 /// The names that the unit lists, and two more.
 const MACHINES: [&str; 5] = ["host1", "host2", "host3", "host4", "host5"];
@@ -35,16 +35,18 @@ pub(super) struct Systemd {
 }
 
 impl Systemd {
-    /// Creates machines on which these settings override those in the unit.
-    ///
-    /// # Errors
-    /// This user or this system does not permit the setup.
-    pub(super) fn new(settings: &'static str) -> Result<Self, String> {
-        if !Path::new(SYSTEMD).exists() {
-            return Err(format!("there is no {SYSTEMD}"));
-        }
-        Ok(Self {
-            groups: groups().ok_or("no cgroup2 is mounted")?,
+    /// Creates machines on which these settings override those in the unit. None if the test is
+    /// skipped.
+    pub(super) fn new(settings: &'static str) -> Option<Self> {
+        let Some(groups) = groups().filter(|_| Path::new(SYSTEMD).exists()) else {
+            skipped(
+                "machines with systemd",
+                &format!("they need {SYSTEMD} and cgroup2"),
+            );
+            return None;
+        };
+        Some(Self {
+            groups,
             machines: Machines::new(MACHINES.len())?,
             on: Mutex::default(),
             settings,

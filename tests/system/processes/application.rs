@@ -13,7 +13,7 @@ use crate::support::http::{Request, http_addr, with_http, write_token};
 use crate::support::node::Spec;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{Ended, Sandbox, bank, run};
-use crate::support::{reexec, wait_for, wait_until};
+use crate::support::{reexec, wait_for};
 
 fn start(count: u8, options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
     let cluster = Cluster::empty(Sandbox::lenient());
@@ -194,9 +194,7 @@ fn all_nodes_of_a_local_cluster_get_the_flags_of_the_application() {
     let mut command = sandbox.command(bank());
     command.args(["--bonus=9", "--cluster", "3", "--no-shell", "--no-http"]);
     let mut first = KillOnDrop::spawn(command.stderr(sandbox.open_log("first")));
-    wait_until("they serve", || {
-        sandbox.log("first").contains("3 nodes serve")
-    });
+    sandbox.wait_logged("first", "3 nodes serve");
     let call = [
         "--remsh",
         "app_node3",
@@ -223,13 +221,10 @@ fn a_node_of_any_program_leaves_on_a_signal() {
         });
     }
     let sandbox = Sandbox::new();
-    let mut program = reexec::again(concat!(
-        module_path!(),
-        "::a_node_of_any_program_leaves_on_a_signal"
-    ));
+    let mut program = reexec::again(&reexec::this_test());
     program.env(IS_PROGRAM, "1").stdout(Stdio::null());
     let mut program = KillOnDrop::spawn(program.stderr(sandbox.open_log("a")));
-    wait_until(READY, || sandbox.log("a").contains(READY));
+    sandbox.wait_logged("a", READY);
     program.signal(Signal::SIGTERM);
     assert!(program.0.wait().expect("its status").success());
 }

@@ -87,14 +87,6 @@ impl Guests {
         self.cluster.wait_members(&NAMES);
     }
 
-    /// Kills these guests. They freeze first, so that none sees the end of another.
-    pub(super) fn kill(&self, names: &[&str]) {
-        names.iter().for_each(|name| self.cluster.stop(name));
-        for name in names {
-            self.cluster.kill9(name);
-        }
-    }
-
     fn spec(&self, name: &str) -> Spec {
         let directory = self.cluster.sandbox.path("");
         let list = NAMES.map(|name| format!("{name}@{}", address(name)));

@@ -16,22 +16,20 @@
 //! ```
 
 mod guests;
-mod ledger;
+mod requests;
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
-
+use crate::support::clients::ClientLoop;
+use crate::support::cluster::without;
+use crate::support::ledger::{Fate, export_of};
 use crate::support::load::{Outcome, outcome_of};
-use crate::support::lock;
 use crate::support::node::Node;
 use crate::support::skipped::{say, skipped};
-use crate::support::{wait_for, wait_until};
+use crate::support::{lock, wait_for, wait_until};
 use guests::{DURABLE, Guests, NAMES};
-use ledger::{Export, Fate, Ledger};
+use requests::Requests;
 
 /// Durable calls fsync all disks, which also saves ordinary calls. So some rounds use only these
 /// nodes.
@@ -53,7 +51,7 @@ fn killed_machines_lose_only_ordinary_answers_that_no_disk_had_synced() {
     };
     let run = Run {
         guests,
-        ledger: Mutex::new(Ledger::new()),
+        requests: Mutex::new(Requests::new()),
         began: Instant::now(),
     };
     run.guests.boot(&NAMES);
@@ -66,24 +64,25 @@ fn killed_machines_lose_only_ordinary_answers_that_no_disk_had_synced() {
     // The requests that were under way at the last kill are retried, too.
     run.under_load(&NAMES, || run.work());
     run.check(None);
-    run.report(&format!("{:?}", lock(&run.ledger).counts));
+    let requests = lock(&run.requests);
+    let (counts, retries) = (requests.ledger.counts, requests.retries);
+    run.report(&format!("{counts:?}, {retries} retries"));
 }
 
 struct Run {
     guests: Guests,
-    ledger: Mutex<Ledger>,
+    requests: Mutex<Requests>,
     began: Instant,
 }
 
 impl Run {
     /// Kills one guest, and boots it when the others have gone on without it. Nothing may be lost.
     fn kill_one(&self, name: &str) {
-        let others: Vec<&str> = NAMES.into_iter().filter(|it| *it != name).collect();
         self.wait_safe();
         self.under_load(&NAMES, || {
             self.work();
-            self.guests.kill(&[name]);
-            self.guests.cluster.wait_members(&others);
+            self.guests.cluster.kill_at_once(&[name]);
+            self.guests.cluster.wait_members(&without(&NAMES, name));
             self.work();
             self.guests.boot(&[name]);
             self.work();
@@ -102,7 +101,7 @@ impl Run {
             let synced = || self.synced().filter(|moment| *moment > began);
             let unsynced = wait_for("the disks catch up", synced);
             let killed = Instant::now();
-            self.guests.kill(&NAMES);
+            self.guests.cluster.kill_at_once(&NAMES);
             (unsynced, killed)
         });
         self.guests.boot(&NAMES);
@@ -119,66 +118,45 @@ impl Run {
 
     /// Runs `steps` while each of these nodes has a client.
     fn under_load<T>(&self, names: &[&str], steps: impl FnOnce() -> T) -> T {
-        /// Stops the clients, also if a step panics.
-        struct Stop<'a>(&'a AtomicBool);
-
-        impl Drop for Stop<'_> {
-            fn drop(&mut self) {
-                self.0.store(true, Relaxed);
-            }
-        }
-
-        let is_over = &AtomicBool::new(false);
-        thread::scope(|scope| {
-            let _stop = Stop(is_over);
-            for name in names {
-                scope.spawn(move || {
-                    while !is_over.load(Relaxed) {
-                        let nodes = self.guests.cluster.nodes();
-                        if let Some(node) = nodes.iter().find(|node| node.name() == *name) {
-                            self.request(node);
-                        }
-                        thread::sleep(PAUSE);
-                    }
-                });
-            }
-            steps()
-        })
+        let clients = &ClientLoop::default();
+        let client = |name: &str| {
+            clients.repeat(|| {
+                if let Some(node) = self.guests.cluster.find(name) {
+                    self.request(&node);
+                }
+                PAUSE
+            });
+        };
+        clients.run(names.iter().map(|name| move || client(name)), steps)
     }
 
     /// Sends one request. If it gets no answer, any client retries it.
     fn request(&self, node: &Node) {
-        let request = lock(&self.ledger).next();
+        let request = lock(&self.requests).next();
         let acknowledged = || match node.name() {
             DURABLE => Fate::Durable,
             _ => Fate::Ordinary(Instant::now()),
         };
-        let fate = node.try_ask(&request.line).ok().and_then(|lines| {
+        let answer = node.try_ask(&request.line).ok().and_then(|lines| {
             let answer = lines.join("\n");
             match outcome_of(&answer) {
-                Outcome::Total(_) => Some(acknowledged()),
+                Outcome::Total(total) => Some((acknowledged(), total)),
                 Outcome::Refused(_) | Outcome::Unknown(_) => None,
-                Outcome::Wrong(_) if answer == "deleted" => Some(acknowledged()),
+                Outcome::Wrong(_) if answer == "deleted" => Some((acknowledged(), 0)),
                 // An earlier try has deleted the player, or a power loss has taken its only
                 // rewards.
-                Outcome::Wrong(_) if answer.contains("there is no player") => Some(Fate::Open),
+                Outcome::Wrong(_) if answer.contains("there is no player") => Some((Fate::Open, 0)),
                 Outcome::Wrong(_) => panic!("'{}' was answered with: {answer}", request.line),
             }
         });
-        match fate {
-            Some(fate) => lock(&self.ledger).answered(&request, fate),
-            None => lock(&self.ledger).unanswered(request),
-        }
+        lock(&self.requests).record(request, answer);
     }
 
     /// Waits for further answers. Each has a timeout of its own, since a busy host slows the guests
     /// down very much.
     #[track_caller]
     fn work(&self) {
-        let answers = || {
-            let counts = lock(&self.ledger).counts;
-            counts.ordinary + counts.durable
-        };
+        let answers = || lock(&self.requests).ledger.acknowledged();
         let before = answers();
         for wanted in before + 1..=before + ANSWERS {
             wait_until("the clients get an answer", || answers() >= wanted);
@@ -196,42 +174,25 @@ impl Run {
     /// Returns the moment before which all disks have all changes, by their own counters.
     fn synced(&self) -> Option<Instant> {
         let nodes = self.guests.cluster.nodes().into_iter();
-        let moments = nodes.map(|node| {
-            let (asked, lines) = (Instant::now(), node.lines("counters"));
-            let mut values = lines.iter();
-            let behind = values.find_map(|line| line.strip_prefix("disk_behind_ms: "))?;
-            // The counter is rounded down.
-            asked.checked_sub(Duration::from_millis(behind.parse::<u64>().ok()? + 1))
-        });
-        moments.min().flatten()
+        nodes.map(|node| node.synced()).min().flatten()
     }
 
     /// Checks all players, and that no node has ever reported a possible loss. Returns when the
     /// lost ordinary answers were given.
     #[track_caller]
     fn check(&self, unsynced: Option<Instant>) -> Vec<Instant> {
-        let export = wait_for("a node exports", || self.export());
-        let verdict = lock(&self.ledger).check(export, unsynced);
-        let faults = verdict.faults;
-        let shown = faults[..faults.len().min(5)].join("\n");
-        assert!(faults.is_empty(), "{} faults:\n{shown}", faults.len());
+        let first = self.guests.cluster.node(NAMES[0]);
+        let export = wait_for("a node exports", || {
+            export_of(&first.lines("export -").join("\n"))
+        });
+        let lost = lock(&self.requests).ledger.check(export, unsynced);
+        self.guests.cluster.assert_no_loss();
         for node in self.guests.cluster.nodes() {
-            assert!(!node.view().possible_loss, "{:?}", node.lines("view"));
             let log = self.guests.cluster.sandbox.log(node.name());
             let is_alarm = |line: &&str| line.to_lowercase().contains("possible loss");
             assert_eq!(log.lines().find(is_alarm), None);
         }
-        verdict.lost
-    }
-
-    fn export(&self) -> Option<Export> {
-        let player = |line: &String| {
-            let actor: Value = serde_json::from_str(line).ok()?;
-            let (key, points) = (actor["key"].as_str()?, actor["state"]["points"].as_i64()?);
-            Some((key.to_owned(), points))
-        };
-        let lines = self.guests.cluster.node(NAMES[0]).lines("export -");
-        lines.iter().map(player).collect()
+        lost
     }
 
     fn report(&self, text: &str) {

@@ -1,26 +1,29 @@
-//! The test fixture: three nodes with disks, the faults that can be injected, and the check.
+//! The bank as a cluster: three nodes with disks, the faults that can be injected, and the check.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::mpsc::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal;
 use serde::de::DeserializeOwned;
 
 use super::account::{Book, Totals, audit};
 use super::network::Network;
-use super::node::{NODES, Settings, TEST};
-use crate::support::process::Process;
+use super::node::{self, NODES, SETTINGS, Settings};
+use crate::support::cluster::Cluster;
+use crate::support::node::Spec;
 use crate::support::sandbox::Sandbox;
+use crate::support::shell::Reply;
 use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
+
+const NAMES: [&str; NODES] = ["n0", "n1", "n2"];
 
 /// The pause between two audits. Each reads all books, which takes time from the sends.
 const AUDIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Dropping this ends the nodes.
 pub(super) struct Bank {
-    nodes: BTreeMap<usize, Process>,
+    pub(super) cluster: Cluster,
     /// Only a bank that can be partitioned has proxies, and the default failure detector.
     network: Option<Network>,
     /// How many clusters have run before this one. Each has its own data directories.
@@ -29,27 +32,29 @@ pub(super) struct Bank {
     pub(super) checked: Totals,
     /// How many transfers were seen to be acknowledged since, and must survive.
     acknowledged: u64,
-    pub(super) sandbox: Sandbox,
 }
 
 // Starts.
 impl Bank {
     pub(super) fn new() -> Self {
-        Self::open(None)
+        Self::open(false)
     }
 
     pub(super) fn with_proxies() -> Self {
-        Self::open(Some(Network::new()))
+        Self::open(true)
     }
 
-    fn open(network: Option<Network>) -> Self {
+    /// The nodes re-execute the running test. In their processes this does not return.
+    fn open(has_proxies: bool) -> Self {
+        if let Some(name) = reexec::name() {
+            node::run(&name);
+        }
         let mut bank = Self {
-            nodes: BTreeMap::new(),
-            network,
+            cluster: Cluster::empty(Sandbox::new()),
+            network: has_proxies.then(Network::new),
             clusters: 0,
             checked: Totals::default(),
             acknowledged: 0,
-            sandbox: Sandbox::new(),
         };
         for node in 0..NODES {
             if let Some(network) = &bank.network {
@@ -65,42 +70,37 @@ impl Bank {
     }
 
     /// Starts all nodes, and waits until they serve.
-    pub(super) fn start_all(&mut self) {
+    pub(super) fn start_all(&self) {
         (0..NODES).for_each(|node| self.start(node));
         self.wait_safe();
     }
 
-    pub(super) fn start(&mut self, node: usize) {
+    pub(super) fn start(&self, node: usize) {
         let seed = |node| format!("n{node}@{}", self.public(node));
         let data = format!("data-{}-{node}", self.clusters);
         let settings = Settings {
-            name: format!("n{node}@{}", self.public(node).ip()),
             listen: self.private(node),
             advertise: self.public(node),
             seeds: (0..NODES).map(seed).collect(),
-            data: self.sandbox.path(&data),
+            data: self.cluster.sandbox.path(&data),
             is_lenient: self.network.is_none(),
         };
-        let role = serde_json::to_string(&settings).expect("it is JSON");
-        let mut command = reexec::role(TEST, &role, &self.sandbox.path("home"));
-        // With more threads, the harness reports a test that runs long amid the answers.
-        command.env("RUST_TEST_THREADS", "1");
-        command.stderr(self.sandbox.open_log(&format!("n{node}")));
-        let mut process = Process::start(command).expect("the node starts");
-        process.timeout = WAIT_TIMEOUT;
+        let settings = serde_json::to_string(&settings).expect("it is JSON");
+        let mut spec = Spec::new(&format!("n{node}@{}", self.public(node).ip()));
+        spec.test = Some(reexec::this_test());
+        let started = self.cluster.add_as(spec.env(SETTINGS, &settings));
         if let Some(network) = &self.network {
-            network.set_pid(node, process.child.0.id());
+            network.set_pid(node, started.pid());
         }
-        self.nodes.insert(node, process);
     }
 
     fn private(&self, node: usize) -> SocketAddr {
-        self.sandbox.addr(21_500 + node as u16)
+        self.cluster.sandbox.addr(21_500 + node as u16)
     }
 
     fn public(&self, node: usize) -> SocketAddr {
         match self.network {
-            Some(_) => self.sandbox.addr(21_600 + node as u16),
+            Some(_) => self.cluster.sandbox.addr(21_600 + node as u16),
             None => self.private(node),
         }
     }
@@ -109,38 +109,32 @@ impl Bank {
 // Stops and faults.
 impl Bank {
     /// Kills a node with SIGKILL. Its disk loses what was not fsynced.
-    pub(super) fn kill(&mut self, node: usize) {
-        let mut process = self.nodes.remove(&node).expect("it runs");
-        process.kill9().expect("a child to kill");
+    pub(super) fn kill(&self, node: usize) {
+        self.cluster.kill9(NAMES[node]);
     }
 
     /// Stops a node gracefully, while its clients go on. On a busy machine the handover may time
     /// out, which must not lose a send either.
-    pub(super) fn leave(&mut self, node: usize) {
+    pub(super) fn leave(&self, node: usize) {
         if !self.ask::<bool>(node, "leave") {
             eprintln!("n{node} has left without a handover");
         }
-        self.nodes.remove(&node);
+        let left = self.cluster.take(NAMES[node]);
+        left.end_input();
+        left.wait_for_end();
     }
 
     /// Kills all nodes at the same moment. The transfers since the latest check may be lost.
     pub(super) fn lose_power(&mut self) {
-        self.kill_all();
+        self.cluster.kill_at_once(&NAMES);
         self.acknowledged = 0;
     }
 
     /// Kills all nodes, and starts a new cluster with empty disks.
     pub(super) fn replace_cluster(&mut self) {
-        self.kill_all();
+        self.cluster.kill_at_once(&NAMES);
         self.clusters += 1;
         self.start_all();
-    }
-
-    fn kill_all(&mut self) {
-        for process in self.nodes.values() {
-            process.child.signal(Signal::SIGSTOP);
-        }
-        (0..NODES).for_each(|node| self.kill(node));
     }
 
     /// Partitions a node from the others. `None` heals the partition.
@@ -166,14 +160,14 @@ impl Bank {
 
     /// How many transfers the running processes have acknowledged, and how many sends they have
     /// handled.
-    pub(super) fn progress(&mut self) -> (u64, u64) {
+    pub(super) fn progress(&self) -> (u64, u64) {
         let all = self.ask_all::<(u64, u64)>("progress").into_iter();
         all.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
     }
 
     /// Waits until all nodes serve, and the next one may stop.
     #[track_caller]
-    pub(super) fn wait_safe(&mut self) {
+    pub(super) fn wait_safe(&self) {
         self.ask_all::<()>("safe");
     }
 
@@ -198,26 +192,24 @@ impl Bank {
     }
 
     #[track_caller]
-    pub(super) fn ask<T: DeserializeOwned>(&mut self, node: usize, line: &str) -> T {
-        let process = self.nodes.get_mut(&node).expect("it runs");
-        process.tell(line).expect("the node runs");
-        answer_of(process, line)
+    pub(super) fn ask<T: DeserializeOwned>(&self, node: usize, line: &str) -> T {
+        answer_of(&self.cluster.node(NAMES[node]).shell.request(line), line)
     }
 
     /// Asks all running nodes at the same time.
     #[track_caller]
-    fn ask_all<T: DeserializeOwned>(&mut self, line: &str) -> Vec<T> {
-        for process in self.nodes.values_mut() {
-            process.tell(line).expect("the node runs");
-        }
-        let processes = self.nodes.values_mut();
-        processes.map(|process| answer_of(process, line)).collect()
+    fn ask_all<T: DeserializeOwned>(&self, line: &str) -> Vec<T> {
+        let nodes = self.cluster.nodes();
+        let asked = Vec::from_iter(nodes.iter().map(|node| node.shell.request(line)));
+        asked.iter().map(|reply| answer_of(reply, line)).collect()
     }
 }
 
 #[track_caller]
-fn answer_of<T: DeserializeOwned>(process: &mut Process, line: &str) -> T {
-    let answer = process.answer();
-    let answer = answer.unwrap_or_else(|error| panic!("{line}: {error}"));
+fn answer_of<T: DeserializeOwned>(reply: &Receiver<Reply>, line: &str) -> T {
+    let reply = reply.recv_timeout(WAIT_TIMEOUT);
+    let reply = reply.unwrap_or_else(|error| panic!("{line}: {error}"));
+    assert!(reply.is_complete, "{line}: the node has ended");
+    let answer = reply.lines.concat();
     serde_json::from_str(&answer).unwrap_or_else(|_| panic!("{line}: {answer}"))
 }

@@ -35,7 +35,8 @@ fn power_losses_do_not_change_the_sum() {
 #[test]
 fn an_export_under_load_has_the_same_sum_in_an_empty_cluster() {
     run_rounds(Bank::new(), "export", at_depth(1, 5, 100), |bank, node| {
-        let file = bank.sandbox.path("bank.jsonl").display().to_string();
+        let file = bank.cluster.sandbox.path("bank.jsonl");
+        let file = file.display();
         let all: Result<usize, String> = Ok(ACCOUNTS);
         let exported: Result<_, _> = bank.ask(node, &format!("export {file}"));
         assert_eq!(exported, all);

@@ -1,6 +1,8 @@
-//! A node of the bank with its clients, in a process of its own. It answers each line in JSON:
+//! A node of the bank with its clients, in a process of its own. It answers each line in JSON,
+//! after the number of the line, as a shell does:
 //!
 //! ```text
+//!   help         ->  null                        the node has started
 //!   safe         ->  null                        three nodes serve, and all changes are durable
 //!   open FIRST   ->  null                        creates every third account from FIRST
 //!   load, stop   ->  null                        starts or stops the clients
@@ -29,8 +31,8 @@ use super::account::{ACCOUNTS, Account, Book, Call, DELIVERIES, any_account};
 use crate::support::process::{Res, lines};
 use crate::support::{WAIT_TIMEOUT, reexec};
 
-/// The test that a process runs to be a node.
-pub(super) const TEST: &str = concat!(module_path!(), "::node");
+/// The variable with the [`Settings`] of a node, in JSON.
+pub(super) const SETTINGS: &str = "STATEKEEPER_TEST_BANK";
 pub(super) const NODES: usize = 3;
 
 const CLIENTS: usize = 4;
@@ -42,10 +44,9 @@ const IDLE: Duration = Duration::from_millis(300);
 static IS_LOADED: AtomicBool = AtomicBool::new(false);
 static ACKNOWLEDGED: AtomicU64 = AtomicU64::new(0);
 
-/// The role of a process.
+/// How a node is started.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Settings {
-    pub(super) name: String,
     pub(super) listen: SocketAddr,
     pub(super) advertise: SocketAddr,
     pub(super) seeds: Vec<String>,
@@ -54,33 +55,30 @@ pub(super) struct Settings {
     pub(super) is_lenient: bool,
 }
 
-/// Does nothing, unless another test has started it as a node.
-#[test]
-fn node() {
-    if let Some(role) = reexec::name() {
-        reexec::run(async { serve(&role).await.expect("the node works") });
-    }
+/// Runs the node of that name, and exits.
+pub(super) fn run(name: &str) -> ! {
+    reexec::run(async { serve(name).await.expect("the node works") })
 }
 
-async fn serve(role: &str) -> Res<()> {
-    let node = start(serde_json::from_str(role)?).await?;
-    println!("up");
-    let (mut lines, mut clients) = (lines(), JoinSet::new());
+async fn serve(name: &str) -> Res<()> {
+    let node = start(name, serde_json::from_str(&std::env::var(SETTINGS)?)?).await?;
+    let (mut lines, mut clients, mut number) = (lines(), JoinSet::new(), 0_u64);
     while let Some(line) = lines.recv().await {
         let answer = answer(&node, &mut clients, &line).await?;
-        println!("{answer}");
+        number += 1;
+        println!("{number}: {answer}");
     }
     Ok(())
 }
 
-async fn start(settings: Settings) -> Res<Node> {
+async fn start(name: &str, settings: Settings) -> Res<Node> {
     let mut config = Config {
         listen: Some(settings.listen),
         connect: settings.seeds,
         data: Some(settings.data),
         call_timeout: Duration::from_secs(5),
         idle: IDLE,
-        ..reexec::config(&settings.name, &[])
+        ..reexec::config(name, &[])
     };
     if settings.is_lenient {
         config.timings.lease = Millis(10_000);
@@ -98,6 +96,7 @@ async fn start(settings: Settings) -> Res<Node> {
 
 async fn answer(node: &Node, clients: &mut JoinSet<()>, line: &str) -> Res<Value> {
     match line.split_once(' ').unwrap_or((line, "")) {
+        ("help", _) => {}
         ("safe", _) => {
             node.wait_for(|view| view.members.len() == NODES && view.status == Status::Serving)
                 .await;

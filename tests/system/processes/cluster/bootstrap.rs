@@ -5,33 +5,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
 
-use nix::sys::signal::Signal;
-
 use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
-use crate::support::node::{Node, Spec};
+use crate::support::node::Node;
 use crate::support::sandbox::Sandbox;
 use crate::support::{wait_for, wait_until};
 
 /// How often nodes are started, or restarted, at the same instant.
 fn rounds() -> usize {
     at_depth(3, 12, 12)
-}
-
-/// The same `--connect` list for all nodes, with addresses.
-fn list(cluster: &Cluster, names: &[&str]) -> String {
-    let place = |name: &&str| format!("{name}@{}", cluster.spec(name).listen.expect("an address"));
-    names.iter().map(place).collect::<Vec<_>>().join(",")
-}
-
-/// A node that behaves as if on its own machine: its list has addresses, and it sees no files of
-/// the others.
-fn on_own_machine(cluster: &Cluster, name: &str, names: &[&str]) -> Spec {
-    let data = cluster.sandbox.path(&format!("data-{name}"));
-    cluster
-        .spec(name)
-        .option("--connect", &list(cluster, names))
-        .option("--data", &data.to_string_lossy())
 }
 
 /// Rewards the player once through every node concurrently, and returns the sorted totals. A node
@@ -66,7 +48,7 @@ fn nodes_with_one_list_that_start_at_the_same_instant_are_one_cluster() {
         let cluster = Cluster::empty(Sandbox::new());
         let nodes = cluster.add_all(names.iter().map(|name| match round % 2 {
             0 => cluster.spec(name).option("--connect", &names.join(",")),
-            _ => on_own_machine(&cluster, name, names),
+            _ => cluster.spec_among(name, names),
         }));
         let expected: Vec<u64> = (1..=names.len() as u64).collect();
         assert_eq!(totals(&nodes, "player1"), expected, "round {round}");
@@ -117,7 +99,7 @@ fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() 
     let cluster = Cluster::empty(Sandbox::new());
     // With disks, the player would move at each cold start, and could lose its last second of
     // writes with b and c.
-    cluster.add_all(names.map(|name| on_own_machine(&cluster, name, &names).flag("--no-disk")));
+    cluster.add_all(names.map(|name| cluster.spec_among(name, &names).flag("--no-disk")));
     restart_two_of_three(&cluster, Node::kill9);
 }
 
@@ -125,8 +107,7 @@ fn two_of_three_that_are_killed_and_restarted_find_the_node_that_has_the_data() 
 fn two_of_three_that_are_stopped_and_restarted_find_the_third() {
     let cluster = Cluster::start(3);
     restart_two_of_three(&cluster, |node| {
-        node.signal(Signal::SIGTERM);
-        node.wait_for_end();
+        node.terminate();
     });
 }
 
@@ -134,7 +115,7 @@ fn two_of_three_that_are_stopped_and_restarted_find_the_third() {
 fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told() {
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
-    let two = cluster.add_all(["a", "b"].map(|name| on_own_machine(&cluster, name, &names)));
+    let two = cluster.add_all(["a", "b"].map(|name| cluster.spec_among(name, &names)));
     let advised = |node: &Arc<Node>| {
         let refused = node.reward("player1", 1);
         assert!(refused.contains("waiting for c@"), "{refused}");
@@ -146,7 +127,7 @@ fn a_node_that_waits_for_others_says_for_whom_and_goes_on_without_them_when_told
     let advice = two.iter().map(advised).next_back().expect("two");
     assert_eq!(two[1].ask(&advice), "ok");
     assert_eq!(totals(&two, "player1"), [1, 2]);
-    let c = cluster.add_as(on_own_machine(&cluster, "c", &names));
+    let c = cluster.add_as(cluster.spec_among("c", &names));
     assert_eq!(totals(&[c], "player1"), [3], "it comes all the same");
 }
 
@@ -171,7 +152,8 @@ fn with_refuse_and_no_disks_nobody_answers_after_a_loss_until_it_is_accepted_on_
     let names = ["a", "b", "c"];
     let cluster = Cluster::empty(Sandbox::new());
     let spec = |name| {
-        on_own_machine(&cluster, name, &names)
+        cluster
+            .spec_among(name, &names)
             .option("--on-possible-loss", "refuse")
             .flag("--no-disk")
     };

@@ -38,7 +38,7 @@ fn a_drill_in_a_cluster_of_one_machine_loses_nothing_leaves_nothing_and_starts_i
     }
     assert_eq!(node.lines("players"), ["ann"]);
     for (asked, line) in [("app_node2", "drill"), ("app_node2", "drill app_node1")] {
-        let refused = cluster.sandbox.run(&["--remsh", asked, "--eval", line], "");
+        let refused = cluster.sandbox.eval(asked, line);
         assert!(
             refused.stderr.contains("run the drill there"),
             "{}",

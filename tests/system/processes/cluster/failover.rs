@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use super::ids::advance_incarnation;
 use crate::support::cluster::Cluster;
 use crate::support::depth::at_depth;
 use crate::support::load::{self, Load, check_totals};
@@ -33,7 +34,7 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
         spec.option("--call-timeout", "4000")
     });
     let players = load::players("player", 12);
-    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let history = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         let owner = cluster.whereis("a", "player0").node;
         let killed_first = cluster.kill9(&owner);
         load.wait_progress();
@@ -55,20 +56,15 @@ fn players_survive_the_owners_node_then_the_keepers_node_and_then_both_come_back
             load.wait_acknowledged(50, |reward| reward.node == name);
         }
     });
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(
-            !node.view().possible_loss,
-            "no more than one node was lost between two syncs"
-        );
-    }
+    // No more than one node was lost between two syncs.
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
 fn four_nodes_lose_one_after_the_other_down_to_two_and_go_on() {
     let cluster = Cluster::start(4);
     let players = load::players("player", 12);
-    let ledger = Load::run(&cluster, &["a", "b", "c", "d"], &players, |load| {
+    let history = Load::run(&cluster, &["a", "b", "c", "d"], &players, |load| {
         for name in ["a", "c"] {
             cluster.kill9(name);
             load.wait_progress();
@@ -77,7 +73,7 @@ fn four_nodes_lose_one_after_the_other_down_to_two_and_go_on() {
         load.wait_acknowledged(100, |reward| reward.node == "d");
     });
     for name in ["b", "d"] {
-        check_totals(&ledger, &cluster.node(name));
+        check_totals(&history, &cluster.node(name));
     }
 }
 
@@ -99,8 +95,7 @@ fn when_player_and_keeper_would_share_a_node_the_keeper_moves() {
     // The new backup survives a failover, too.
     cluster.wait_serving();
     cluster.add("d");
-    assert_eq!(cluster.node("d").ask("connect c"), "true");
-    cluster.wait_serving();
+    cluster.connect("d", "c");
     cluster.kill9("b");
     assert_eq!(cluster.node("c").reward(&player, 1), "7");
 }
@@ -164,7 +159,7 @@ fn a_request_during_a_failover_waits_for_it() {
 fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 10);
-    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let history = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b", "c", "a"] {
             let dead = cluster.kill9(name);
             // Restart at once: the others may not have detected the failure yet.
@@ -174,7 +169,7 @@ fn restarted_nodes_find_their_cluster_by_themselves_again_and_again() {
         }
     });
     for node in cluster.nodes() {
-        check_totals(&ledger, &node);
+        check_totals(&history, &node);
     }
 }
 
@@ -187,9 +182,7 @@ fn a_restarted_node_whose_port_was_taken_joins_by_connect() {
     wait_until("b is gone", || a.view().members == ["a", "c"]);
     let spec = dead.spec.clone().listen(cluster.sandbox.addr(21_900));
     let b = cluster.add_as(spec);
-    let answer = b.ask("connect a");
-    assert_eq!(answer, "true");
-    cluster.wait_serving();
+    cluster.connect("b", "a");
     assert_eq!(b.points("player1"), 5);
 }
 
@@ -215,12 +208,7 @@ fn thousands_of_players_survive_their_node() {
 fn losing_a_player_and_its_keeper_at_once_is_said_loudly() {
     let cluster = Cluster::start_with(Sandbox::new(), 5, |spec| spec.flag("--no-disk"));
     let (lost, kept) = (cluster.player_on("a", "b"), cluster.player_on("a", "c"));
-    for name in ["a", "b"] {
-        cluster.stop(name);
-    }
-    for name in ["a", "b"] {
-        cluster.kill9(name);
-    }
+    cluster.kill_at_once(&["a", "b"]);
     cluster.wait_serving();
     for node in cluster.nodes() {
         assert!(node.view().possible_loss, "{:?}", node.lines("view"));
@@ -239,12 +227,7 @@ fn nodes_can_refuse_to_go_on_after_a_loss() {
         cluster.node("c").ask("accept_loss"),
         "error: there is no possible loss that waits to be accepted"
     );
-    for name in ["a", "b"] {
-        cluster.stop(name);
-    }
-    for name in ["a", "b"] {
-        cluster.kill9(name);
-    }
+    cluster.kill_at_once(&["a", "b"]);
     for name in ["c", "d", "e"] {
         cluster.wait_state(name, "refusing, 'accept_loss' goes on");
         let refused = cluster.node(name).reward(&kept, 1);
@@ -264,21 +247,11 @@ fn a_node_whose_clock_went_back_comes_back_all_the_same() {
     let cluster = Cluster::start(3);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     let record = cluster.sandbox.record("b");
-    let future = |text: &str, years: u64| {
-        let words: Vec<&str> = text.splitn(4, ' ').collect();
-        let [pid, addr, began, tail] = words[..] else {
-            panic!("a record is {words:?}")
-        };
-        let began: u64 = began.parse().expect("microseconds");
-        let began = began + years * 365 * 24 * 60 * 60 * 1_000_000;
-        format!("{pid} {addr} {began} {tail}")
-    };
     // One incarnation from far in the future, and one so late that no node accepts it, including
     // this one.
     for years in [50, 5_000] {
         let dead = cluster.kill9("b");
-        let text = fs::read_to_string(&record).expect("its record");
-        fs::write(&record, future(&text, years)).expect("a changed record");
+        advance_incarnation(&record, years);
         cluster.restart(&dead);
         cluster.wait_serving();
     }

@@ -13,13 +13,8 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
         cluster.player_on("c", "a"),
     ];
     let before = a.view();
-    // Both fail at the same moment, so neither helps to evict the other.
-    for name in ["b", "c"] {
-        cluster.stop(name);
-    }
-    for name in ["b", "c"] {
-        cluster.kill9(name);
-    }
+    // Neither helps to evict the other.
+    cluster.kill_at_once(&["b", "c"]);
     // Their stores hold players that a lacks.
     wait_until("a waits for the stores", || {
         let refused = a.ask("points player1");
@@ -30,8 +25,7 @@ fn after_the_loss_of_the_majority_the_last_node_goes_on_with_a_new_one() {
     assert_eq!(a.view().cluster, before.cluster);
     assert!(a.view().possible_loss, "two nodes vanished at once");
     let d = cluster.add("d");
-    assert_eq!(d.ask("connect a"), "true");
-    cluster.wait_serving();
+    cluster.connect("d", "a");
     for player in &kept {
         assert_eq!(
             d.reward(player, 1),

@@ -31,16 +31,14 @@ fn a_node_without_players_passes_requests_on_and_keeps_backups() {
         "{refused}"
     );
     cluster.add_as(cluster.spec("d").flag("--no-players"));
-    assert_eq!(a.ask("connect d"), "true");
-    cluster.wait_serving();
+    cluster.connect("a", "d");
     let refused = a.ask("reward_player player0 1");
     assert!(
         refused.contains("no node of the cluster hosts"),
         "{refused}"
     );
     cluster.add("e");
-    assert_eq!(a.ask("connect e"), "true");
-    cluster.wait_serving();
+    cluster.connect("a", "e");
     for player in (0..12).map(|number| format!("player{number}")) {
         assert_eq!(a.reward(&player, 1), "11", "{player}");
     }

@@ -75,8 +75,7 @@ fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
     let b = cluster.node("b");
     wait_until("b is alone", || b.view().state == "alone");
     cluster.add_as(with_long_lease(cluster.spec("c")));
-    assert_eq!(b.ask("connect c"), "true");
-    cluster.wait_serving();
+    cluster.connect("b", "c");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
 }
 
@@ -100,10 +99,9 @@ fn a_lost_guardian_is_replaced_and_its_successor_reports_the_crash() {
     let a = cluster.node("a");
     let first = a.guardian();
     signal::kill(first, Signal::SIGKILL).expect("a guardian to kill");
-    wait_until("a successor has taken over", || {
-        let log = cluster.sandbox.log("a");
-        log.contains("another one has taken its place")
-    });
+    cluster
+        .sandbox
+        .wait_logged("a", "another one has taken its place");
     let successor = a.guardian();
     assert_ne!(successor, first);
     // A guardian accepts no death notice from a parent that it has not seen yet.
@@ -146,10 +144,7 @@ fn a_program_can_be_its_own_guardian_inside_a_runtime() {
         let runtime = Runtime::new().expect("a runtime");
         return runtime.block_on(async { guardian::watch() });
     }
-    let mut guardian = reexec::again(concat!(
-        module_path!(),
-        "::a_program_can_be_its_own_guardian_inside_a_runtime"
-    ));
+    let mut guardian = reexec::again(&reexec::this_test());
     guardian.env(GUARDS, "1").stdin(Stdio::null());
     let ended = guardian.output().expect("it runs");
     assert!(ended.status.success(), "{ended:?}");

@@ -2,6 +2,7 @@
 //! despite wrong clocks.
 
 use std::fs;
+use std::path::Path;
 use std::thread;
 
 use crate::support::cluster::Cluster;
@@ -46,23 +47,28 @@ fn a_first_try_that_arrives_after_many_other_rewards_is_not_counted_again() {
     assert_eq!(c.points(&player), total);
 }
 
+/// Moves the incarnation number in a node's record into the future. Each later incarnation exceeds
+/// it.
+pub(super) fn advance_incarnation(record: &Path, years: u64) {
+    const YEAR_US: u64 = 365 * 24 * 60 * 60 * 1_000_000;
+    let text = fs::read_to_string(record).expect("its record");
+    let words: Vec<&str> = text.splitn(4, ' ').collect();
+    let [pid, addr, incarnation, tail] = words[..] else {
+        panic!("a record is {words:?}")
+    };
+    let incarnation = incarnation.parse::<u64>().expect("microseconds") + years * YEAR_US;
+    fs::write(record, format!("{pid} {addr} {incarnation} {tail}")).expect("a changed record");
+}
+
 #[test]
 fn a_node_whose_clock_was_wrong_by_decades_is_answered_again() {
-    const YEAR: u64 = 365 * 24 * 60 * 60 * 1_000_000;
     let cluster = Cluster::start(3);
     let player = cluster.player_on("a", "b");
     let record = cluster.sandbox.record("c");
     let mut total = 1;
-    // The node's record holds its incarnation number, which each later incarnation exceeds.
     for years in [0, 85, 5, 9] {
         let dead = cluster.kill9("c");
-        let text = fs::read_to_string(&record).expect("its record");
-        let words: Vec<&str> = text.splitn(4, ' ').collect();
-        let [pid, addr, incarnation, tail] = words[..] else {
-            panic!("a record is {words:?}")
-        };
-        let incarnation = incarnation.parse::<u64>().expect("microseconds") + years * YEAR;
-        fs::write(&record, format!("{pid} {addr} {incarnation} {tail}")).expect("a changed record");
+        advance_incarnation(&record, years);
         let c = cluster.restart(&dead);
         cluster.wait_serving();
         // The player compares the request ids that this node issues across all its incarnations.

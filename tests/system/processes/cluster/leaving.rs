@@ -1,6 +1,5 @@
 //! Graceful shutdown and handover: no request fails, and nothing is lost.
 
-use std::fs::File;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::thread;
@@ -14,7 +13,7 @@ use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::{Node, Spec};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::{wait_for, wait_until};
+use crate::support::wait_until;
 
 /// `docker stop` kills a process this long after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(10);
@@ -24,22 +23,17 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 fn no_request_fails_when_a_node_leaves(leave: impl FnOnce(&Node)) {
     let cluster = Cluster::lenient(3);
     let players = load::players("player", 40);
-    for player in &players {
-        cluster.node("a").points(player);
-    }
+    cluster.node("a").create_players(&players, 0);
     assert_eq!(cluster.node("a").local_players().len(), players.len());
-    let ledger = Load::run(&cluster, &["b", "c"], &players, |load| {
+    let history = Load::run(&cluster, &["b", "c"], &players, |load| {
         let a = cluster.take("a");
         leave(&a);
         assert_eq!(a.wait_for_end().code(), Some(0));
         load.wait_progress();
     });
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
     cluster.wait_serving();
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
@@ -61,19 +55,18 @@ fn no_request_fails_when_a_nodes_input_ends() {
 fn a_node_that_left_comes_back_as_a_new_one() {
     let cluster = Cluster::lenient(3);
     let players = load::players("player", 10);
-    let ledger = Load::run(&cluster, &["b", "c"], &players, |load| {
+    let history = Load::run(&cluster, &["b", "c"], &players, |load| {
         for _ in 0..2 {
             let a = cluster.take("a");
             assert_eq!(a.ask_to_exit("quit"), "left");
             assert_eq!(a.wait_for_end().code(), Some(0));
             cluster.restart(&a);
-            assert_eq!(cluster.node("a").ask("connect b"), "true");
-            cluster.wait_serving();
+            cluster.connect("a", "b");
             load.wait_progress();
         }
     });
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
-    check_totals(&ledger, &cluster.node("a"));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
+    check_totals(&history, &cluster.node("a"));
 }
 
 /// Restarts all nodes of a cluster, and checks that no state is lost.
@@ -82,9 +75,7 @@ fn nothing_is_lost(restart: impl Fn(&Cluster, [Arc<Node>; 3]) -> [Node; 3]) {
         let listed = |spec: Spec| spec.option("--connect", "a,b,c");
         let cluster = Cluster::start_with(Sandbox::new(), 3, listed);
         let players = load::players("player", 20);
-        for player in &players {
-            assert_eq!(cluster.node("a").reward(player, 5), "5");
-        }
+        cluster.node("a").create_players(&players, 5);
         let nodes = restart(&cluster, ["a", "b", "c"].map(|name| cluster.take(name)));
         wait_until("all serve again", || {
             let views = nodes.iter().map(Node::view);
@@ -92,9 +83,7 @@ fn nothing_is_lost(restart: impl Fn(&Cluster, [Arc<Node>; 3]) -> [Node; 3]) {
                 .into_iter()
                 .all(|view| view.state == "serving" && view.members.len() == 3)
         });
-        for player in &players {
-            assert_eq!(nodes[1].points(player), 5);
-        }
+        nodes[1].assert_points(&players, 5);
     }
 }
 
@@ -132,21 +121,14 @@ fn nodes_that_are_all_restarted_at_once_lose_nothing() {
 fn one_of_two_leaves_and_the_other_goes_on_with_any_new_node() {
     let cluster = Cluster::lenient(2);
     let players = load::players("player", 20);
-    for player in &players {
-        assert_eq!(cluster.node("b").reward(player, 5), "5");
-    }
-    let b = cluster.take("b");
-    b.ask_to_exit("leave");
-    assert_eq!(b.wait_for_end().code(), Some(0));
+    cluster.node("b").create_players(&players, 5);
+    cluster.leave("b");
     let refused = cluster.node("a").reward("player0", 1);
     assert!(refused.starts_with("error: "), "{refused}");
 
     cluster.add("c");
-    assert_eq!(cluster.node("c").ask("connect a"), "true");
-    cluster.wait_serving();
-    for player in &players {
-        assert_eq!(cluster.node("c").points(player), 5);
-    }
+    cluster.connect("c", "a");
+    cluster.node("c").assert_points(&players, 5);
 }
 
 #[test]
@@ -161,10 +143,8 @@ fn a_node_alone_leaves_at_once() {
 fn two_nodes_leave_at_the_same_time() {
     let cluster = Cluster::lenient(4);
     let players = load::players("player", 40);
-    for player in &players {
-        cluster.node("a").points(player);
-    }
-    let ledger = Load::run(&cluster, &["b", "c"], &players, |_| {
+    cluster.node("a").create_players(&players, 0);
+    let history = Load::run(&cluster, &["b", "c"], &players, |_| {
         let leavers = ["a", "d"].map(|name| cluster.take(name));
         for leaver in &leavers {
             leaver.signal(Signal::SIGTERM);
@@ -173,21 +153,16 @@ fn two_nodes_leave_at_the_same_time() {
             assert_eq!(leaver.wait_for_end().code(), Some(0));
         }
     });
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
     cluster.wait_serving();
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
 fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
     let cluster = Cluster::lenient(3);
     let players = load::players("player", 20);
-    for player in &players {
-        assert_eq!(cluster.node("a").reward(player, 5), "5");
-    }
+    cluster.node("a").create_players(&players, 5);
     let a = cluster.take("a");
     ["b", "c"].iter().for_each(|name| cluster.stop(name));
     let begun = Instant::now();
@@ -200,9 +175,7 @@ fn a_leave_in_which_nobody_answers_ends_in_time_and_loses_nothing() {
     let log = cluster.sandbox.log("a");
     assert!(log.contains("left without handing over"), "{log}");
     cluster.wait_serving();
-    for player in &players {
-        assert_eq!(cluster.node("b").points(player), 5);
-    }
+    cluster.node("b").assert_points(&players, 5);
 }
 
 /// As on a busy machine, where every node is slow at times.
@@ -267,16 +240,15 @@ fn requests_typed_before_the_end_of_the_input_are_all_answered() {
 fn a_node_whose_inside_fails_ends_with_a_reason_and_exit_code_1() {
     for options in [&["a"][..], &["a", "--no-shell"]] {
         let sandbox = Sandbox::lenient();
-        let log = || File::create(sandbox.log_file("a")).expect("a log");
         let mut command = sandbox.command(PROGRAM);
         command
             .args(options)
             .env("STATEKEEPER_BREAKS_DOWN", "1")
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(log());
+            .stderr(sandbox.open_log("a"));
         let mut node = KillOnDrop::spawn(&mut command);
-        let ended = wait_for("it ends", || node.0.try_wait().expect("its status"));
+        let ended = node.wait_for_end();
         let log = sandbox.log("a");
         assert_eq!(ended.code(), Some(1), "{options:?}: {log}");
         assert!(log.contains("error: this node has stopped"), "{log}");

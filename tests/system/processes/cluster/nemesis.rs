@@ -1,14 +1,9 @@
 //! Injects one random fault after another under load. In the end every total must be right.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, without};
 use crate::support::depth::at_depth;
-use crate::support::load::{self, Load, check_totals};
-use crate::support::rng::Rng;
-
-/// The variable with the seed of a failed run, to reproduce its faults.
-const SEED: &str = "STATEKEEPER_TEST_SEED";
+use crate::support::load::{self, Load};
+use crate::support::seeded_rng;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -37,24 +32,17 @@ const KINDS: [Fault; 6] = [
 
 #[test]
 fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("a clock after 1970")
-        .subsec_nanos();
-    let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
-    // Shown when the test fails.
-    eprintln!("to reproduce these faults: {SEED}={seed}");
-    let mut rng = Rng::new(seed);
+    let mut rng = seeded_rng();
     let names = ["a", "b", "c", "d"];
     let cluster = Cluster::start(4);
     let players = load::players("player", 16);
-    let ledger = Load::run(&cluster, &names, &players, |load| {
+    let history = Load::run(&cluster, &names, &players, |load| {
         for _ in 0..at_depth(4, 10, 10) {
             let (fault, name) = (
                 rng.pick(&KINDS).expect("a fault"),
                 rng.pick(&names).expect("a node"),
             );
-            let others: Vec<&str> = names.into_iter().filter(|other| *other != name).collect();
+            let others = without(&names, name);
             eprintln!("{fault:?} {name}");
             match fault {
                 Fault::Kill => {
@@ -72,10 +60,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
                     cluster.cont(name);
                 }
                 Fault::Leave => {
-                    let leaver = cluster.take(name);
-                    assert_eq!(leaver.ask_to_exit("leave"), "left");
-                    assert_eq!(leaver.wait_for_end().code(), Some(0));
-                    cluster.restart(&leaver);
+                    cluster.restart(&cluster.leave(name));
                     assert_eq!(
                         cluster.node(name).ask(&format!("connect {}", others[0])),
                         "true"
@@ -102,12 +87,7 @@ fn whatever_happens_to_one_node_after_the_other_every_total_stays_right() {
             cluster.wait_serving();
             load.wait_progress();
         }
-        for name in names {
-            load.wait_acknowledged(20, |reward| reward.node == name);
-        }
+        load.wait_for_each(&names, 20);
     });
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }

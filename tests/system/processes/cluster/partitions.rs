@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, without};
 use crate::support::load::{self, Load, Outcome, check_totals};
 use crate::support::namespaces::Namespaces;
 use crate::support::node::Spec;
@@ -19,24 +19,17 @@ const SILENT_AFTER: Duration = Duration::from_secs(4);
 fn a_frozen_node_is_left_behind_and_comes_back_without_loss() {
     let cluster = Cluster::start(3);
     let players = load::players("player", 12);
-    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
+    let history = Load::run(&cluster, &["a", "b", "c"], &players, |load| {
         for name in ["a", "b"] {
-            let others: Vec<&str> = ["a", "b", "c"]
-                .into_iter()
-                .filter(|other| *other != name)
-                .collect();
             cluster.stop(name);
-            cluster.wait_members(&others);
+            cluster.wait_members(&without(&["a", "b", "c"], name));
             load.wait_acknowledged(100, |reward| reward.node != name);
             cluster.cont(name);
             cluster.wait_serving();
             load.wait_acknowledged(20, |reward| reward.node == name);
         }
     });
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
@@ -71,14 +64,12 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
     };
     let players = load::players("player", 12);
     let (mut silent, mut healed) = (None, None);
-    let ledger = Load::run(&cluster, &names, &players, |load| {
+    let history = Load::run(&cluster, &names, &players, |load| {
         machines.unplug("a");
         let partitioned_at = Instant::now();
         silent = Some(partitioned_at + SILENT_AFTER);
         cluster.wait_members(&["b", "c"]);
-        for name in ["b", "c"] {
-            load.wait_acknowledged(100, |reward| reward.node == name);
-        }
+        load.wait_for_each(&["b", "c"], 100);
         cluster.wait_state("a", "suspended");
         wait_until("a has had its chance to answer wrongly", || {
             partitioned_at.elapsed() > SILENT_AFTER + SILENT_AFTER / 2
@@ -97,17 +88,14 @@ fn a_node_whose_cable_is_pulled_stops_answering_and_rejoins_without_loss() {
         silent.expect("the partition's time"),
         healed.expect("the heal's time"),
     );
-    for reward in ledger.iter().filter(|reward| reward.node == "a") {
+    for reward in history.iter().filter(|reward| reward.node == "a") {
         let meanwhile = reward.asked > silent && reward.answered < healed;
         assert!(
             !meanwhile || !matches!(reward.outcome, Outcome::Total(_)),
             "the minority answered: {reward:?}"
         );
     }
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
@@ -118,22 +106,18 @@ fn two_nodes_that_cannot_hear_each_other_go_on_through_the_third() {
     };
     let players = load::players("player", 12);
     let before = cluster.node("c").view();
-    let ledger = Load::run(&cluster, &names, &players, |load| {
+    let history = Load::run(&cluster, &names, &players, |load| {
         machines.partition_between("a", "b");
         let partitioned_at = Instant::now();
         wait_until("one of the two would have had to go", || {
             partitioned_at.elapsed() > SILENT_AFTER
         });
-        for name in names {
-            load.wait_acknowledged(100, |reward| reward.node == name);
-        }
+        load.wait_for_each(&names, 100);
         machines.heal_between("a", "b");
-        for name in names {
-            load.wait_acknowledged(50, |reward| reward.node == name);
-        }
+        load.wait_for_each(&names, 50);
     });
     for node in cluster.nodes() {
-        check_totals(&ledger, &node);
+        check_totals(&history, &node);
         let after = node.view();
         assert_eq!(
             (after.epoch, after.state.as_str()),
@@ -149,7 +133,7 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
         return;
     };
     let players = load::players("player", 12);
-    let ledger = Load::run(&cluster, &names, &players, |load| {
+    let history = Load::run(&cluster, &names, &players, |load| {
         for name in names {
             machines.unplug(name);
         }
@@ -162,14 +146,9 @@ fn when_all_cables_are_pulled_nobody_answers_and_then_all_go_on() {
         }
         cluster.wait_serving();
         assert_eq!(cluster.node("a").view().cluster, cluster_id);
-        for name in names {
-            load.wait_acknowledged(50, |reward| reward.node == name);
-        }
+        load.wait_for_each(&names, 50);
     });
-    for node in cluster.nodes() {
-        check_totals(&ledger, &node);
-        assert!(!node.view().possible_loss);
-    }
+    load::check_nothing_lost(&history, &cluster);
 }
 
 #[test]
@@ -183,26 +162,22 @@ fn the_minority_of_five_waits_while_the_majority_keeps_serving() {
     // A player whose actor and only backup are in the minority is lost when the minority is
     // evicted.
     players.retain(|player| a.points(player) == 0 && cluster.whereis("a", player).keeper != "b");
-    let ledger = Load::run(&cluster, &names, &players, |load| {
-        for (one, others) in [("a", ["c", "d", "e"]), ("b", ["c", "d", "e"])] {
-            for other in others {
-                machines.partition_between(one, other);
-            }
+    let links = ["a", "b"].map(|one| ["c", "d", "e"].map(|other| (one, other)));
+    let links = links.as_flattened();
+    let history = Load::run(&cluster, &names, &players, |load| {
+        for (one, other) in links {
+            machines.partition_between(one, other);
         }
         cluster.wait_members(&["c", "d", "e"]);
         for name in ["a", "b"] {
             cluster.wait_state(name, "suspended");
         }
         load.wait_acknowledged(100, |reward| reward.node == "e");
-        for (one, others) in [("a", ["c", "d", "e"]), ("b", ["c", "d", "e"])] {
-            for other in others {
-                machines.heal_between(one, other);
-            }
+        for (one, other) in links {
+            machines.heal_between(one, other);
         }
         cluster.wait_serving();
-        for name in names {
-            load.wait_acknowledged(20, |reward| reward.node == name);
-        }
+        load.wait_for_each(&names, 20);
     });
-    check_totals(&ledger, &cluster.node("a"));
+    check_totals(&history, &cluster.node("a"));
 }

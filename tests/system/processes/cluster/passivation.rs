@@ -48,9 +48,7 @@ fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
         let cluster = start_with_short_idle(Sandbox::new());
         let a = cluster.node("a");
         let players: Vec<String> = (0..20).map(|n| format!("player{n}")).collect();
-        for player in &players {
-            assert_eq!(a.reward(player, 5), "5");
-        }
+        a.create_players(&players, 5);
         let keepers = wait_for("all are passivated", || {
             let passivated = players
                 .iter()
@@ -70,12 +68,7 @@ fn a_passivated_player_survives_the_loss_of_either_of_its_nodes() {
             );
         }
         cluster.wait_serving();
-        assert!(
-            cluster
-                .nodes()
-                .iter()
-                .all(|node| !node.view().possible_loss)
-        );
+        cluster.assert_no_loss();
     }
 }
 

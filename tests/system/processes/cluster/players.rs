@@ -115,10 +115,8 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
         let bad = format!("bad_{here}");
         assert_eq!(node.reward(&bad, 5), "5");
         let neighbours = load::players(&format!("good_{here}"), 20);
-        for player in &neighbours {
-            node.points(player);
-        }
-        let ledger = Load::run(&cluster, &["b", "c"], &neighbours, |_| {
+        node.create_players(&neighbours, 0);
+        let history = Load::run(&cluster, &["b", "c"], &neighbours, |_| {
             let begun = Instant::now();
             for _ in 0..40 {
                 let crash = node.ask(&format!("reward_player {bad} x"));
@@ -127,8 +125,8 @@ fn a_player_that_crashes_again_and_again_disturbs_nobody() {
             // With a backoff before each restart, this would take minutes.
             assert!(begun.elapsed() < Duration::from_secs(10));
         });
-        assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
-        check_totals(&ledger, &node);
+        assert!(failures(&history).is_empty(), "{:?}", failures(&history));
+        check_totals(&history, &node);
         assert_eq!(node.reward(&bad, 2), "7");
     }
 }
@@ -182,7 +180,7 @@ fn every_node_answers_the_same_whichever_is_asked() {
 #[test]
 fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
     let cluster = Cluster::lenient(3);
-    let ledger = Load::run(
+    let history = Load::run(
         &cluster,
         &["a", "b", "c", "a", "b", "c"],
         &load::players("player", 3),
@@ -190,9 +188,9 @@ fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
             load.wait_acknowledged(1_000, |_| true);
         },
     );
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
     for node in cluster.nodes() {
-        check_totals(&ledger, &node);
+        check_totals(&history, &node);
     }
 }
 
@@ -200,16 +198,9 @@ fn clients_of_all_nodes_at_once_see_one_order_of_rewards() {
 fn with_two_backups_a_player_survives_two_nodes_at_once() {
     let cluster = Cluster::start_with(Sandbox::new(), 5, |spec| spec.option("--backups", "2"));
     let players = load::players("player", 30);
-    for player in &players {
-        assert_eq!(cluster.node("a").reward(player, 5), "5");
-    }
+    cluster.node("a").create_players(&players, 5);
     // Both fail at the same moment, so neither helps to replace the other.
-    for name in ["a", "b"] {
-        cluster.stop(name);
-    }
-    for name in ["a", "b"] {
-        cluster.kill9(name);
-    }
+    cluster.kill_at_once(&["a", "b"]);
     for player in &players {
         assert_eq!(cluster.node("c").reward(player, 1), "6");
     }

@@ -21,7 +21,7 @@ use statekeeper::{
 use crate::support::depth::at_depth;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::Sandbox;
-use crate::support::{WAIT_TIMEOUT, reexec, until, wait_for, wait_until};
+use crate::support::{WAIT_TIMEOUT, reexec, until, wait_until};
 
 const HOSTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The node of the clients. It hosts no actors.
@@ -131,11 +131,11 @@ fn endless(depth: u64) -> u64 {
     black_box(endless(black_box(depth) + 1)) + 1
 }
 
-/// Runs the named test, in which `deaths` nodes crash. In a node's process, runs that node. The
-/// node without actors runs `clients`.
-fn run_scenario(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
+/// Runs a test in which `deaths` nodes crash. In a node's process, runs that node. The node without
+/// actors runs `clients`.
+fn run_scenario(deaths: usize, clients: impl AsyncFn(&Node)) {
     let Some(name) = reexec::name() else {
-        return drive(test, deaths);
+        return drive(deaths);
     };
     reexec::run(async {
         let config = Config {
@@ -159,14 +159,13 @@ fn run_scenario(test: &str, deaths: usize, clients: impl AsyncFn(&Node)) {
 }
 
 /// Starts the nodes, and checks how many crash. If several do, a log must name the call.
-fn drive(test: &str, deaths: usize) {
+fn drive(deaths: usize) {
     let sandbox = Sandbox::new();
-    let test = format!("{}::{test}", module_path!());
+    let test = reexec::this_test();
     let start = |name| reexec::start(&sandbox, &test, name);
     let mut hosts = HOSTS.map(start);
     let mut front = start(FRONT);
-    let ended = |process: &mut KillOnDrop| process.0.try_wait().expect("its status");
-    let status = wait_for("the clients are through", || ended(&mut front));
+    let status = front.wait_for_end();
     assert!(status.success(), "{status}");
     let names_the_call = |name: &str| {
         let log = sandbox.log(name);
@@ -186,7 +185,10 @@ fn drive(test: &str, deaths: usize) {
     wait_until("a log names actor and call", || {
         deaths < 2 || HOSTS.into_iter().any(names_the_call)
     });
-    let dead: Vec<ExitStatus> = hosts.iter_mut().filter_map(ended).collect();
+    let dead: Vec<ExitStatus> = hosts
+        .iter_mut()
+        .filter_map(KillOnDrop::exit_status)
+        .collect();
     assert_eq!(dead.len(), deaths, "{dead:?}");
 }
 
@@ -243,39 +245,30 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 
 #[test]
 fn endless_recursion_ends_three_nodes_and_no_fourth() {
-    run_scenario(
-        "endless_recursion_ends_three_nodes_and_no_fourth",
-        DEATHS,
-        async |node| {
-            let deadly = async {
-                let server = node.server::<Sum>("deadly");
-                check(server.call(Call::Recurse).await, "'Recurse'");
-            };
-            meanwhile(node, "deadly", deadly).await;
-        },
-    );
+    run_scenario(DEATHS, async |node| {
+        let deadly = async {
+            let server = node.server::<Sum>("deadly");
+            check(server.call(Call::Recurse).await, "'Recurse'");
+        };
+        meanwhile(node, "deadly", deadly).await;
+    });
 }
 
 #[test]
 fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
-    run_scenario(
-        "a_handler_that_aborts_ends_three_nodes_and_no_fourth",
-        DEATHS,
-        async |node| {
-            let deadly = async {
-                let server = node.server::<Sum>("deadly");
-                check(server.call(Call::Abort).await, "'Abort'");
-            };
-            meanwhile(node, "deadly", deadly).await;
-        },
-    );
+    run_scenario(DEATHS, async |node| {
+        let deadly = async {
+            let server = node.server::<Sum>("deadly");
+            check(server.call(Call::Abort).await, "'Abort'");
+        };
+        meanwhile(node, "deadly", deadly).await;
+    });
 }
 
 /// An actor's home fires its timers. Here the actor lives on its home, which crashes with the call.
 #[test]
 fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
-    let test = "a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth";
-    run_scenario(test, DEATHS, async |node| {
+    run_scenario(DEATHS, async |node| {
         let key = with_its_home(node).await;
         let deadly = async {
             let server = node.server::<Sum>(&key);
@@ -291,8 +284,7 @@ fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
 /// The courier of the send dies with it, so no node remembers the request.
 #[test]
 fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
-    let test = "a_send_that_ends_its_node_ends_three_nodes_and_is_refused";
-    run_scenario(test, DEATHS, async |node| {
+    run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
         let _ = node.server::<Sum>("deadly").call(Call::SendAbort).await;
@@ -308,8 +300,7 @@ fn a_send_that_ends_its_node_ends_three_nodes_and_is_refused() {
 
 #[test]
 fn a_poison_send_without_or_else_is_saved_and_raises_an_alarm() {
-    let test = "a_poison_send_without_or_else_is_saved_and_raises_an_alarm";
-    run_scenario(test, DEATHS, async |node| {
+    run_scenario(DEATHS, async |node| {
         assert_eq!(add(node, "deadly", 5).await, Ok(5));
         // The node may end before its answer has left.
         let _ = node.server::<Sum>("deadly").call(Call::SendAbortOnly).await;
@@ -359,13 +350,10 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
         });
     }
     let sandbox = Sandbox::new();
-    let test = format!(
-        "{}::a_poison_timer_crashes_a_solo_node_four_times",
-        module_path!()
-    );
+    let test = reexec::this_test();
     let crashes = (0..10).position(|_| {
         let mut solo = reexec::start(&sandbox, &test, "solo");
-        wait_for("the node ends", || solo.0.try_wait().expect("its status")).success()
+        solo.wait_for_end().success()
     });
     assert_eq!(crashes, Some(DEATHS + 1), "{}", sandbox.log("solo"));
 }
@@ -374,8 +362,7 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
 /// wait for each slow one.
 #[test]
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
-    let test = "calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever";
-    run_scenario(test, 1, async |node| {
+    run_scenario(1, async |node| {
         let pid = async |number: u64| {
             let server = node.server::<Sum>(&format!("server{number}"));
             let pid = server.call(Call::Pid).await.expect("it answers");
@@ -425,19 +412,15 @@ async fn with_its_home(node: &Node) -> String {
 
 #[test]
 fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
-    run_scenario(
-        "a_job_that_aborts_ends_three_nodes_and_its_actor_is_told",
-        DEATHS,
-        async |node| {
-            let server = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
-            // The job may end the node before the reply has left it.
-            let _ = server.call(Call::StartAbort).await;
-            node.wait_for(|view| view.members.len() == ALL.len() - DEATHS)
-                .await;
-            until("the actor is told", async || {
-                server.state().await == Ok(Some(100))
-            })
+    run_scenario(DEATHS, async |node| {
+        let server = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
+        // The job may end the node before the reply has left it.
+        let _ = server.call(Call::StartAbort).await;
+        node.wait_for(|view| view.members.len() == ALL.len() - DEATHS)
             .await;
-        },
-    );
+        until("the actor is told", async || {
+            server.state().await == Ok(Some(100))
+        })
+        .await;
+    });
 }

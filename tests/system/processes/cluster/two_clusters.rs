@@ -1,11 +1,7 @@
 //! Two clusters that meet do not merge, and a node that some members cannot reach does not block
 //! the cluster.
 
-use nix::sys::signal::Signal;
-
-use crate::support::cluster::Cluster;
-use crate::support::namespaces::Namespaces;
-use crate::support::node::Spec;
+use crate::support::cluster::{Cluster, without};
 use crate::support::sandbox::Sandbox;
 use crate::support::skipped::skipped;
 use crate::support::wait_until;
@@ -13,20 +9,9 @@ use crate::support::wait_until;
 const OURS: [&str; 3] = ["a", "b", "c"];
 const THEIRS: [&str; 2] = ["d", "e"];
 
-/// A node that behaves as if on its own machine: its `--connect` list has addresses.
-fn spec(cluster: &Cluster, name: &str, list: &[&str]) -> Spec {
-    let place = |name: &&str| format!("{name}@{}", cluster.spec(name).listen.expect("an address"));
-    let list: Vec<String> = list.iter().map(place).collect();
-    let data = cluster.sandbox.path(&format!("data-{name}"));
-    let spec = cluster.spec(name).option("--connect", &list.join(","));
-    spec.option("--data", &data.to_string_lossy())
-}
-
 /// Restarts a node, and keeps the other members frozen until it has searched for them for a while.
 fn restart(cluster: &Cluster, name: &str, others: &[&str]) {
-    let node = cluster.take(name);
-    node.signal(Signal::SIGTERM);
-    node.wait_for_end();
+    let node = cluster.terminate(name);
     others.iter().for_each(|other| cluster.stop(other));
     let before = cluster.sandbox.log(name).len();
     let again = cluster.restart(&node);
@@ -41,15 +26,13 @@ fn restart(cluster: &Cluster, name: &str, others: &[&str]) {
 fn two_clusters() -> Cluster {
     let cluster = Cluster::empty(Sandbox::new());
     for names in [&OURS[..], &THEIRS[..]] {
-        cluster.add_all(names.iter().map(|name| spec(&cluster, name, names)));
+        cluster.add_all(names.iter().map(|name| cluster.spec_among(name, names)));
         cluster.wait_members(names);
     }
     assert_eq!(cluster.node("a").reward("x", 100), "100");
     assert_eq!(cluster.node("d").reward("x", 7), "7");
     for _ in 0..3 {
-        let e = cluster.take("e");
-        e.signal(Signal::SIGTERM);
-        e.wait_for_end();
+        let e = cluster.terminate("e");
         cluster.restart(&e);
         cluster.wait_members(&THEIRS);
     }
@@ -75,8 +58,7 @@ fn after_a_mistyped_connect_two_clusters_stay_two_through_all_restarts() {
     assert!(refused.contains("type 'leave'"), "{refused}");
     assert_eq!(cluster.node("b").ask(&format!("ping {d}")), "pang");
     for name in OURS {
-        let others: Vec<&str> = OURS.into_iter().filter(|other| *other != name).collect();
-        restart(&cluster, name, &others);
+        restart(&cluster, name, &without(&OURS, name));
         all_have(&cluster, &OURS, 100);
     }
     all_have(&cluster, &THEIRS, 7);
@@ -90,7 +72,7 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
     c.ask_to_exit("leave");
     c.wait_for_end();
     // The others still have the node on their list, and dial it.
-    cluster.add_as(spec(&cluster, "c", &THEIRS));
+    cluster.add_as(cluster.spec_among("c", &THEIRS));
     all_have(&cluster, &["c", "d", "e"], 7);
     all_have(&cluster, &["a", "b"], 100);
     for (name, other) in [("a", "b"), ("b", "a")] {
@@ -102,9 +84,7 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
     c.ask_to_exit("leave");
     c.wait_for_end();
     for _ in 0..4 {
-        let b = cluster.take("b");
-        b.signal(Signal::SIGTERM);
-        b.wait_for_end();
+        let b = cluster.terminate("b");
         cluster.restart(&b);
         cluster.wait_members(&["a", "b"]);
     }
@@ -116,14 +96,11 @@ fn a_machine_that_moves_to_another_cluster_takes_nobody_with_it_and_does_not_go_
 #[test]
 fn a_newcomer_that_one_member_cannot_reach_comes_in_through_another() {
     let names = ["a", "b", "c", "d"];
-    let (machines, cluster) = match Cluster::on_machines(&names, |spec: Spec| spec) {
+    let (machines, cluster) = match Cluster::on_machines(&names, |spec| spec) {
         Ok(started) => started,
         Err(reason) => return skipped("network namespaces, which need root", &reason),
     };
-    let machines: Namespaces = machines;
-    let d = cluster.take("d");
-    d.signal(Signal::SIGTERM);
-    d.wait_for_end();
+    let d = cluster.terminate("d");
     cluster.wait_members(&OURS);
     machines.partition_between("c", "d");
     let d = cluster.restart(&d);

@@ -36,8 +36,7 @@ fn the_records_that_a_new_cluster_does_not_use_come_back_with_the_binary_of_the_
             fs::remove_dir_all(stage.data(name)).expect("its data");
             copy(&saved, &stage.store_dir(name).join("aside-1"));
         }
-        stage.start(&["a", "b"]);
-        stage.cluster.wait_serving();
+        stage.start_serving(&["a", "b"]);
         let advice = wait_for("a node names the old store", || {
             let log = stage.log("a") + &stage.log("b");
             let line = log

@@ -5,23 +5,22 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::stage::{ABC, Stage, copy, files};
-use crate::support::sandbox::{Ended, Sandbox};
+use crate::support::sandbox::Sandbox;
 use crate::support::wait_until;
 
 #[test]
 fn an_old_copy_of_a_store_counts_as_missing() {
     let stage = Stage::new();
-    let backup = stage.cluster.sandbox.path("backup");
     stage.wait_safe("a");
     stage.wait_on_disk();
-    copy(&stage.data("a"), &backup);
+    stage.back_up(&["a"]);
     // The disk of a advances, the others hear of that, and their manifests record it.
     for _ in 0..3 {
         stage.work();
         stage.wait_on_disk();
     }
     stage.stop_all();
-    copy(&backup.join("a.disk"), &stage.store_dir("a"));
+    copy(&stage.backup("a").join("a.disk"), &stage.store_dir("a"));
     stage.start(&ABC);
     stage.wait_logged("b", "the store is an old copy");
     stage.forget("a");
@@ -31,25 +30,18 @@ fn an_old_copy_of_a_store_counts_as_missing() {
 #[test]
 fn a_restore_that_leaves_a_node_out_waits_though_no_player_has_changed() {
     let stage = Stage::new();
-    let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
     stage.without_client(|| {
         // After this start all players are passivated, so the next start changes no record.
         stage.stop_all();
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.start_serving(&ABC);
         stage.wait_safe("a");
         stage.stop_all();
-        for name in ["a", "b"] {
-            copy(&stage.data(name), &backup(name));
-        }
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.back_up(&["a", "b"]);
+        stage.start_serving(&ABC);
         ABC.iter().for_each(|name| stage.wait_safe(name));
         stage.stop_all();
     });
-    for name in ["a", "b"] {
-        copy(&backup(name), &stage.data(name));
-    }
+    stage.restore(&["a", "b"]);
     stage.start(&ABC);
     let c = stage.cluster.node("c");
     wait_until("c waits for both old copies", || {
@@ -121,12 +113,6 @@ fn the_store_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     }
 }
 
-/// Starts the node a once more on its store from a stopped cluster, and lets it end.
-fn start_alone(stage: &Stage) -> Ended {
-    let command = stage.spec("a").command(&stage.cluster.sandbox);
-    crate::support::sandbox::run(command, "")
-}
-
 #[test]
 fn a_later_format_is_refused_and_stays_untouched() {
     let stage = Stage::new();
@@ -149,9 +135,8 @@ fn a_later_format_is_refused_and_stays_untouched() {
         later[56] ^= 1;
         fs::write(store_dir.join(path), later).expect("a file");
         let before = files(&store_dir);
-        let ended = start_alone(&stage);
-        assert_eq!(ended.code, Some(1), "{ended:?}");
-        assert!(ended.stderr.contains("a later release wrote"), "{ended:?}");
+        let why = stage.refusal(&stage.spec("a"));
+        assert!(why.contains("a later release wrote"), "{why}");
         assert!(
             files(&store_dir) == before,
             "the node has changed the store"

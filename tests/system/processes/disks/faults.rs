@@ -1,10 +1,12 @@
 //! A disk is full or hangs while its node runs.
 
 use std::fs;
+use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
 
-use super::stage::{ABC, Stage, awaited_by, copy, counter, disk_line};
+use super::stage::{ABC, Stage, awaited_by, disk_line};
+use crate::support::node::Spec;
 use crate::support::wait_until;
 
 #[test]
@@ -69,7 +71,7 @@ fn at_the_limit_of_its_store_a_node_goes_on_and_says_so() {
     stage.work();
     let a = stage.cluster.node("a");
     assert!(disk_line(&a, "a").contains("reached their limit"));
-    assert!(counter(&a, "disk_bytes").is_some_and(|bytes| bytes <= LIMIT));
+    assert!(a.counter("disk_bytes").is_some_and(|bytes| bytes <= LIMIT));
     let records = fs::read_dir(stage.store_dir("a").join("records")).expect("its records");
     let bytes: u64 = records
         .flatten()
@@ -121,22 +123,31 @@ fn a_slow_disk_gets_the_last_view_of_its_node_when_that_stops() {
     });
 }
 
+fn with_short_lease(spec: Spec) -> Spec {
+    spec.option("--lease", "2000").option("--suspicion", "3000")
+}
+
+/// Makes the disk of a hang, freezes the node until it is evicted, and lets it rejoin. Returns the
+/// file that marks its store as incomplete.
+fn evict_a_while_its_disk_hangs(stage: &Stage) -> PathBuf {
+    stage.break_disk("a", "slow");
+    let marker = stage.store_dir("a").join("records/refused");
+    wait_until("a checkpoint hangs", || marker.exists());
+    stage.cluster.stop("a");
+    let b = stage.cluster.node("b");
+    wait_until("a is evicted", || b.view().members == ["b", "c"]);
+    stage.cluster.cont("a");
+    wait_until("a is back", || b.view().members == ABC);
+    marker
+}
+
 #[test]
 fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejoined() {
-    let stage = Stage::with(&ABC, |spec| {
-        spec.option("--lease", "2000").option("--suspicion", "3000")
-    });
+    let stage = Stage::with(&ABC, with_short_lease);
     stage.fill("imported", 60);
     stage.wait_safe("a");
     stage.without_client(|| {
-        stage.break_disk("a", "slow");
-        let marker = stage.store_dir("a").join("records/refused");
-        wait_until("a checkpoint hangs", || marker.exists());
-        stage.cluster.stop("a");
-        let b = stage.cluster.node("b");
-        wait_until("a is evicted", || b.view().members == ["b", "c"]);
-        stage.cluster.cont("a");
-        wait_until("a is back", || b.view().members == ABC);
+        let marker = evict_a_while_its_disk_hangs(&stage);
         stage.cluster.wait_serving();
         let a = stage.cluster.take("a");
         a.signal(Signal::SIGTERM);
@@ -150,24 +161,14 @@ fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejo
 #[test]
 #[ignore = "slow"]
 fn a_disk_that_hangs_across_an_eviction_is_given_up_and_keeps_no_node_from_joining() {
-    let stage = Stage::with(&ABC, |spec| {
-        spec.option("--lease", "2000").option("--suspicion", "3000")
-    });
+    let stage = Stage::with(&ABC, with_short_lease);
     stage.wait_safe("a");
-    stage.break_disk("a", "slow");
-    let marker = stage.store_dir("a").join("records/refused");
-    wait_until("a checkpoint hangs", || marker.exists());
-    stage.cluster.stop("a");
+    evict_a_while_its_disk_hangs(&stage);
     let b = stage.cluster.node("b");
-    wait_until("a is evicted", || b.view().members == ["b", "c"]);
-    stage.cluster.cont("a");
-    wait_until("a is back", || b.view().members == ABC);
     wait_until("the disk is given up", || {
         disk_line(&b, "a").contains("given up")
     });
-    assert!(stage.terminate(&["c"]));
-    stage.start(&["c"]);
-    stage.cluster.wait_serving();
+    stage.restart("c");
     stage.fix_disk("a");
     stage.wait_safe("a");
     stage.check_all();
@@ -184,27 +185,22 @@ fn two_full_disks_wait_for_a_later_store_that_is_in_sight_and_report_a_loss_with
         stage.break_disk(name, "full");
         stage.wait_logged(name, "the disk of this node accepts no writes");
     }
-    stage.start(&["c"]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&["c"]);
     stage.work();
     for name in ABC {
         stage.terminate(&[name]);
     }
     stage.fix_disk("a");
     stage.fix_disk("b");
-    let copy_of = |name| stage.cluster.sandbox.path(&format!("copy-{name}"));
-    ABC.iter()
-        .for_each(|name| copy(&stage.data(name), &copy_of(name)));
+    stage.back_up(&ABC);
 
     stage.start(&["a", "b"]);
     stage.wait_awaited("c");
-    stage.start(&["c"]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&["c"]);
     stage.check("a");
 
     stage.lose_power_now();
-    ABC.iter()
-        .for_each(|name| copy(&copy_of(name), &stage.data(name)));
+    stage.restore(&ABC);
     stage.start(&["a", "b"]);
     stage.forget("c");
     stage.wait_logged("a", "possible loss");

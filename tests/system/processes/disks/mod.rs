@@ -8,7 +8,7 @@
 //! No test asserts a time, because the machine may be busy. A change must survive a power loss if
 //! it was acknowledged before a moment that the disks have passed, according to their own counters.
 
-mod ledger;
+mod client;
 mod stage;
 
 mod advice;

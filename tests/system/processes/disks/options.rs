@@ -1,6 +1,6 @@
 //! Which nodes have a disk: `--no-disk`, `--cluster`, `--keep`.
 
-use super::stage::{ABC, Stage, counter, disk_line};
+use super::stage::{ABC, Stage, disk_line};
 use crate::support::sandbox::Sandbox;
 
 /// Gives a player 5 points in a cluster of three that then ends, and returns the total.
@@ -35,11 +35,10 @@ fn a_kept_cluster_that_is_started_with_fewer_nodes_says_how_many_it_had() {
 #[test]
 fn nodes_without_disks_have_no_stores_and_begin_empty() {
     let stage = Stage::with(&ABC, |spec| spec.flag("--no-disk"));
-    assert_eq!(counter(&stage.cluster.node("a"), "disk_bytes"), None);
+    assert_eq!(stage.cluster.node("a").counter("disk_bytes"), None);
     stage.without_client(|| {
         stage.kill(&ABC);
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.start_serving(&ABC);
         assert!(stage.export("a").is_empty());
     });
     assert!(ABC.iter().all(|name| !stage.store_dir(name).exists()));
@@ -48,8 +47,7 @@ fn nodes_without_disks_have_no_stores_and_begin_empty() {
 #[test]
 fn durable_replies_need_a_disk() {
     let ended = Sandbox::lenient().run(&["a", "--no-disk", "--sure"], "");
-    assert_eq!(ended.code, Some(65), "{ended:?}");
-    assert!(ended.stderr.contains("need a disk"), "{ended:?}");
+    ended.assert_stderr(65, "need a disk");
 }
 
 #[test]

@@ -15,15 +15,6 @@ const REFUSED: &str = "error: refused, something may be lost";
 /// How many players the tests count. About a tenth of them have both their copies on d and e.
 const COUNT: usize = 200;
 
-/// Five nodes whose disks have all players.
-fn five(options: impl Fn(Spec) -> Spec + 'static) -> Stage {
-    let stage = Stage::with(&FIVE, options);
-    stage.fill("resting", COUNT);
-    stage.wait_safe("a");
-    stage.wait_on_disk();
-    stage
-}
-
 /// Waits until a, b and c serve, and wait for the disks of d and e.
 #[track_caller]
 fn wait_outage(stage: &Stage) {
@@ -35,7 +26,7 @@ fn wait_outage(stage: &Stage) {
 
 /// Five nodes, of which d and e have lost their power at once.
 fn without_two(options: impl Fn(Spec) -> Spec + 'static) -> Stage {
-    let stage = five(options);
+    let stage = Stage::five(COUNT, options);
     stage.lose_power_of(&["d", "e"]);
     wait_outage(&stage);
     stage
@@ -72,7 +63,7 @@ fn all_report(stage: &Stage) -> bool {
 
 #[test]
 fn while_two_nodes_are_silent_only_their_players_wait_and_then_all_are_back() {
-    let stage = five(|spec| spec);
+    let stage = Stage::five(COUNT, |spec| spec);
     stage.without_client(|| {
         // These players are active all over the cluster, and the disks of d and e lack their last
         // rewards.
@@ -155,11 +146,10 @@ fn a_power_loss_that_reaches_two_nodes_first_loses_nothing_older() {
 
 #[test]
 fn two_nodes_in_a_crash_loop_lose_nothing_and_set_nothing_aside() {
-    let stage = five(|spec| spec);
+    let stage = Stage::five(COUNT, |spec| spec);
     for _ in 0..4 {
         stage.lose_power_of(&["d", "e"]);
-        stage.start(&["d", "e"]);
-        stage.cluster.wait_serving();
+        stage.start_serving(&["d", "e"]);
     }
     stage.check_all();
     assert!(!stage.store_dir("d").join("aside-1").exists());
@@ -167,7 +157,7 @@ fn two_nodes_in_a_crash_loop_lose_nothing_and_set_nothing_aside() {
 
 #[test]
 fn two_nodes_that_end_before_they_have_handed_over_lose_nothing() {
-    let stage = five(|spec| spec);
+    let stage = Stage::five(COUNT, |spec| spec);
     // The barrier of the hand-over needs c.
     stage.cluster.stop("c");
     for name in ["d", "e"] {
@@ -212,8 +202,7 @@ fn one_of_the_two_nodes_is_enough_when_the_other_has_been_waited_for() {
 fn a_node_that_is_back_with_an_empty_disk_is_forgotten_and_the_other_brings_everything() {
     let stage = without_two(|spec| spec);
     fs::remove_dir_all(stage.data("e")).expect("its data");
-    stage.start(&["d", "e"]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&["d", "e"]);
     let a = stage.cluster.node("a");
     wait_until("a waits for the disk of e", || awaited_by(&a) == ["e"]);
     assert_eq!(a.ask("forget e"), "ok");
@@ -230,32 +219,21 @@ fn a_loss_is_reported_by_every_node_until_an_operator_accepts_it() {
         assert_eq!(unavailable(&stage), waiting, "e alone has all of them");
         assert_eq!(stage.cluster.node("c").ask("forget e"), "ok");
         wait_until("none waits", || unavailable(&stage).is_empty());
-        stage.start(&["d", "e"]);
-        stage.cluster.wait_serving();
+        stage.start_serving(&["d", "e"]);
         stage.wait_logged("d", "set aside");
         for name in ABC {
             stage.wait_safe("d");
-            assert!(stage.terminate(&[name]));
-            stage.start(&[name]);
-            stage.cluster.wait_serving();
+            stage.restart(name);
         }
         wait_until("all report it", || all_report(&stage));
         stage.stop_all();
-        stage.start(&FIVE);
-        stage.cluster.wait_serving();
+        stage.start_serving(&FIVE);
         wait_until("all report it", || all_report(&stage));
 
         assert_eq!(stage.cluster.node("e").ask("accept_loss"), "ok");
         stage.stop_all();
-        stage.start(&FIVE);
-        stage.cluster.wait_serving();
-        assert!(
-            stage
-                .cluster
-                .nodes()
-                .iter()
-                .all(|it| !it.view().possible_loss)
-        );
+        stage.start_serving(&FIVE);
+        stage.cluster.assert_no_loss();
         assert!(stage.store_dir("d").join("aside-1").exists());
     });
 }
@@ -272,18 +250,16 @@ fn accept_loss_ends_the_wait_and_the_alarm() {
 
 #[test]
 fn an_option_gives_the_missing_disks_up_after_its_time() {
-    let stage = five(|spec| spec.option("--give-up-after", "1500"));
+    let stage = Stage::five(COUNT, |spec| spec.option("--give-up-after", "1500"));
     stage.without_client(|| {
         stage.kill(&["d", "e"]);
         stage.wait_logged("b", "are given up");
         assert_eq!(unavailable(&stage), [""; 0]);
         wait_until("all report it", || all_report(&stage));
         // The option also ends the wait of a cold start that has a majority.
-        stage.start(&["d", "e"]);
-        stage.cluster.wait_serving();
+        stage.start_serving(&["d", "e"]);
         stage.wait_safe("a");
         stage.stop_all();
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.start_serving(&ABC);
     });
 }

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::ledger::Version;
-use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, counter, disk_line};
+use super::stage::{ABC, FIVE, POWER_CUTS, Stage, awaited_by, disk_line};
 use crate::support::depth::at_depth;
+use crate::support::ledger::Version;
 use crate::support::load::{Outcome, reward};
 use crate::support::sandbox::{PROGRAM, run};
 use crate::support::{wait_for, wait_until};
@@ -30,7 +30,7 @@ fn the_disks_take_the_last_change_of_an_idle_cluster_by_themselves() {
         stage.wait_safe("a");
         stage.wait_on_disk();
         let a = stage.cluster.node("a");
-        assert!(counter(&a, "disk_bytes") > Some(0));
+        assert!(a.counter("disk_bytes") > Some(0));
         for name in ABC {
             assert!(disk_line(&a, name).contains(" s behind"));
         }
@@ -81,13 +81,12 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     stage.wait_safe("a");
     stage.wait_on_disk();
     stage.break_disk("d", "slow");
-    stage.start(&["d"]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&["d"]);
     // The old disks get the time to remove what has moved. The ledger asks only for what they had
     // before.
     stage.work();
     stage.work();
-    assert!(counter(&stage.cluster.node("d"), "players") > Some(0));
+    assert!(stage.cluster.node("d").counter("players") > Some(0));
     stage.lose_power_now();
     stage.fix_disk("d");
 
@@ -120,10 +119,7 @@ fn durable_replies_survive_a_power_loss_and_the_loss_of_a_store() {
 
 /// Five nodes that refuse after a possible loss. Two of them have lost their power at once.
 fn without_two_of_five() -> Stage {
-    let stage = Stage::with(&FIVE, |spec| spec.option("--on-possible-loss", "refuse"));
-    stage.fill("resting", 200);
-    stage.wait_safe("a");
-    stage.wait_on_disk();
+    let stage = Stage::five(200, |spec| spec.option("--on-possible-loss", "refuse"));
     stage.lose_power_of(&["d", "e"]);
     for name in ABC {
         let node = stage.cluster.node(name);
@@ -240,8 +236,7 @@ fn nodes_that_may_lack_something_go_on_waiting() {
         looks == 100
     });
     assert!(!a.ask("points nobody").contains(BY_ITSELF));
-    stage.start(&["d", "e"]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&["d", "e"]);
     stage.check("a");
 }
 

@@ -1,23 +1,12 @@
 //! Randomized fault injection: nodes stop, start, and have disk faults, in an order that a seed
 //! decides.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use super::stage::{ABC, Stage};
 use crate::support::depth::at_depth;
 use crate::support::rng::Rng;
-
-/// Set this variable to the seed of a failed run to reproduce its faults.
-const SEED: &str = "STATEKEEPER_TEST_SEED";
-
-/// An RNG whose seed a failed test prints.
-pub(super) fn seeded_rng() -> Rng {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now = now.expect("a clock after 1970").subsec_nanos();
-    let seed = std::env::var(SEED).map_or(u64::from(now), |seed| seed.parse().expect("a number"));
-    eprintln!("to have these faults again: {SEED}={seed}");
-    Rng::new(seed)
-}
+use crate::support::seeded_rng;
 
 #[derive(Clone, Copy, Debug)]
 enum Stop {

@@ -2,7 +2,6 @@
 //! back, or the nodes report why not.
 
 use std::fs;
-use std::path::PathBuf;
 
 use super::stage::{ABC, POWER_CUTS, Stage, copy, disk_line, files};
 use crate::support::load::players;
@@ -13,22 +12,7 @@ const COUNT: usize = 120;
 /// Imports players that never change, and runs the scenario while the client is paused.
 fn with_players(stage: Stage, scenario: impl FnOnce(&Stage)) {
     stage.without_client(|| {
-        let line =
-            |key| format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":7}}}}\n");
-        let file = stage.cluster.sandbox.path("kept.jsonl");
-        fs::write(
-            &file,
-            String::from_iter(players("kept", COUNT).iter().map(line)),
-        )
-        .expect("a file");
-        let import = format!("import {}", file.display());
-        wait_until("they are imported", || {
-            stage
-                .cluster
-                .node("a")
-                .ask(&import)
-                .starts_with("imported ")
-        });
+        stage.import(&players("kept", COUNT), 7);
         stage.wait_safe("a");
         scenario(&stage);
     });
@@ -43,15 +27,32 @@ fn kept(stage: &Stage) -> usize {
     export.iter().filter(is_kept).count()
 }
 
-fn backup(stage: &Stage, name: &str) -> PathBuf {
-    stage.cluster.sandbox.path(&format!("backup-{name}"))
+fn all_report_a_loss(stage: &Stage) -> bool {
+    let nodes = stage.cluster.nodes();
+    nodes.iter().all(|it| it.view().possible_loss)
+}
+
+/// Copies the data directory of a node while it is frozen.
+fn snapshot(stage: &Stage, name: &str) {
+    stage.cluster.stop(name);
+    stage.back_up(&[name]);
+    stage.cluster.cont(name);
+}
+
+/// Starts the stopped nodes from copies of different ages. All players are back once the loss is
+/// accepted.
+#[track_caller]
+fn restore_copies_of_different_ages(stage: &Stage) {
+    stage.restore(&ABC);
+    stage.start(&ABC);
+    accept(stage, "older than the others");
+    assert_eq!(kept(stage), COUNT);
 }
 
 fn restart(stage: &Stage, name: &str, meanwhile: impl FnOnce()) {
     assert!(stage.terminate(&[name]));
     meanwhile();
-    stage.start(&[name]);
-    stage.cluster.wait_serving();
+    stage.start_serving(&[name]);
 }
 
 /// Waits until all nodes are in one view that waits and names the `cause`, and follows its advice.
@@ -74,42 +75,27 @@ fn accept(stage: &Stage, cause: &str) {
 fn a_backup_that_was_taken_node_by_node_has_all_players() {
     with_players(Stage::new(), |stage| {
         for name in ABC {
-            restart(stage, name, || {
-                copy(&stage.data(name), &backup(stage, name))
-            });
+            restart(stage, name, || stage.back_up(&[name]));
             stage.wait_safe(name);
             stage.wait_on_disk();
         }
         stage.stop_all();
-        ABC.iter()
-            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
-        stage.start(&ABC);
-        accept(stage, "older than the others");
-        assert_eq!(kept(stage), COUNT);
+        restore_copies_of_different_ages(stage);
     });
 }
 
 #[test]
 fn snapshots_from_different_moments_have_all_players() {
     with_players(Stage::new(), |stage| {
-        let snapshot = |name| {
-            stage.cluster.stop(name);
-            copy(&stage.data(name), &backup(stage, name));
-            stage.cluster.cont(name);
-        };
-        snapshot("a");
-        snapshot("b");
-        restart(stage, "c", || {});
+        snapshot(stage, "a");
+        snapshot(stage, "b");
+        stage.restart("c");
         stage.wait_safe("c");
         stage.wait_on_disk();
         stage.wait_on_disk();
-        snapshot("c");
+        snapshot(stage, "c");
         stage.kill(&ABC);
-        ABC.iter()
-            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
-        stage.start(&ABC);
-        accept(stage, "older than the others");
-        assert_eq!(kept(stage), COUNT);
+        restore_copies_of_different_ages(stage);
     });
 }
 
@@ -123,13 +109,10 @@ fn snapshots_of_one_view_ask_for_accept_loss_and_not_for_forget() {
             }
             stage.wait_on_disk();
             stage.wait_on_disk();
-            stage.cluster.stop(name);
-            copy(&stage.data(name), &backup(stage, name));
-            stage.cluster.cont(name);
+            snapshot(stage, name);
         }
         stage.kill(&ABC);
-        ABC.iter()
-            .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
+        stage.restore(&ABC);
         stage.start(&ABC);
         for node in stage.cluster.nodes() {
             wait_until("the error and the alarm give the advice", || {
@@ -223,8 +206,7 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
                 ABC.iter().all(is_given_up)
             });
             stage.kill(&[name]);
-            stage.start(&[name]);
-            stage.cluster.wait_serving();
+            stage.start_serving(&[name]);
         }
         stage.kill(&ABC);
         ABC.iter().for_each(|name| stage.fix_disk(name));
@@ -245,51 +227,29 @@ fn changes_that_are_lost_behind_hanging_disks_are_reported() {
         ABC.iter().for_each(|name| stage.fix_disk(name));
         stage.start(&ABC);
         assert_eq!(kept(stage), COUNT);
-        assert!(
-            stage
-                .cluster
-                .nodes()
-                .iter()
-                .all(|it| it.view().possible_loss)
-        );
+        assert!(all_report_a_loss(stage));
     });
 }
 
 #[test]
 fn a_store_that_is_newer_than_its_restored_cluster_is_set_aside_and_reported() {
-    with_players(
-        Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500")),
-        |stage| {
-            stage.stop_all();
-            let two = ["a", "b"];
-            two.iter()
-                .for_each(|it| copy(&stage.data(it), &backup(stage, it)));
-            stage.start(&ABC);
-            stage.cluster.wait_serving();
-            stage.wait_safe("a");
-            stage.wait_on_disk();
-            stage.stop_all();
-            two.iter()
-                .for_each(|it| copy(&backup(stage, it), &stage.data(it)));
-            stage.start(&two);
-            stage.cluster.wait_serving();
-            assert!(!stage.cluster.node("a").view().possible_loss);
-            stage.start(&["c"]);
-            stage.cluster.wait_serving();
-            assert!(
-                stage
-                    .cluster
-                    .nodes()
-                    .iter()
-                    .all(|it| it.view().possible_loss)
-            );
-            assert!(
-                stage
-                    .wait_logged("c", "set aside")
-                    .contains("--export-stores")
-            );
-        },
-    );
+    let stage = Stage::with(&ABC, |spec| spec.env(POWER_CUTS, "500"));
+    with_players(stage, |stage| {
+        stage.stop_all();
+        let two = ["a", "b"];
+        stage.back_up(&two);
+        stage.start_serving(&ABC);
+        stage.wait_safe("a");
+        stage.wait_on_disk();
+        stage.stop_all();
+        stage.restore(&two);
+        stage.start_serving(&two);
+        assert!(!stage.cluster.node("a").view().possible_loss);
+        stage.start_serving(&["c"]);
+        assert!(all_report_a_loss(stage));
+        let line = stage.wait_logged("c", "set aside");
+        assert!(line.contains("--export-stores"), "{line}");
+    });
 }
 
 #[test]

@@ -1,26 +1,26 @@
-//! The test fixture: a cluster with disks, a client that writes all the time, and the faults that
-//! can be injected.
+//! A cluster with disks, a client that writes all the time, and the faults that can be injected.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::ledger::{Export, Ledger, export_of};
+use super::client::request;
+use crate::support::clients::ClientLoop;
 use crate::support::cluster::Cluster;
+use crate::support::ledger::{Export, Ledger, export_of};
 use crate::support::load::players;
-use crate::support::lock;
 use crate::support::node::{Node, Spec, short};
 use crate::support::rng::Rng;
-use crate::support::sandbox::Sandbox;
-use crate::support::{wait_for, wait_until};
+use crate::support::sandbox::{Sandbox, run};
+use crate::support::{lock, wait_for, wait_until};
+use crate::system::processes::export::player;
 
 pub(super) const ABC: [&str; 3] = ["a", "b", "c"];
 pub(super) const FIVE: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -47,7 +47,7 @@ pub(super) struct Stage {
     on_disk: Cell<Instant>,
     /// Where in its log the latest process of each node begins.
     log_starts: RefCell<BTreeMap<String, usize>>,
-    is_over: Arc<AtomicBool>,
+    calling: Arc<ClientLoop>,
     client: Option<JoinHandle<()>>,
 }
 
@@ -58,14 +58,23 @@ impl Stage {
         Self::with(&ABC, |spec| spec)
     }
 
+    /// Five nodes whose disks have `count` imported players.
+    pub(super) fn five(count: usize, options: impl Fn(Spec) -> Spec + 'static) -> Self {
+        let stage = Self::with(&FIVE, options);
+        stage.fill("resting", count);
+        stage.wait_safe("a");
+        stage.wait_on_disk();
+        stage
+    }
+
     /// Starts these nodes, and waits until they serve and have acknowledged some requests.
     pub(super) fn with(names: &[&'static str], options: impl Fn(Spec) -> Spec + 'static) -> Self {
         let cluster = Arc::new(Cluster::empty(Sandbox::lenient()));
-        let (ledger, is_over) = (Arc::default(), Arc::default());
+        let (ledger, calling) = (Arc::default(), Arc::default());
         let shared = (
             Arc::clone(&cluster),
             Arc::clone(&ledger),
-            Arc::clone(&is_over),
+            Arc::clone(&calling),
         );
         let stage = Self {
             cluster,
@@ -74,13 +83,12 @@ impl Stage {
             ledger,
             on_disk: Cell::new(Instant::now()),
             log_starts: RefCell::default(),
-            is_over,
+            calling,
             client: Some(thread::spawn(move || {
                 client(&shared.0, &shared.1, &shared.2)
             })),
         };
-        stage.start(names);
-        stage.cluster.wait_serving();
+        stage.start_serving(names);
         stage.work();
         stage
     }
@@ -93,18 +101,10 @@ impl Stage {
 
     /// The same, with these nodes in its seed list.
     pub(super) fn spec_among(&self, name: &str, names: &[&str]) -> Spec {
-        let place = |name: &&str| {
-            format!(
-                "{name}@{}",
-                self.cluster.spec(name).listen.expect("an address")
-            )
-        };
-        let list: Vec<String> = names.iter().map(place).collect();
-        let mut spec = self.cluster.spec(name).env(POWER_CUTS, FOR_EVER);
+        let mut spec = self.cluster.spec_among(name, names);
         spec.name = format!("{name}@{}", self.cluster.sandbox.addr(0).ip());
         let spec = spec
-            .option("--connect", &list.join(","))
-            .option("--data", &self.data(name).to_string_lossy())
+            .env(POWER_CUTS, FOR_EVER)
             // A waiting call blocks the node's shell, which the test needs too.
             .option("--call-timeout", "2000");
         (self.options)(spec)
@@ -122,6 +122,21 @@ impl Stage {
         self.cluster.add_all(specs);
     }
 
+    /// Starts these nodes, and waits until all running nodes serve.
+    #[track_caller]
+    pub(super) fn start_serving(&self, names: &[&str]) {
+        self.start(names);
+        self.cluster.wait_serving();
+    }
+
+    /// Runs a node that is expected not to start, and returns its error.
+    #[track_caller]
+    pub(super) fn refusal(&self, spec: &Spec) -> String {
+        let ended = run(spec.command(&self.cluster.sandbox), "");
+        assert_eq!(ended.code, Some(1), "{ended:?}");
+        ended.stderr
+    }
+
     /// Starts these nodes, and checks the cluster's data once all running nodes serve.
     #[track_caller]
     pub(super) fn come_back(&self, names: &[&str]) {
@@ -131,12 +146,15 @@ impl Stage {
 
     /// Imports so many players, which the client then changes and deletes like the others.
     pub(super) fn fill(&self, prefix: &str, count: usize) {
-        let (names, file) = (
-            players(prefix, count),
-            self.cluster.sandbox.path("in.jsonl"),
-        );
-        let line =
-            |key| format!("{{\"type\":\"player\",\"key\":\"{key}\",\"state\":{{\"points\":1}}}}\n");
+        let names = players(prefix, count);
+        self.import(&names, 1);
+        lock(&self.ledger).imported(names);
+    }
+
+    /// Imports players with so many points, and does not tell the ledger.
+    pub(super) fn import(&self, names: &[String], points: usize) {
+        let file = self.cluster.sandbox.path("in.jsonl");
+        let line = |key: &String| player(key, points);
         fs::write(&file, names.iter().map(line).collect::<String>()).expect("a file");
         let (node, import) = (
             &self.cluster.nodes()[0],
@@ -145,7 +163,6 @@ impl Stage {
         wait_until("the players are imported", || {
             node.ask(&import).starts_with("imported ")
         });
-        lock(&self.ledger).imported(names);
     }
 }
 
@@ -173,10 +190,7 @@ impl Stage {
     /// Kills nodes at the same moment, so that none sees the end of another. The ledger allows no
     /// loss for that.
     pub(super) fn kill(&self, names: &[&str]) {
-        names.iter().for_each(|name| self.cluster.stop(name));
-        for name in names {
-            self.cluster.kill9(name);
-        }
+        self.cluster.kill_at_once(names);
     }
 
     /// Allows the loss of all changes that were not seen to be durable.
@@ -191,6 +205,13 @@ impl Stage {
         nodes.iter().for_each(|node| node.signal(Signal::SIGTERM));
         let ends: Vec<bool> = nodes.iter().map(|it| it.wait_for_end().success()).collect();
         !ends.contains(&false)
+    }
+
+    /// Restarts a node gracefully, and waits until all running nodes serve.
+    #[track_caller]
+    pub(super) fn restart(&self, name: &str) {
+        assert!(self.terminate(&[name]));
+        self.start_serving(&[name]);
     }
 
     /// Types `stop_all` on one node, and waits until all have ended with success.
@@ -220,6 +241,20 @@ impl Stage {
 
     pub(super) fn fix_disk(&self, name: &str) {
         fs::remove_file(self.store_dir(name).join("fault")).expect("a fault");
+    }
+
+    /// Copies the data directories of these nodes.
+    pub(super) fn back_up(&self, names: &[&str]) {
+        for name in names {
+            copy(&self.data(name), &self.backup(name));
+        }
+    }
+
+    /// Replaces the data directories of these nodes with their copies.
+    pub(super) fn restore(&self, names: &[&str]) {
+        for name in names {
+            copy(&self.backup(name), &self.data(name));
+        }
     }
 
     /// Empties the membership record beside the store, as a power loss may: that file is never
@@ -265,7 +300,9 @@ impl Stage {
     pub(super) fn wait_acknowledged(&self, more: usize) {
         let count = || lock(&self.ledger).acknowledged();
         let wanted = count() + more;
-        wait_until("the client gets answers", || count() >= wanted);
+        let has_answers = || count() >= wanted;
+        self.calling
+            .wait_until("the client gets answers", has_answers);
     }
 
     /// Waits until everything acknowledged so far is durable on all disks. No checkpoint is
@@ -281,9 +318,7 @@ impl Stage {
         let now = Instant::now();
         for node in nodes {
             let what = format!("the disk of {} catches up", node.name());
-            wait_until(&what, || {
-                on_disk_of(node).is_some_and(|moment| moment >= now)
-            });
+            wait_until(&what, || node.synced().is_some_and(|moment| moment >= now));
         }
         self.on_disk.set(now);
     }
@@ -321,11 +356,8 @@ impl Stage {
     #[track_caller]
     pub(super) fn check_all(&self) {
         self.cluster.wait_serving();
-        let nodes = self.cluster.nodes();
-        self.check(nodes[0].name());
-        for node in nodes {
-            assert!(!node.view().possible_loss, "{:?}", node.lines("view"));
-        }
+        self.check(&self.cluster.names()[0]);
+        self.cluster.assert_no_loss();
     }
 
     /// Checks an export of that node against the ledger, and once more when the client has changed
@@ -335,9 +367,7 @@ impl Stage {
         for more in [0, 10] {
             self.wait_acknowledged(more);
             let mut ledger = lock(&self.ledger);
-            let faults = ledger.faults_of(&self.export(name));
-            let shown = faults[..faults.len().min(5)].join("\n");
-            assert!(faults.is_empty(), "{} faults:\n{shown}", faults.len());
+            ledger.check(self.export(name), None);
         }
     }
 
@@ -357,7 +387,8 @@ impl Stage {
             let answer = node.ask(&format!("export {}", file.display()));
             let lines = fs::read_to_string(&file).ok()?;
             fs::remove_file(&file).expect("a file");
-            answer.starts_with("exported ").then(|| export_of(&lines))
+            let is_complete = answer.starts_with("exported ");
+            is_complete.then(|| export_of(&lines).expect("each line is a player"))
         })
     }
 
@@ -374,7 +405,12 @@ impl Stage {
     }
 
     pub(super) fn data(&self, name: &str) -> PathBuf {
-        self.cluster.sandbox.path(&format!("data-{name}"))
+        self.cluster.data(name)
+    }
+
+    /// Where `back_up` keeps the copy of a node's data directory.
+    pub(super) fn backup(&self, name: &str) -> PathBuf {
+        self.cluster.sandbox.path(&format!("backup-{name}"))
     }
 
     pub(super) fn store_dir(&self, name: &str) -> PathBuf {
@@ -384,7 +420,7 @@ impl Stage {
 
 impl Drop for Stage {
     fn drop(&mut self) {
-        self.is_over.store(true, Relaxed);
+        self.calling.stop();
         let ended = self.client.take().map(JoinHandle::join);
         assert!(
             matches!(ended, Some(Ok(()))) || thread::panicking(),
@@ -395,18 +431,15 @@ impl Drop for Stage {
 
 /// The short names in the line `waiting for` of `view`.
 pub(super) fn awaited_by(node: &Node) -> Vec<String> {
-    let names = value(node, "view", "waiting for: ").unwrap_or_default();
+    let names = node.value("view", "waiting for: ").unwrap_or_default();
     let names = names.split([' ', ',']).filter(|name| !name.is_empty());
     names.map(|name| short(name).to_owned()).collect()
 }
 
 /// The line of `view` about the disk of the member `name`.
 pub(super) fn disk_line(node: &Node, name: &str) -> String {
-    value(node, "view", &format!("disk of {name}@")).unwrap_or_default()
-}
-
-pub(super) fn counter(node: &Node, name: &str) -> Option<u64> {
-    value(node, "counters", &format!("{name}: "))?.parse().ok()
+    node.value("view", &format!("disk of {name}@"))
+        .unwrap_or_default()
 }
 
 /// The contents of all files below a directory, by their paths in it.
@@ -438,29 +471,13 @@ pub(super) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// The moment before which the disk of a node has all changes, by its own counter.
-fn on_disk_of(node: &Node) -> Option<Instant> {
-    let asked = Instant::now();
-    // The counter is rounded down.
-    asked.checked_sub(Duration::from_millis(counter(node, "disk_behind_ms")? + 1))
-}
-
-/// What follows `key` in the answer to a command.
-fn value(node: &Node, command: &str, key: &str) -> Option<String> {
-    let lines = node.lines(command);
-    lines
-        .iter()
-        .find_map(|line| line.strip_prefix(key))
-        .map(str::to_owned)
-}
-
 /// Sends one request after the other, each to a random running node.
-fn client(cluster: &Cluster, ledger: &Mutex<Ledger>, is_over: &AtomicBool) {
+fn client(cluster: &Cluster, ledger: &Mutex<Ledger>, calling: &ClientLoop) {
     let mut rng = Rng::new(1);
-    while !is_over.load(Relaxed) {
+    calling.repeat(|| {
         if let Some(node) = rng.pick(&cluster.nodes()) {
-            lock(ledger).request(&node, &mut rng);
+            request(&mut lock(ledger), &node, &mut rng);
         }
-        thread::sleep(PAUSE);
-    }
+        PAUSE
+    });
 }

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::random::seeded_rng;
 use super::stage::{ABC, Stage, files};
 use crate::support::sandbox::PROGRAM;
+use crate::support::seeded_rng;
 use crate::system::releases::previous_release;
 
 /// Three nodes have stopped one after the other: c, b, and a as the last one.
@@ -114,9 +114,7 @@ fn a_power_loss_during_a_rolling_restart_loses_nothing_older_though_a_node_stays
 fn a_node_that_leaves_for_good_sets_its_records_aside_and_nobody_waits_for_it() {
     let stage = Stage::new();
     stage.wait_on_disk();
-    let c = stage.cluster.take("c");
-    assert_eq!(c.ask_to_exit("leave"), "left");
-    assert!(c.wait_for_end().success());
+    stage.cluster.leave("c");
     assert!(!stage.store_dir("c").join("records").exists());
     assert!(!files(&stage.store_dir("c").join("aside-1")).is_empty());
     stage.cluster.wait_serving();

@@ -5,17 +5,7 @@ use std::fs;
 
 use super::stage::{ABC, Stage, copy, files};
 use crate::support::advice::follow;
-use crate::support::sandbox::run;
 use crate::support::wait_until;
-
-/// Why that node does not start.
-#[track_caller]
-fn refusal(stage: &Stage, name: &str, names: &[&str]) -> String {
-    let spec = stage.spec_among(name, names);
-    let ended = run(spec.command(&stage.cluster.sandbox), "");
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    ended.stderr
-}
 
 #[test]
 fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() {
@@ -75,18 +65,15 @@ fn a_member_starts_with_a_damaged_store_in_place_and_names_the_damage() {
 #[test]
 fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_the_advice_keeps_both() {
     let stage = Stage::new();
-    let backup = |name: &str| stage.cluster.sandbox.path(&format!("backup-{name}"));
     stage.without_client(|| {
         stage.stop_all();
-        ABC.iter()
-            .for_each(|name| copy(&stage.data(name), &backup(name)));
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.back_up(&ABC);
+        stage.start_serving(&ABC);
         stage.wait_safe("a");
         stage.stop_all();
     });
     let unpack = |name: &str| {
-        for (path, bytes) in files(&backup(name)) {
+        for (path, bytes) in files(&stage.backup(name)) {
             let path = stage.data(name).join(path);
             fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
             fs::write(path, bytes).expect("a file");
@@ -95,7 +82,7 @@ fn a_backup_that_is_unpacked_over_a_later_store_is_refused_and_the_advice_keeps_
     for name in ABC {
         unpack(name);
         let before = files(&stage.store_dir(name));
-        let why = refusal(&stage, name, &ABC);
+        let why = stage.refusal(&stage.spec(name));
         assert!(why.contains("do not belong together"), "{why}");
         assert!(files(&stage.store_dir(name)) == before);
         follow(&why, "mv ");
@@ -117,7 +104,7 @@ fn renamed_nodes_refuse_to_start_and_their_command_brings_all_players_back() {
             // An earlier release has started under the new name.
             fs::create_dir_all(stage.store_dir(new).join("records")).expect("an empty store");
         }
-        follow(&refusal(&stage, new, &NAMES), "mv ");
+        follow(&stage.refusal(&stage.spec_among(new, &NAMES)), "mv ");
     }
     stage.start_as(NAMES.map(|name| stage.spec_among(name, &NAMES)).into());
     stage.check_all();
@@ -136,7 +123,6 @@ fn machines_from_the_image_of_a_node_that_has_run_alone_form_a_cluster() {
         for name in ["b", "c"] {
             copy(&stage.store_dir("a"), &stage.store_dir(name));
         }
-        stage.start(&ABC);
-        stage.cluster.wait_serving();
+        stage.start_serving(&ABC);
     });
 }

@@ -5,15 +5,15 @@ use std::fs;
 use std::io::{self, Read};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
 use nix::unistd::geteuid;
 use serde_json::json;
 
+use crate::support::clients::ClientLoop;
 use crate::support::cluster::Cluster;
 use crate::support::http::{
     Request, Response, SITE, TOKEN, http_addr, make_certificate, with_http,
@@ -111,40 +111,31 @@ fn with_nodes(kind: Kind, scenario: fn(Kind, &Cluster)) {
         return;
     }
     // The guardian reports a killed node, so the nodes can have long timeouts for a busy machine.
-    let cluster = Cluster::empty(Sandbox::lenient());
-    let spec = |name| with_http(&cluster.sandbox, cluster.spec(name)).flag("--http-proxy");
-    let nodes = cluster.add_all(NODES.map(spec));
-    for other in &NODES[1..] {
-        assert_eq!(nodes[0].ask(&format!("connect {other}")), "true");
-    }
-    cluster.wait_serving();
+    let options = |sandbox: &Sandbox, spec| with_http(sandbox, spec).flag("--http-proxy");
+    let cluster = Cluster::start_in(Sandbox::lenient(), 3, options);
     scenario(kind, &cluster);
 }
 
 fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
     let balancer = Balancer::start(kind, &cluster.sandbox, upstreams(cluster));
-    let stop = AtomicBool::new(false);
+    let clients = ClientLoop::default();
     let all_get_requests = || {
         for node in cluster.nodes() {
             let before = calls(cluster, node.name());
-            wait_until(&format!("{} gets requests", node.name()), || {
-                assert!(!stop.load(Relaxed), "a client has failed");
+            clients.wait_until(&format!("{} gets requests", node.name()), || {
                 calls(cluster, node.name()) >= before + 20
             });
         }
     };
-    thread::scope(|scope| {
-        // Stop the clients also if this thread panics, because the scope waits for them.
-        let _stopped = StopOnDrop(&stop);
-        for number in 0..CLIENTS {
-            let (balancer, stop) = (&balancer, &stop);
-            scope.spawn(move || count(balancer, &format!("client{number}"), stop));
-        }
+    let counters = (0..CLIENTS).map(|number| {
+        let (balancer, clients) = (&balancer, &clients);
+        move || count(balancer, &format!("client{number}"), clients)
+    });
+    clients.run(counters, || {
         all_get_requests();
 
         let drained = cluster.take("a");
-        drained.signal(Signal::SIGTERM);
-        assert!(drained.wait_for_end().success());
+        assert!(drained.terminate().success());
         all_get_requests();
 
         let back = cluster.restart(&drained);
@@ -158,12 +149,13 @@ fn lose_nodes_under_load(kind: Kind, cluster: &Cluster) {
 }
 
 /// Rewards a player until the test stops. This client sends no idempotency keys, and never retries.
-fn count(balancer: &Balancer, player: &str, stop: &AtomicBool) {
-    let _stopped = StopOnDrop(stop);
-    for total in (1..).take_while(|_| !stop.load(Relaxed)) {
+fn count(balancer: &Balancer, player: &str, clients: &ClientLoop) {
+    let mut total = 0;
+    clients.repeat(|| {
+        total += 1;
         balancer.rewards(&reward(player), total);
-        thread::sleep(PAUSE);
-    }
+        PAUSE
+    });
 }
 
 /// One node executes each reward, but its response is lost. Another node is in no cluster, and
@@ -219,9 +211,7 @@ fn browse(kind: Kind, cluster: &Cluster) {
     curl.arg(format!("https://{site}/counts/player?token={TOKEN}"));
     let ended = run(curl, "");
     assert_eq!(ended.stdout, "{\"count\":1}\n", "{ended:?}");
-    wait_until("the request is logged", || {
-        sandbox.log("balancer").contains("/counts/player")
-    });
+    sandbox.wait_logged("balancer", "/counts/player");
     assert!(!sandbox.log("balancer").contains(TOKEN));
 }
 
@@ -249,9 +239,7 @@ fn follow_without_nodes(kind: Kind) {
         };
         is_told_to_reconnect();
         if kind == Kind::Haproxy {
-            wait_until("the health checks fail", || {
-                sandbox.log("balancer").contains("has no server available")
-            });
+            sandbox.wait_logged("balancer", "has no server available");
             is_told_to_reconnect();
         }
         // A call that has failed must never look like a success.
@@ -298,7 +286,7 @@ impl Balancer {
         command.current_dir(&dir).stderr(log);
         let mut process = KillOnDrop::spawn(&mut command);
         wait_until("the balancer listens", || {
-            assert_eq!(process.0.try_wait().expect("its status"), None);
+            assert_eq!(process.exit_status(), None);
             TcpStream::connect(addr).is_ok()
         });
         Self {
@@ -368,14 +356,6 @@ impl Kind {
                 }
             }
         }
-    }
-}
-
-struct StopOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for StopOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
     }
 }
 

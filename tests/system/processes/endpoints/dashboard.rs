@@ -1,9 +1,9 @@
 //! The dashboard of a `--cluster`, in a real browser and by keyboard. It shows the nodes and the
 //! players, kills and starts a node, and makes calls.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread;
 
 use nix::sys::signal::Signal;
@@ -14,8 +14,7 @@ use crate::support::cluster::Cluster;
 use crate::support::http::{Request, TOKEN, http_addr, with_http};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
-use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
+use crate::support::{WAIT_TIMEOUT, has, wait_for, wait_until};
 
 /// A key with characters that are special in HTML, in a URL and in a shell.
 const ODD_KEY: &str = r#"<img src=x onerror=alert(1)> it's "$(exit)" a/b?c#d%"#;
@@ -33,8 +32,8 @@ const COLUMNS_OF: &str = "(role => {
 
 #[test]
 fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player() {
-    if Command::new("chromium").arg("--version").output().is_err() {
-        return skipped("the dashboard", "there is no 'chromium' on the PATH");
+    if !has("chromium") {
+        return;
     }
     let sandbox = Sandbox::lenient();
     let (cluster, address) = start_cluster(&sandbox);
@@ -54,14 +53,13 @@ fn the_dashboard_shows_a_cluster_through_the_loss_of_a_node_and_calls_a_player()
 
 #[test]
 fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
-    if Command::new("chromium").arg("--version").output().is_err() {
-        return skipped("an EventSource", "there is no 'chromium' on the PATH");
+    if !has("chromium") {
+        return;
     }
     let cluster = Cluster::empty(Sandbox::new());
     let sandbox = &cluster.sandbox;
     cluster.add_all([with_http(sandbox, cluster.spec("a")), cluster.spec("b")]);
-    assert_eq!(cluster.node("a").ask("connect b"), "true");
-    cluster.wait_serving();
+    cluster.connect("a", "b");
     let address = format!("http://{}/?token={TOKEN}", http_addr(sandbox, "a"));
     let mut browser = Browser::open(sandbox, &address);
     browser.wait(STATES, json!(["serving", "serving"]));
@@ -86,7 +84,7 @@ fn an_event_source_follows_an_actor_through_an_outage_of_the_cluster() {
 
 /// Starts three nodes, and returns the address of their dashboard.
 fn start_cluster(sandbox: &Sandbox) -> (KillOnDrop, String) {
-    let log = File::create(sandbox.log_file("cluster")).expect("a log");
+    let log = sandbox.open_log("cluster");
     let mut command = sandbox.command(PROGRAM);
     command.args(["--cluster", "3", "--http", &sandbox.addr(0).to_string()]);
     command.args(["--memory-max", "2G", "--rebalance-after", "never"]);
@@ -129,7 +127,7 @@ fn lose_nodes_under_load(browser: &mut Browser, sandbox: &Sandbox) {
     browser.wait(STATES, json!(["serving", "serving", "serving"]));
 
     // Only the node that has come back can take the replicas of the next one.
-    let safe = sandbox.run(&["--remsh", "app_node1", "--eval", "wait_safe"], "");
+    let safe = sandbox.eval("app_node1", "wait_safe");
     assert_eq!(safe.code, Some(0), "{safe:?}");
     browser.tab_to("[aria-label='Kill app_node3']");
     browser.press(Key::ENTER);

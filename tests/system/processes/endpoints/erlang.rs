@@ -1,18 +1,17 @@
 //! The Erlang listener of the binary, tested from a real Erlang shell.
 
-use std::fs::{self, File};
+use std::fs;
 use std::process::Stdio;
 
 use nix::sys::signal::Signal;
 
 use crate::support::cluster::Cluster;
 use crate::support::erlang::{Epmd, Shell, has, write_cookie};
-use crate::support::namespaces;
 use crate::support::node::Spec;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
 use crate::support::skipped::skipped;
-use crate::support::{wait_for, wait_until};
+use crate::support::{namespaces, wait_for, wait_until};
 
 const MANUAL: &str = include_str!("../../../../docs/erlang.md");
 
@@ -31,7 +30,7 @@ fn shell(epmd: &Epmd, sandbox: &Sandbox) -> Shell {
 
 /// Starts `--cluster 3 --erlang`, and returns the Erlang line that it suggests.
 fn start_cluster(epmd: &Epmd, sandbox: &Sandbox, options: &[&str]) -> (KillOnDrop, String) {
-    let log = File::create(sandbox.log_file("cluster")).expect("a log");
+    let log = sandbox.open_log("cluster");
     let mut command = epmd.command(sandbox, PROGRAM);
     command
         .args(["--cluster", "3", "--erlang", "--no-http"])
@@ -244,10 +243,7 @@ fn there_is_no_listener_unless_it_is_wanted_and_none_with_the_cookie_of_the_clus
         (&["--erlang-cookie-file", "cookie"], "add --erlang"),
     ] {
         let ended = start(options);
-        assert!(
-            ended.code == Some(1) && ended.stderr.contains(wanted),
-            "{ended:?}"
-        );
+        ended.assert_stderr(1, wanted);
     }
 }
 
@@ -278,7 +274,5 @@ except ConnectionError:
         let ended = run(python, "");
         assert_eq!(ended.stdout, answer, "{ended:?}");
     }
-    wait_until("the log says why", || {
-        cluster.sandbox.log("a").contains("for this machine only")
-    });
+    cluster.sandbox.wait_logged("a", "for this machine only");
 }

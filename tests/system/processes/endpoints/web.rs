@@ -12,8 +12,7 @@ use crate::support::cluster::Cluster;
 use crate::support::http::{Request, SITE, TOKEN, http_addr, make_certificate, sample, with_http};
 use crate::support::node::{Node, Spec};
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::skipped::skipped;
-use crate::support::{wait_for, wait_until};
+use crate::support::{has, wait_for, wait_until};
 
 /// Waits for a line with this text in the node's log, and returns what follows the text in the
 /// first such line.
@@ -36,10 +35,6 @@ fn sh(line: &str) -> String {
         .to_owned()
 }
 
-fn has(program: &str) -> bool {
-    !sh(&format!("command -v {program}")).is_empty()
-}
-
 fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
     let response = Request::new(line).send(http_addr(sandbox, node));
     response.ok().map(|it| it.status)
@@ -47,15 +42,10 @@ fn status(sandbox: &Sandbox, node: &str, line: &str) -> Option<u16> {
 
 /// Two serving nodes. The first one has the HTTP API.
 fn pair(options: impl Fn(&Sandbox, Spec) -> Spec) -> Cluster {
-    let cluster = Cluster::empty(Sandbox::lenient());
-    let first = options(
-        &cluster.sandbox,
-        with_http(&cluster.sandbox, cluster.spec("a")),
-    );
-    cluster.add_all([first, cluster.spec("b")]);
-    assert_eq!(cluster.node("a").ask("connect b"), "true");
-    cluster.wait_serving();
-    cluster
+    Cluster::start_in(Sandbox::lenient(), 2, |sandbox, spec| match spec.short() {
+        "a" => options(sandbox, with_http(sandbox, spec)),
+        _ => spec,
+    })
 }
 
 #[test]
@@ -88,7 +78,7 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
     wait_until("it is back", || third("vitals")["is_ready"] == true);
 
     if !has("curl") {
-        return skipped("the line with curl", "curl is not installed");
+        return;
     }
     assert_eq!(
         sh(&logged(sandbox, node.name(), "a reward: ")),
@@ -127,11 +117,7 @@ fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
         ),
     ] {
         let ended = sandbox.run(&[&["a"], options].concat(), "");
-        assert!(
-            ended.code == Some(1) && ended.stderr.contains(advice),
-            "{}",
-            ended.stderr
-        );
+        ended.assert_stderr(1, advice);
     }
     assert!(!sandbox.path("run/a.disk").exists());
 }
@@ -140,7 +126,7 @@ fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
 fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log()
  {
     if !has("openssl") || !has("curl") {
-        return skipped("the HTTP API with TLS", "openssl or curl is not installed");
+        return;
     }
     let cluster = pair(|sandbox, spec| {
         make_certificate(sandbox);
@@ -164,7 +150,7 @@ fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_t
 #[test]
 fn an_expired_certificate_is_reported_and_a_renewed_one_is_used_without_a_restart() {
     if !has("openssl") || !has("curl") {
-        return skipped("renewing a certificate", "openssl or curl is not installed");
+        return;
     }
     let cluster = pair(|sandbox, spec| {
         make_certificate(sandbox);

@@ -67,10 +67,7 @@ fn a_truncated_export_is_an_error_unless_the_option_accepts_it() -> Res {
     assert!(misspelt.contains("usage: import"), "{misspelt}");
 
     let empty = pipe("import -", "\n");
-    assert_eq!(
-        (empty.code, &*empty.stdout),
-        (Some(0), "imported 0 servers\n")
-    );
+    empty.assert_stdout(0, "imported 0 servers\n");
     assert!(
         empty.stderr.starts_with("warning: standard input is empty"),
         "{empty:?}"

@@ -22,6 +22,7 @@ use statekeeper::{
 };
 
 use crate::support::cluster::Cluster;
+use crate::support::erlang::write_cookie;
 use crate::support::load::{self, Load, Outcome};
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox};
@@ -119,7 +120,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
     );
 
     let (mut lines, mut begun) = (String::new(), None);
-    let ledger = Load::run(&cluster, &["a", "b"], &busy, |_| {
+    let history = Load::run(&cluster, &["a", "b"], &busy, |_| {
         begun = Some(std::time::Instant::now());
         let mut command = cluster.sandbox.command(PROGRAM);
         command
@@ -149,7 +150,7 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
             .zip(0..)
             .all(|(key, at)| points(key) == Some(at))
     );
-    for reward in ledger.iter().filter(|it| Some(it.answered) < begun) {
+    for reward in history.iter().filter(|it| Some(it.answered) < begun) {
         if let Outcome::Total(total) = reward.outcome {
             assert!(points(&reward.player) >= Some(total), "{reward:?}");
         }
@@ -298,8 +299,7 @@ pub(super) async fn program<const N: usize>(
     build: impl Fn(&str, NodeBuilder) -> NodeBuilder,
 ) -> Result<Vec<Node>, BoxError> {
     let cookie = sandbox.path("cookie");
-    fs::write(&cookie, format!("{:032x}", rand::random::<u128>()))?;
-    fs::set_permissions(&cookie, fs::Permissions::from_mode(0o600))?;
+    write_cookie(&cookie, &format!("{:032x}", rand::random::<u128>()));
     let mut nodes: Vec<Node> = Vec::new();
     for name in names {
         let mut config = Config {

@@ -25,7 +25,7 @@ fn export_stores(dirs: &[&Path]) -> Ended {
 #[track_caller]
 fn assert_refused(dirs: &[&Path], words: &str) {
     let ended = export_stores(dirs);
-    assert_eq!((ended.code, &*ended.stdout), (Some(1), ""), "{ended:?}");
+    ended.assert_stdout(1, "");
     let is_reported = ended.stderr.starts_with("error: nothing was exported: ");
     assert!(is_reported && ended.stderr.contains(words), "{ended:?}");
 }
@@ -82,10 +82,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
 
     let one = export_stores(&[&data.join("a.disk")]);
     let some = servers(&one.stdout);
-    assert!(
-        one.code == Some(0) && one.stderr.contains("may lack actors"),
-        "{one:?}"
-    );
+    one.assert_stderr(0, "may lack actors");
     // A single store may have outdated records of the two players that have changed.
     let mut unchanged = some.iter().filter(|(key, _)| *key != "p1" && *key != "p2");
     assert!(some.len() > 2 && unchanged.all(|(key, it)| live[key] == *it));

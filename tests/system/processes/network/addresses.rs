@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use nix::sys::signal::Signal;
-
 use crate::support::cluster::Cluster;
 use crate::support::namespaces::Namespaces;
 use crate::support::node::{Node, Spec};
@@ -18,14 +16,12 @@ use crate::support::{wait_for, wait_until};
 
 /// Adds a node whose host name no other node can resolve.
 fn add(cluster: &Cluster, machines: &Namespaces, name: &str, list: &str) -> Arc<Node> {
-    let data = cluster.sandbox.path(&format!("data-{name}"));
     let spec = Spec::new(&format!("{name}@of-{name}"))
         .listen(([0, 0, 0, 0], 21_500).into())
-        .option("--data", &data.to_string_lossy())
         .option("--connect", list);
     cluster.add_as(Spec {
         namespace: Some(machines.file(name)),
-        ..spec
+        ..cluster.with_own_data(spec)
     })
 }
 
@@ -126,9 +122,8 @@ fn a_node_behind_a_published_port_is_reached_at_the_address_that_it_tells() {
     let connections = publish(outside, a.listen.expect("an address"));
     cluster.add_as(a.option("--advertise", &outside.to_string()));
     for (name, peer) in [("b", format!("a@{outside}")), ("c", "b".to_owned())] {
-        let node = cluster.add(name);
-        assert_eq!(node.ask(&format!("connect {peer}")), "true");
-        cluster.wait_serving();
+        cluster.add(name);
+        cluster.connect(name, &peer);
     }
     assert!(connections.load(Ordering::Relaxed) > 0);
     // The third node was not given that address. It learned it from the others.
@@ -178,18 +173,14 @@ fn with_a_newcomer_that_is_kept_out(member_addr: impl Fn(&Cluster) -> SocketAddr
 /// A node that has its own data directory, and so knows only the address of `a`.
 fn on_its_own_machine(cluster: &Cluster, name: &str, advertise: Option<SocketAddr>) -> Spec {
     let listen = cluster.spec(name).listen.expect("an address");
-    let data = cluster.sandbox.path(&format!("data-{name}"));
-    Spec::new(&format!("{name}@of-{name}"))
-        .listen(listen)
-        .option("--data", &data.to_string_lossy())
+    cluster
+        .with_own_data(Spec::new(&format!("{name}@of-{name}")).listen(listen))
         .option("--connect", &format!("a@{}", cluster.node("a").addr()))
         .option("--advertise", &advertise.unwrap_or(listen).to_string())
 }
 
 fn restart_with_a_reachable_address(cluster: &Cluster, name: &str) {
-    let node = cluster.take(name);
-    node.signal(Signal::SIGTERM);
-    node.wait_for_end();
+    cluster.terminate(name);
     cluster.add_as(on_its_own_machine(cluster, name, None));
     cluster.wait_members(&["a", "b", "c", "d"]);
     assert_eq!(cluster.node("d").reward("player1", 1), "1");

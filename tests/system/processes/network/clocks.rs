@@ -17,23 +17,18 @@ const YEAR: i64 = 365 * 24 * HOUR;
 /// Nodes whose clocks can be shifted.
 struct Clocks {
     sandbox: Sandbox,
-    test: &'static str,
     library: PathBuf,
 }
 
 impl Clocks {
-    fn new(test: &'static str) -> Self {
+    fn new() -> Self {
         let sandbox = Sandbox::lenient();
         let library = sandbox.path("clock.so");
         let mut compiler = Command::new("cc");
         compiler.args(["-shared", "-fPIC", "-o"]).arg(&library);
         let compiled = compiler.args([SOURCE, "-ldl"]).status();
         assert!(compiled.expect("a C compiler").success());
-        Self {
-            sandbox,
-            test,
-            library,
-        }
+        Self { sandbox, library }
     }
 
     /// Sets the clock of a node that many seconds ahead of real time.
@@ -58,7 +53,7 @@ impl Clocks {
             ("CLOCK_SHIFT", &os(&file)),
         ];
         let log = to_file(&self.sandbox, name);
-        LoggingNode::start(&self.sandbox, self.test, name, &envs, log)
+        LoggingNode::start(&self.sandbox, name, &envs, log)
     }
 
     /// How often that text occurs in the log of a node.
@@ -76,10 +71,7 @@ fn both_logs_tell_once_that_two_clocks_differ_and_that_they_agree_again() {
     if is_node() {
         return;
     }
-    let clocks = Clocks::new(concat!(
-        module_path!(),
-        "::both_logs_tell_once_that_two_clocks_differ_and_that_they_agree_again"
-    ));
+    let clocks = Clocks::new();
     let (mut a, _b) = (clocks.start("a", 0), clocks.start("b", 0));
     serves(&mut a);
     let (ahead, behind) = ("clock is ahead of ours", "clock is behind ours");
@@ -107,10 +99,7 @@ fn a_node_serves_again_whose_clock_was_wrong() {
     if is_node() {
         return;
     }
-    let clocks = Clocks::new(concat!(
-        module_path!(),
-        "::a_node_serves_again_whose_clock_was_wrong"
-    ));
+    let clocks = Clocks::new();
     let (mut a, mut b) = (clocks.start("a", 0), clocks.start("b", -50 * YEAR));
     serves(&mut a);
     serves(&mut b);
@@ -127,10 +116,7 @@ fn a_timer_that_was_set_by_a_clock_far_ahead_comes_in_time() {
     if is_node() {
         return;
     }
-    let clocks = Clocks::new(concat!(
-        module_path!(),
-        "::a_timer_that_was_set_by_a_clock_far_ahead_comes_in_time"
-    ));
+    let clocks = Clocks::new();
     let [mut a, mut b] = ["a", "b"].map(|name| clocks.start(name, 90 * YEAR));
     serves(&mut a);
     serves(&mut b);

@@ -17,12 +17,6 @@ fn start(sandbox: &Sandbox, name: &str, epmd_port: u16, options: &[&str]) -> Kil
     KillOnDrop::spawn(command.stderr(sandbox.open_log("a")))
 }
 
-fn wait_for_log(sandbox: &Sandbox, text: &str) {
-    wait_until(&format!("the log says '{text}'"), || {
-        sandbox.log("a").contains(text)
-    });
-}
-
 #[test]
 fn lookups_that_hang_take_one_thread_for_each_name() {
     let sandbox = Sandbox::new();
@@ -35,7 +29,7 @@ fn lookups_that_hang_take_one_thread_for_each_name() {
     let options = ["--threads", "2", "--connect", "b@slow:1,c@slow:2"];
     let node = start(&sandbox, "a", 0, &options);
     // By then, the node has dialled each peer more than ten times.
-    wait_for_log(&sandbox, "no answer from slow:");
+    sandbox.wait_logged("a", "no answer from slow:");
     let threads = fs::read_dir(format!("/proc/{}/task", node.0.id()));
     let threads = threads.expect("it runs").count();
     assert!(threads <= 2 + 8, "{threads} threads");
@@ -60,13 +54,13 @@ fn the_erlang_listener_waits_until_its_host_resolves_to_this_machine() {
     for states in [[stale, missing], [missing, stale]] {
         hosts::write(&sandbox, states[0].0);
         let node = start(&sandbox, "a@pod", epmd.port, &["--erlang"]);
-        wait_for_log(&sandbox, "epmd knows this node");
+        sandbox.wait_logged("a", "epmd knows this node");
         for (text, warning) in states {
             hosts::write(&sandbox, text);
-            wait_for_log(&sandbox, warning);
+            sandbox.wait_logged("a", warning);
         }
         hosts::write(&sandbox, &format!("{ip} pod\n"));
-        wait_for_log(&sandbox, &format!("listener has moved to {ip}:"));
+        sandbox.wait_logged("a", &format!("listener has moved to {ip}:"));
         // The test's epmd does not listen at that address, so `erl_call` is given what epmd has.
         let port = epmd.port_of("a").expect("a registered port");
         let mut erl_call = epmd.command(&sandbox, "erl_call");

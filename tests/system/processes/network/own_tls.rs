@@ -29,10 +29,10 @@ pub(crate) fn hello() -> String {
 }
 
 /// Asserts that both nodes of a serving cluster report `expected` for their own TLS.
-fn check(test: &str, expected: &str) {
+fn check(expected: &str) {
     let sandbox = Sandbox::lenient();
     let envs = [("RUST_LOG", OsStr::new("info"))];
-    let start = |name| LoggingNode::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
+    let start = |name| LoggingNode::start(&sandbox, name, &envs, to_file(&sandbox, name));
     for node in &mut [start("a"), start("b")] {
         wait_until("the cluster serves", || node.ask("key").starts_with("Ok"));
         assert_eq!(node.ask("tls"), expected);
@@ -46,11 +46,7 @@ fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
         let _ = ring::default_provider().install_default();
     }
     if !is_node() {
-        let test = concat!(
-            module_path!(),
-            "::a_program_that_names_its_provider_has_its_own_tls_beside_a_node"
-        );
-        check(test, "0x16");
+        check("0x16");
     }
 }
 
@@ -58,12 +54,6 @@ fn a_program_that_names_its_provider_has_its_own_tls_beside_a_node() {
 #[test]
 fn a_node_chooses_no_provider_for_the_whole_process() {
     if !is_node() {
-        check(
-            concat!(
-                module_path!(),
-                "::a_node_chooses_no_provider_for_the_whole_process"
-            ),
-            "free",
-        );
+        check("free");
     }
 }

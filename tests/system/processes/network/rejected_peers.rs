@@ -7,9 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal;
-
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, without};
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::Node;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
@@ -71,13 +69,7 @@ fn a_port_in_use_is_refused() {
     let addr = taken.local_addr().expect("its address").to_string();
     for addr in [addr.as_str(), "192.0.2.1:21500"] {
         let ended = sandbox.run(&["a", "--listen", addr], "");
-        assert_eq!(ended.code, Some(1), "{ended:?}");
-        assert!(
-            ended
-                .stderr
-                .contains(&format!("error: cannot listen on {addr}")),
-            "{ended:?}"
-        );
+        ended.assert_stderr(1, &format!("error: cannot listen on {addr}"));
         assert!(ended.stderr.contains("--listen"), "{ended:?}");
     }
 }
@@ -93,21 +85,14 @@ fn a_cookie_file_that_others_can_read_is_refused() {
             mode,
         );
         let ended = sandbox.run(&["a", "--cookie-file", text(&file)], "");
-        assert_eq!(ended.code, Some(1), "{ended:?}");
-        assert!(ended.stderr.contains("chmod 600"), "{ended:?}");
+        ended.assert_stderr(1, "chmod 600");
     }
     let file = cookie(&sandbox, "cookie", "", 0o600);
     let ended = sandbox.run(&["a", "--cookie-file", text(&file)], "");
-    assert!(
-        ended.code == Some(1) && ended.stderr.contains("empty"),
-        "{ended:?}"
-    );
+    ended.assert_stderr(1, "empty");
     let missing = sandbox.path("missing");
     let ended = sandbox.run(&["a", "--cookie-file", text(&missing)], "");
-    assert!(
-        ended.code == Some(1) && ended.stderr.contains(text(&missing)),
-        "{ended:?}"
-    );
+    ended.assert_stderr(1, text(&missing));
 }
 
 #[test]
@@ -141,9 +126,7 @@ fn a_peer_with_another_cookie_is_refused_with_the_reason_on_both_sides() {
     let b = cluster.add_as(spec);
     assert_eq!(b.view().state, "alone", "it is up");
     assert!(refused(&a, "b").contains("cookie"));
-    wait_until("b logs the reason", || {
-        cluster.sandbox.log("b").contains("cookie")
-    });
+    cluster.sandbox.wait_logged("b", "cookie");
     assert!(refused(&b, "a").contains("cookie"));
     for node in [a, b] {
         assert_eq!(node.view().state, "alone");
@@ -198,19 +181,18 @@ fn a_cookie_is_replaced_node_by_node_and_no_request_fails() {
         .enumerate()
     {
         for (name, file) in ["a", "b", "c"].iter().zip(&files) {
-            let others: Vec<&str> = ["a", "b", "c"].into_iter().filter(|n| n != name).collect();
+            let others = without(&["a", "b", "c"], name);
             let players = load::players(&format!("player-{round}-{name}-"), 10);
-            let ledger = Load::run(&cluster, &others, &players, |load| {
+            let history = Load::run(&cluster, &others, &players, |load| {
                 fs::write(file, secrets).expect("a cookie file");
                 let node = cluster.take(name);
-                node.signal(Signal::SIGTERM);
-                assert_eq!(node.wait_for_end().code(), Some(0));
+                assert_eq!(node.terminate().code(), Some(0));
                 cluster.restart(&node);
                 cluster.wait_serving();
                 load.wait_progress();
             });
-            assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
-            check_totals(&ledger, &cluster.node(name));
+            assert!(failures(&history).is_empty(), "{:?}", failures(&history));
+            check_totals(&history, &cluster.node(name));
         }
     }
     let leaked = cookie(&cluster.sandbox, "leaked", old, 0o600);
@@ -309,8 +291,7 @@ fn garbage_and_oversized_frames_do_not_disturb_a_node() {
     assert_eq!(a.reward("player1", 1), "6");
     assert_eq!(b.reward("player1", 1), "7");
     let c = cluster.add("c");
-    assert_eq!(c.ask("connect a"), "true");
-    cluster.wait_serving();
+    cluster.connect("c", "a");
     drop(open);
     assert_eq!(c.reward("player1", 1), "8");
 }

@@ -1,7 +1,7 @@
 //! DNS discovery, with one name that resolves to all replicas of a service: `tasks.NAME` in Docker
 //! Swarm, headless services in Kubernetes.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -41,7 +41,7 @@ impl Replica {
     }
 
     fn start(&mut self, cookie: &Path, options: &[&str]) {
-        let log = File::create(self.machine.log_file("app")).expect("a log");
+        let log = self.machine.open_log("app");
         let mut command = hosts::command(&self.machine);
         command
             .args([PROGRAM, &self.name, "--no-shell", "--log", "info"])

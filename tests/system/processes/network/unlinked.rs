@@ -3,15 +3,11 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
-
-use nix::sys::signal::Signal;
 
 use crate::support::cluster::Cluster;
+use crate::support::erlang::write_cookie;
 use crate::support::node::Node;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
 /// Waits until the node refuses with an error that contains this text, and returns the error.
@@ -67,10 +63,8 @@ fn each_reason_has_its_own_advice() {
         let view = node.lines("view");
         let reason = view.iter().find(|line| line.starts_with("no link to "));
         assert!(reason.is_some_and(|line| line.contains(fact)), "{view:?}");
-        let log = || cluster.sandbox.log("a");
-        wait_until("the log says so, too", || log().contains(fact));
-        let node = cluster.take("a");
-        node.kill9();
+        cluster.sandbox.wait_logged("a", fact);
+        cluster.kill9("a");
         fs::remove_file(cluster.sandbox.record("a")).expect("its file");
         fs::remove_file(cluster.sandbox.log_file("a")).expect("its log");
     }
@@ -83,20 +77,11 @@ fn a_mistyped_host_is_called_by_its_name() {
     let names = sandbox.path("nsswitch.conf");
     fs::write(&names, "passwd: files\nhosts: files\n").expect("a file");
     let mount = format!("mount --bind '{}' /etc/nsswitch.conf", names.display());
-    let in_mounts = |line: &str| {
-        let mut command = sandbox.isolate(Command::new("unshare"));
-        command.args(["-m", "sh", "-c", &format!("{mount} && {line}"), PROGRAM]);
-        command
-    };
-    let tried = run(in_mounts("true"), "");
-    if tried.code != Some(0) {
-        return skipped(
-            "a file of names of one's own, which needs root",
-            &tried.stderr,
-        );
+    if !sandbox.can_mount(&mount) {
+        return;
     }
-    let mut command = in_mounts("exec \"$0\" \"$@\"");
-    command.args(["a", "--listen", &sandbox.addr(21_500).to_string()]);
+    let mut command = sandbox.with_mounts(&mount);
+    command.args([PROGRAM, "a", "--listen", &sandbox.addr(21_500).to_string()]);
     command.args(["--connect", "b@hots2"]);
     let ended = run(command, "reward_player player1 5\n");
     let answer = ended.stderr.lines().find(|line| line.contains("error: "));
@@ -128,12 +113,9 @@ fn refusals(node: &Node) -> u64 {
 fn a_stranger_on_the_port_of_a_stopped_node_is_told_once_with_the_name_of_that_node() {
     let listed = |spec: crate::support::node::Spec| spec.option("--connect", "a,b,c");
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
-    let a = cluster.take("a");
-    a.signal(Signal::SIGTERM);
-    a.wait_for_end();
+    let a = cluster.terminate("a");
     let cookie = cluster.sandbox.path("cookie");
-    fs::write(&cookie, "a secret of thirty-two characters").expect("a cookie");
-    fs::set_permissions(&cookie, fs::Permissions::from_mode(0o600)).expect("its mode");
+    write_cookie(&cookie, "a secret of thirty-two characters");
     let stranger = cluster.spec("t").listen(a.addr());
     let elsewhere = cluster.sandbox.path("elsewhere");
     let stranger = stranger.option("--data", &elsewhere.to_string_lossy());

@@ -9,7 +9,7 @@ use crate::support::wait_until;
 
 /// Breaks the logs of a cluster. The cluster keeps serving and admits another node, which every
 /// member logs.
-fn run_with_broken_logs(test: &str, level: &str) {
+fn run_with_broken_logs(level: &str) {
     if is_node() {
         return;
     }
@@ -20,7 +20,7 @@ fn run_with_broken_logs(test: &str, level: &str) {
         let (reader, log) = pipe().expect("a pipe");
         readers.push(reader);
         let log = [log.try_clone().expect("another handle").into(), log.into()];
-        LoggingNode::start(&sandbox, test, name, &envs, log)
+        LoggingNode::start(&sandbox, name, &envs, log)
     });
     wait_until("the nodes serve", || {
         nodes[0].ask("first").starts_with("Ok")
@@ -28,7 +28,7 @@ fn run_with_broken_logs(test: &str, level: &str) {
     assert!(nodes[1].ask("total").starts_with("Ok"));
     drop(readers);
     let log = to_file(&sandbox, "d");
-    let mut newcomer = LoggingNode::start(&sandbox, test, "d", &envs, log);
+    let mut newcomer = LoggingNode::start(&sandbox, "d", &envs, log);
     wait_until("the newcomer serves", || {
         newcomer.ask("first").starts_with("Ok")
     });
@@ -49,19 +49,10 @@ fn run_with_broken_logs(test: &str, level: &str) {
 
 #[test]
 fn a_cluster_whose_logs_break_goes_on() {
-    run_with_broken_logs(
-        concat!(module_path!(), "::a_cluster_whose_logs_break_goes_on"),
-        "info",
-    );
+    run_with_broken_logs("info");
 }
 
 #[test]
 fn a_cluster_whose_detailed_logs_break_goes_on() {
-    run_with_broken_logs(
-        concat!(
-            module_path!(),
-            "::a_cluster_whose_detailed_logs_break_goes_on"
-        ),
-        "debug",
-    );
+    run_with_broken_logs("debug");
 }

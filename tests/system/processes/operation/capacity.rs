@@ -23,12 +23,10 @@ fn with_one_busy_node(rebalance_after: &str, watch: impl FnOnce(&Cluster)) {
     let options = |spec: Spec| spec.option("--rebalance-after", rebalance_after);
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, options);
     let (a, players) = (cluster.node("a"), load::players("busy", 60));
-    for player in &players {
-        assert_eq!(a.reward(player, 0), "0");
-    }
-    let ledger = Load::run(&cluster, &["a", "b", "c"], &players, |_| watch(&cluster));
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
-    check_totals(&ledger, &a);
+    a.create_players(&players, 0);
+    let history = Load::run(&cluster, &["a", "b", "c"], &players, |_| watch(&cluster));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
+    check_totals(&history, &a);
 }
 
 /// Imports players whose states have an unused field of that many bytes. A node may refuse some.
@@ -43,9 +41,7 @@ fn import_large(cluster: &Cluster, names: &[String], bytes: usize) {
     let file = cluster.sandbox.path("large.jsonl");
     fs::write(&file, String::from_iter(names.iter().map(line))).expect("a file");
     let import = format!("import {}", file.display());
-    let ended = cluster
-        .sandbox
-        .run(&["--remsh", "a", "--eval", &import], "");
+    let ended = cluster.sandbox.eval("a", &import);
     assert!(
         ended.code == Some(0) || ended.stderr.contains("no room"),
         "{ended:?}"

@@ -2,8 +2,6 @@
 
 use std::ffi::OsStr;
 
-use nix::sys::signal::Signal;
-
 use super::logging::{LoggingNode, is_node, to_file};
 use crate::support::cluster::Cluster;
 use crate::support::node::Spec;
@@ -24,8 +22,7 @@ fn the_log_of_a_service_has_its_release_and_options_first_and_the_handover_last(
     let joined = || a.view().members == ["a", "b", "s"];
     let service = cluster.add_as(service(&cluster, "s"));
     wait_until("it has joined", joined);
-    service.signal(Signal::SIGTERM);
-    service.wait_for_end();
+    service.terminate();
     let text = log();
     let lines: Vec<&str> = text.lines().collect();
     for line in &lines {
@@ -71,9 +68,7 @@ fn a_node_that_could_not_hand_over_says_to_whom() {
     let cluster = Cluster::unguarded(2);
     cluster.stop("b");
     cluster.wait_state("a", "suspended");
-    let a = cluster.take("a");
-    a.signal(Signal::SIGTERM);
-    a.wait_for_end();
+    cluster.terminate("a");
     let log = cluster.sandbox.log("a");
     let reported = "without handing over: no answer in time from b@";
     assert!(log.contains(reported), "{log}");
@@ -96,9 +91,7 @@ fn a_refused_command_is_not_in_the_log_as_if_it_had_been_carried_out() {
     let forget = format!("forget {}", whole.expect("a member"));
     cluster.kill9("c");
     wait_until("it is gone", || a.ask(&forget) == "ok");
-    wait_until("what was carried out is told", || {
-        log().contains("an operator says that c@")
-    });
+    cluster.sandbox.wait_logged("a", "an operator says that c@");
 }
 
 #[test]
@@ -106,16 +99,12 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
     if is_node() {
         return;
     }
-    let test = concat!(
-        module_path!(),
-        "::threads_that_a_handler_blocks_do_not_look_like_a_lost_network"
-    );
     let sandbox = Sandbox::lenient();
     let envs = [
         ("RUST_LOG", OsStr::new("info")),
         ("TOKIO_WORKER_THREADS", OsStr::new("1")),
     ];
-    let start = |name| LoggingNode::start(&sandbox, test, name, &envs, to_file(&sandbox, name));
+    let start = |name| LoggingNode::start(&sandbox, name, &envs, to_file(&sandbox, name));
     let (mut a, _b) = (start("a"), start("b"));
     wait_until("they serve", || a.ask("key").starts_with("Ok"));
     assert_eq!(a.ask("key 3000 block"), "it blocks");
@@ -124,7 +113,7 @@ fn threads_that_a_handler_blocks_do_not_look_like_a_lost_network() {
         "the threads of this node run again, after ",
         "a handler of 'sum' blocked its thread for",
     ] {
-        wait_until(reported, || sandbox.log("a").contains(reported));
+        sandbox.wait_logged("a", reported);
     }
 }
 
@@ -135,10 +124,7 @@ fn a_node_whose_process_did_not_run_says_so() {
     // This takes longer than the shortest stall that a node logs.
     cluster.wait_state("b", "suspended");
     cluster.cont("a");
-    wait_until("it says that it was stopped", || {
-        cluster
-            .sandbox
-            .log("a")
-            .contains("this process did not run for ")
-    });
+    cluster
+        .sandbox
+        .wait_logged("a", "this process did not run for ");
 }

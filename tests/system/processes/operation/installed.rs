@@ -38,11 +38,7 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
         "statekeeper --cluster 3",
         "reward_player player1 5\n",
     );
-    assert_eq!(
-        (cluster.code, &*cluster.stdout),
-        (Some(0), "5\n"),
-        "{cluster:?}"
-    );
+    cluster.assert_stdout(0, "5\n");
     let help = typed(&sandbox, "statekeeper --help", "").stdout;
     assert!(help.contains("Usage: statekeeper NODE_NAME"), "{help}");
     assert!(help.contains("\n  statekeeper --cluster 3 "), "{help}");
@@ -92,6 +88,6 @@ fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
     let mut input = node.0.stdin.take().expect("a pipe");
     input.write_all(b"view\n").expect("a command");
     drop(input);
-    let status = wait_for("the node ends", || node.0.try_wait().expect("its status"));
+    let status = node.wait_for_end();
     assert!(status.code().is_some(), "no signal ended it: {status}");
 }

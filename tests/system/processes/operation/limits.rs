@@ -3,16 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
-
-/// Runs a line of shell, and then a node until it exits.
-fn run_after(sandbox: &Sandbox, step: &str, arguments: &[&str]) -> Ended {
-    let mut command = sandbox.isolate(Command::new("unshare"));
-    command.args(["-m", "sh", "-c", &format!("{step} && exec \"$0\" \"$@\"")]);
-    command.args(arguments);
-    run(command, "")
-}
+use crate::support::sandbox::{PROGRAM, Sandbox, run};
 
 #[test]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
@@ -28,15 +19,12 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
     let mount = format!(
         "mount --bind '{system}' /sys/fs/cgroup && mount --bind '{groups}' /proc/$$/cgroup"
     );
-    let tried = run_after(&sandbox, &mount, &["true"]);
-    if tried.code != Some(0) {
-        return skipped("a container, which needs root", &tried.stderr);
+    if !sandbox.can_mount(&mount) {
+        return;
     }
-    let ended = run_after(
-        &sandbox,
-        &mount,
-        &[PROGRAM, "a", "--players-max", "5000000"],
-    );
+    let mut node = sandbox.with_mounts(&mount);
+    node.args([PROGRAM, "a", "--players-max", "5000000"]);
+    let ended = run(node, "");
     let first = ended.stderr.lines().next().unwrap_or_default();
     for option in [
         "--players-max 5000000",
@@ -53,8 +41,7 @@ fn a_node_that_may_open_too_few_files_says_so_and_does_not_start() {
     let mut command = sandbox.isolate(Command::new("sh"));
     command.args(["-c", "ulimit -n 16 && exec \"$0\" \"$@\"", PROGRAM, "a"]);
     let ended = run(command, "");
-    assert_eq!(ended.code, Some(1), "{ended:?}");
-    assert!(ended.stderr.contains("ulimit -n"), "{ended:?}");
+    ended.assert_stderr(1, "ulimit -n");
     let files = fs::read_dir(sandbox.path("run")).expect("its data").count();
     assert_eq!(files, 0, "nothing is left of it");
 }

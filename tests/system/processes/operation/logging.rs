@@ -135,10 +135,9 @@ pub(crate) struct LoggingNode {
 }
 
 impl LoggingNode {
-    /// Re-executes the named test as a node. `log` holds its standard output and standard error.
+    /// Re-executes the running test as a node. `log` holds its standard output and standard error.
     pub(crate) fn start(
         sandbox: &Sandbox,
-        test: &str,
         name: &str,
         envs: &[(&str, &OsStr)],
         log: [Stdio; 2],
@@ -148,7 +147,7 @@ impl LoggingNode {
         let _ = fs::remove_file(&answers);
         let port = 21_500 + u16::from(name.as_bytes()[0] - b'a');
         let [stdout, stderr] = log;
-        let mut command = sandbox.isolate(reexec::again(test));
+        let mut command = sandbox.isolate(reexec::again(&reexec::this_test()));
         command
             .env(NAME, name)
             .env(LISTEN, sandbox.addr(port).to_string())
@@ -183,14 +182,12 @@ impl LoggingNode {
 
     /// Whether the process still runs.
     pub(crate) fn runs(&mut self) -> bool {
-        self.process.0.try_wait().expect("its status").is_none()
+        self.process.exit_status().is_none()
     }
 }
 
 /// Sends both outputs to the node's log file in the sandbox.
 pub(crate) fn to_file(sandbox: &Sandbox, name: &str) -> [Stdio; 2] {
-    let log = sandbox.log_file(name);
-    let log = OpenOptions::new().create(true).append(true).open(log);
-    let log = log.expect("a log");
+    let log = sandbox.open_log(name);
     [log.try_clone().expect("another handle").into(), log.into()]
 }

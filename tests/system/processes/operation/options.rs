@@ -1,7 +1,5 @@
 //! A rolling restart changes the cluster config: the options that all nodes share.
 
-use nix::sys::signal::Signal;
-
 use crate::support::cluster::Cluster;
 use crate::support::load::{self, Load, check_totals, failures};
 use crate::support::node::Spec;
@@ -12,20 +10,19 @@ use crate::support::wait_until;
 fn change_by_a_rolling_restart(option: &str, value: &str) -> Cluster {
     let listed = |spec: Spec| spec.option("--connect", "a,b,c");
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, listed);
-    let mut ledger = Vec::new();
+    let mut history = Vec::new();
     for (name, others) in [("a", ["b", "c"]), ("b", ["a", "c"]), ("c", ["a", "b"])] {
         let players = load::players(name, 10);
-        ledger.extend(Load::run(&cluster, &others, &players, |load| {
+        history.extend(Load::run(&cluster, &others, &players, |load| {
             let node = cluster.take(name);
-            node.signal(Signal::SIGTERM);
-            assert_eq!(node.wait_for_end().code(), Some(0));
+            assert_eq!(node.terminate().code(), Some(0));
             cluster.add_as(node.spec.clone().option(option, value));
             cluster.wait_serving();
             load.wait_progress();
         }));
     }
-    assert!(failures(&ledger).is_empty(), "{:?}", failures(&ledger));
-    check_totals(&ledger, &cluster.node("a"));
+    assert!(failures(&history).is_empty(), "{:?}", failures(&history));
+    check_totals(&history, &cluster.node("a"));
     let message = format!("all members were started with {option} {value}");
     let is_reported = || cluster.sandbox.log("b").contains(&message);
     wait_until("the log says that it counts now", is_reported);

@@ -2,8 +2,9 @@
 //! logs.
 
 use std::os::unix::net::UnixDatagram;
+use std::path::Path;
 use std::process::{Command, Stdio};
-use std::{fs, str};
+use std::str;
 
 use nix::sys::signal::Signal;
 
@@ -15,22 +16,25 @@ use crate::support::{WAIT_TIMEOUT, wait_for, wait_until};
 /// Starts a node that logs like a service, and has no input.
 fn start(sandbox: &Sandbox, name: &str, prepare: impl FnOnce(&mut Command)) -> KillOnDrop {
     let mut command = sandbox.command(PROGRAM);
-    let log = fs::File::create(sandbox.log_file(name)).expect("a log");
     command
         .arg(name)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
-        .stderr(log);
+        .stderr(sandbox.open_log(name));
     prepare(&mut command);
     KillOnDrop::spawn(&mut command)
 }
 
+fn listen_as_systemd(socket: &Path) -> UnixDatagram {
+    let systemd = UnixDatagram::bind(socket).expect("a socket");
+    let timeout = Some(WAIT_TIMEOUT);
+    systemd.set_read_timeout(timeout).expect("a time");
+    systemd
+}
+
 fn terminate(service: &mut KillOnDrop) -> Option<i32> {
     service.signal(Signal::SIGTERM);
-    wait_for("the service ends", || {
-        service.0.try_wait().expect("its status")
-    })
-    .code()
+    service.wait_for_end().code()
 }
 
 #[test]
@@ -49,10 +53,7 @@ fn a_node_without_any_input_is_a_service() {
 fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
     let cluster = Cluster::lenient(2);
     let socket = cluster.sandbox.path("notify");
-    let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a time");
+    let systemd = listen_as_systemd(&socket);
     let reported = |word: &str| {
         let mut buffer = [0; 4096];
         loop {
@@ -77,10 +78,7 @@ fn systemd_is_told_when_a_node_is_ready_what_it_does_and_when_it_stops() {
 fn the_watchdog_of_systemd_hears_of_a_node_that_waits_for_others() {
     let sandbox = Sandbox::lenient();
     let socket = sandbox.path("notify");
-    let systemd = UnixDatagram::bind(&socket).expect("a socket");
-    systemd
-        .set_read_timeout(Some(WAIT_TIMEOUT))
-        .expect("a time");
+    let systemd = listen_as_systemd(&socket);
     let nobody = format!("b@{}", sandbox.addr(9));
     let _service = start(&sandbox, "a", |command| {
         command.env("NOTIFY_SOCKET", &socket);

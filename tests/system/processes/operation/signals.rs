@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{self, Signal};
@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use super::starting::{built, start_sh};
 use crate::support::cluster::Cluster;
 use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Ended, PROGRAM, Sandbox, is_running};
+use crate::support::sandbox::{PROGRAM, Sandbox, is_running};
 use crate::support::{wait_for, wait_until};
 
 /// A terminal emulator that runs a shell.
@@ -72,16 +72,6 @@ fn send(process: u32, signal: Signal) {
     signal::kill(process, signal).expect("a signal to a process of this test");
 }
 
-/// Runs a command in a node that has no shell.
-fn ask(sandbox: &Sandbox, name: &str, line: &str) -> Ended {
-    sandbox.run(&["--remsh", name, "--eval", line], "")
-}
-
-/// The exit code of a child that ends by itself.
-fn code(child: &mut Child) -> Option<i32> {
-    wait_for("the process ends", || child.try_wait().expect("its status")).code()
-}
-
 #[test]
 fn signals_that_come_together_are_one_request_to_leave() {
     let cluster = Cluster::lenient(3);
@@ -96,9 +86,7 @@ fn signals_that_come_together_are_one_request_to_leave() {
     {
         let players: Vec<String> = (0..20).map(|n| format!("p{number}-{n}")).collect();
         let c = cluster.take("c");
-        for player in &players {
-            assert_eq!(c.reward(player, 5), "5");
-        }
+        c.create_players(&players, 5);
         for signal in together {
             c.signal(*signal);
         }
@@ -130,7 +118,7 @@ fn nodes_whose_windows_are_closed_at_once_hand_everything_over() {
     for name in names {
         for number in 0..15 {
             let line = format!("reward_player {name}-{number} 7");
-            let answer = ask(&cluster.sandbox, name, &line);
+            let answer = cluster.sandbox.eval(name, &line);
             assert_eq!(answer.stdout, "7\n", "{answer:?}");
         }
     }
@@ -154,7 +142,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     let mut command = with_default_signals(&cluster.sandbox, PROGRAM);
     command
         .args(["c", "--connect", "a", "--no-shell"])
-        .stderr(File::create(cluster.sandbox.log_file("c")).expect("a log"));
+        .stderr(cluster.sandbox.open_log("c"));
     let mut c = KillOnDrop::spawn(&mut command);
     let a = cluster.node("a");
     wait_until("c has joined", || {
@@ -168,7 +156,7 @@ fn only_a_second_sigterm_some_time_later_ends_a_node_that_still_leaves() {
     let status = wait_for("c ends", || {
         send(c.0.id(), Signal::SIGHUP);
         send(c.0.id(), Signal::SIGTERM);
-        c.0.try_wait().expect("its status")
+        c.exit_status()
     });
     assert_eq!(status.code(), Some(128 + 15));
     assert!(begun.elapsed() >= Duration::from_secs(1));
@@ -183,11 +171,9 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
     let script = r#"trap "" HUP INT; exec "$0" --cluster 3 --no-shell"#;
     command
         .args(["-c", script, PROGRAM])
-        .stderr(File::create(sandbox.log_file("cluster")).expect("a log"));
+        .stderr(sandbox.open_log("cluster"));
     let mut cluster = KillOnDrop::spawn(&mut command);
-    wait_until("the cluster serves", || {
-        sandbox.log("cluster").contains("serve as one cluster")
-    });
+    sandbox.wait_logged("cluster", "serve as one cluster");
     let nodes = sandbox.processes();
     assert_eq!(nodes.len(), 3);
     for node in &nodes {
@@ -200,15 +186,12 @@ fn what_is_ignored_at_the_start_stays_ignored_by_all_processes_of_a_cluster() {
         send(*node, Signal::SIGHUP);
         send(*node, Signal::SIGINT);
     }
-    assert_eq!(
-        ask(&sandbox, "app_node2", "reward_player p 5").stdout,
-        "5\n"
-    );
+    assert_eq!(sandbox.eval("app_node2", "reward_player p 5").stdout, "5\n");
     // As systemd does.
     for node in &nodes {
         send(*node, Signal::SIGTERM);
     }
-    assert_eq!(code(&mut cluster.0), Some(0));
+    assert_eq!(cluster.wait_for_end().code(), Some(0));
 }
 
 #[test]
@@ -220,12 +203,9 @@ fn a_guardian_outlives_the_signals_that_service_managers_send_to_all_processes()
         signal::kill(guardian, signal).expect("a signal to a guardian");
     }
     cluster.kill9("c");
-    wait_until("a has heard of the end of c", || {
-        cluster
-            .sandbox
-            .log("a")
-            .contains("was lost: its process ended")
-    });
+    cluster
+        .sandbox
+        .wait_logged("a", "was lost: its process ended");
 }
 
 #[test]
@@ -244,21 +224,17 @@ fn a_node_in_the_background_of_a_terminal_is_a_service() {
     for (node, program) in [("t", &*script), ("u", PROGRAM)] {
         window.line(&format!("{program} {node} --connect a &"));
         wait_until("it has joined", || a.view().members == ["a", "b", node]);
-        wait_until("it serves without a shell", || {
-            sandbox.log("window").contains(&format!("--remsh {node}@"))
-        });
-        assert_eq!(ask(sandbox, node, "reward_player p 5").code, Some(0));
+        sandbox.wait_logged("window", &format!("--remsh {node}@"));
+        assert_eq!(sandbox.eval(node, "reward_player p 5").code, Some(0));
         // The node keeps running in the foreground, and Ctrl-C ends it.
         window.answers(
             &format!("fg; echo {node} $?"),
             &format!(" {node} --connect a"),
         );
-        assert_eq!(ask(sandbox, node, "reward_player p 5").code, Some(0));
+        assert_eq!(sandbox.eval(node, "reward_player p 5").code, Some(0));
         window.line("\u{3}");
         wait_until("it has left", || a.view().members == ["a", "b"]);
-        wait_until("its code is told", || {
-            sandbox.log("window").contains(&format!("{node} 0"))
-        });
+        sandbox.wait_logged("window", &format!("{node} 0"));
     }
     assert_eq!(a.points("p"), 20);
 }
@@ -268,11 +244,7 @@ fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
     let cluster = Cluster::lenient(2);
     let sandbox = &cluster.sandbox;
     let mut window = Window::open(sandbox, "window");
-    let shown = |text: &str| {
-        wait_until(&format!("'{text}' is shown"), || {
-            sandbox.log("window").contains(text)
-        });
-    };
+    let shown = |text: &str| sandbox.wait_logged("window", text);
     window.line(&format!("{PROGRAM} t --connect a"));
     shown(")1> ");
     window
@@ -281,7 +253,7 @@ fn a_node_that_is_put_into_the_background_goes_on_and_its_shell_waits() {
         .expect("keys");
     shown("Stopped");
     window.line("bg");
-    assert_eq!(ask(sandbox, "t", "reward_player p 5").stdout, "5\n");
+    assert_eq!(sandbox.eval("t", "reward_player p 5").stdout, "5\n");
     // The line that was being typed is there again, and can be finished.
     window.answers("fg", "reward_player p 1");
     window.line("0");
@@ -312,7 +284,7 @@ fn a_node_under_nohup_outlives_its_window() {
     wait_until("the shell has told its jobs, and ended", || {
         !is_running(shell)
     });
-    assert_eq!(ask(sandbox, "t", "reward_player p 5").stdout, "5\n");
+    assert_eq!(sandbox.eval("t", "reward_player p 5").stdout, "5\n");
     assert_eq!(a.view().members, ["a", "b", "t"]);
-    assert_eq!(ask(sandbox, "t", "leave").stdout, "left\n");
+    assert_eq!(sandbox.eval("t", "leave").stdout, "left\n");
 }

@@ -11,6 +11,7 @@ use std::time::SystemTime;
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 
+use crate::support::node::guardian_of;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{Ended, PROGRAM, Sandbox, is_running, run};
 use crate::support::{cluster::Cluster, wait_for, wait_until};
@@ -103,21 +104,8 @@ impl Starter {
     }
 }
 
-/// The guardian of a node's process, once it runs.
-fn guardian_of(node: u32) -> Option<i32> {
-    let of_node = |pid: &i32| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        let line = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        status.contains(&format!("PPid:\t{node}\n")) && line.contains("--guardian")
-    };
-    let processes = fs::read_dir("/proc").expect("the processes").flatten();
-    let mut pids = processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.find(of_node)
-}
-
 fn assert_usage(ended: &Ended) {
-    assert_eq!(ended.code, Some(65), "{ended:?}");
-    assert!(ended.stderr.contains(" NODE_NAME [OPTIONS]"), "{ended:?}");
+    ended.assert_stderr(65, " NODE_NAME [OPTIONS]");
     assert_eq!(ended.stdout, "", "an error goes to stderr alone");
 }
 
@@ -144,11 +132,7 @@ fn start_sh_passes_its_arguments_on() {
     assert_usage(&call(&["a", "--no-such-option"], ""));
     assert_usage(&call(&["a b", "c"], ""));
     let ended = call(&["a"], "nodes\n");
-    assert_eq!(
-        (ended.code, ended.stdout.as_str()),
-        (Some(0), "(none)\n"),
-        "{ended:?}"
-    );
+    ended.assert_stdout(0, "(none)\n");
 }
 
 #[test]
@@ -165,7 +149,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
             .stderr(log);
         KillOnDrop::spawn(&mut command)
     };
-    let ask = |line: &str| sandbox.run(&["--remsh", "s1", "--eval", line], "").stdout;
+    let ask = |line: &str| sandbox.eval("s1", line).stdout;
     let mut services = names.map(start);
     wait_until("the cluster serves", || ask("reward_player p 0") == "0\n");
     assert_eq!(ask("reward_player p 100"), "100\n");
@@ -179,7 +163,7 @@ fn services_that_are_all_restarted_after_a_change_of_the_sources_keep_their_play
     let mut ending: Vec<_> = names.iter().zip(&mut services).collect();
     wait_until("all services are restarted", || {
         ending.retain_mut(|(name, service)| {
-            let Some(status) = service.0.try_wait().expect("its status") else {
+            let Some(status) = service.exit_status() else {
                 return true;
             };
             assert!(status.success(), "{status}");
@@ -261,11 +245,7 @@ fn a_service_without_a_program_builds_one() {
     let mut service = starter.command(start_sh());
     service.args(["a", "--no-shell"]);
     let ended = run(service, "");
-    assert_eq!(
-        (ended.code, &*ended.stdout),
-        (Some(0), "built\n"),
-        "{ended:?}"
-    );
+    ended.assert_stdout(0, "built\n");
 }
 
 #[test]
@@ -291,7 +271,7 @@ fn the_command_that_a_stale_service_names_builds_what_its_next_start_takes_and_s
         .current_dir("/")
         .env_remove("CARGO_TARGET_DIR");
     let ended = run(typed, "");
-    assert_eq!((ended.code, &*ended.stdout), (Some(0), ""), "{ended:?}");
+    ended.assert_stdout(0, "");
     let calls = fs::read_to_string(starter.calls()).expect("a call");
     let target = format!("--target-dir {}", starter.target.display());
     assert!(calls.contains(&target), "{calls}");
@@ -339,14 +319,14 @@ fn a_running_node_keeps_its_own_program_when_another_one_takes_its_place() {
     let first = guardian();
     // This executable cannot act as a guardian.
     install("/bin/sleep", &program);
-    signal::kill(Pid::from_raw(first), Signal::SIGKILL).expect("a guardian to kill");
+    signal::kill(first, Signal::SIGKILL).expect("a guardian to kill");
     wait_until("it is gone", || guardian_of(node.0.id()) != Some(first));
     let file = |pid: u32| {
         fs::metadata(format!("/proc/{pid}/exe"))
             .expect("a program")
             .ino()
     };
-    let successor = u32::try_from(guardian()).expect("a number");
+    let successor = guardian().as_raw().cast_unsigned();
     assert_eq!(file(successor), file(node.0.id()));
 }
 
@@ -455,27 +435,16 @@ fn a_cluster_with_piped_input_prints_results_alone_and_leaves_no_process() {
 fn the_nodes_of_a_cluster_end_with_a_parent_that_is_killed() {
     let sandbox = Sandbox::lenient();
     let mut command = sandbox.command(PROGRAM);
-    let log = fs::File::create(sandbox.log_file("cluster")).expect("a log");
+    let log = sandbox.open_log("cluster");
     command
         .args(["--cluster", "3"])
         .stdin(Stdio::piped())
         .stderr(log);
-    let mut parent = KillOnDrop(
-        command
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the program starts"),
-    );
-    wait_until("the cluster serves", || {
-        sandbox.log("cluster").contains("serve as one cluster")
-    });
+    let mut parent = KillOnDrop::spawn(command.stdout(Stdio::null()));
+    sandbox.wait_logged("cluster", "serve as one cluster");
     let processes = sandbox.processes();
     assert_eq!(processes.len(), 3);
-    parent
-        .0
-        .kill()
-        .and_then(|()| parent.0.wait())
-        .expect("a child to kill");
+    parent.kill9().expect("a child to kill");
     // The process that adopts the nodes may not reap them, so a zombie counts as ended.
     let state = |pid: &u32| fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let ended = |pid: &u32| !is_running(*pid) || state(pid).contains(") Z ");
@@ -503,8 +472,7 @@ fn a_node_without_a_shell_runs_until_sigterm_and_leaves_gracefully() {
     for number in 0..20 {
         assert_eq!(a.reward(&format!("p{number}"), 5), "5");
     }
-    silent.signal(Signal::SIGTERM);
-    assert_eq!(silent.wait_for_end().code(), Some(0));
+    assert_eq!(silent.terminate().code(), Some(0));
     wait_until("c has left", || a.view().members == ["a", "b"]);
     assert!(!a.view().possible_loss);
     for number in 0..20 {
@@ -526,7 +494,7 @@ fn options_come_from_the_environment_too() {
         .env("STATEKEEPER_LOG", "info")
         .env("STATEKEEPER_THREADS", "50")
         .stdin(Stdio::null())
-        .stderr(fs::File::create(sandbox.log_file("c")).expect("a log"));
+        .stderr(sandbox.open_log("c"));
     let mut child = KillOnDrop::spawn(&mut command);
     let a = cluster.node("a");
     wait_until("c has joined", || a.view().members == ["a", "b", "c"]);
@@ -539,7 +507,7 @@ fn options_come_from_the_environment_too() {
     let threads = threads.count();
     assert!(threads > 50, "the first one, and 50: {threads}");
     child.signal(Signal::SIGTERM);
-    let status = wait_for("c ends", || child.0.try_wait().expect("its status"));
+    let status = child.wait_for_end();
     assert!(status.success(), "{status}");
     wait_until("c has left", || a.view().members == ["a", "b"]);
 }
@@ -552,7 +520,7 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
         .args(["--cluster", "3"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped());
-    command.stderr(fs::File::create(sandbox.log_file("cluster")).expect("a log"));
+    command.stderr(sandbox.open_log("cluster"));
     let mut child = KillOnDrop::spawn(&mut command);
     let mut stdin = child.0.stdin.take().expect("a pipe");
     let mut lines = BufReader::new(child.0.stdout.take().expect("a pipe")).lines();
@@ -576,9 +544,7 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
         sandbox.log("cluster").lines().any(is_it)
     });
     assert_eq!(ask("quit"), "left");
-    let status = wait_for("the cluster ends", || {
-        child.0.try_wait().expect("its status")
-    });
+    let status = child.wait_for_end();
     assert!(status.success(), "{status}");
     assert!(
         !sandbox.processes().iter().any(|pid| is_running(*pid)),

@@ -3,10 +3,8 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
 
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
 
 /// Makes a directory and its files accessible to the group, as Kubernetes does at each mount.
 fn mount(dir: &Path) {
@@ -43,23 +41,17 @@ fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_f
     fs::create_dir(&secret).expect("a directory");
     // Kubernetes mounts a secret with such links.
     let fill = "mkdir ..1 && ln -s ..1 ..data && ln -s ..data/cookie cookie && printf %032d 0 >..1/cookie && chmod 644 ..1/cookie";
-    let start = |rights: &str| {
+    let mounts = |rights: &str| {
         let dir = secret.display();
-        let steps = format!(
-            "mount -t tmpfs none '{dir}' && (cd '{dir}' && {fill}) && mount -o remount,{rights} '{dir}' && exec \"$0\" \"$@\""
-        );
-        let mut command = sandbox.isolate(Command::new("unshare"));
-        command.args(["-m", "sh", "-c", &steps]);
-        command
+        format!(
+            "mount -t tmpfs none '{dir}' && (cd '{dir}' && {fill}) && mount -o remount,{rights} '{dir}'"
+        )
     };
-    let mut trial = start("ro");
-    trial.arg("true");
-    let tried = run(trial, "");
-    if tried.code != Some(0) {
-        return skipped("mounts of one's own, which need root", &tried.stderr);
+    if !sandbox.can_mount(&mounts("ro")) {
+        return;
     }
     let node = |rights| {
-        let mut command = start(rights);
+        let mut command = sandbox.with_mounts(&mounts(rights));
         command.args([PROGRAM, "a", "--cookie-file"]);
         command.arg(secret.join("cookie"));
         run(command, "nodes\n")
@@ -67,6 +59,5 @@ fn a_secret_that_everybody_in_a_container_can_read_is_taken_and_any_other_such_f
     let taken = node("ro");
     assert_eq!(taken.code, Some(0), "{taken:?}");
     let refused = node("rw");
-    assert_eq!(refused.code, Some(1), "{refused:?}");
-    assert!(refused.stderr.contains("chmod 600"), "{refused:?}");
+    refused.assert_stderr(1, "chmod 600");
 }

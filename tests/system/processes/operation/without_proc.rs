@@ -9,8 +9,9 @@ use nix::unistd::Pid;
 
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::skipped::skipped;
-use crate::support::{wait_for, wait_until};
+use crate::support::wait_for;
+
+const HIDE_PROC: &str = "mount -t tmpfs none /proc";
 
 /// An environment with an empty `/proc`. The path of its data directory is too long for a socket
 /// address.
@@ -24,21 +25,17 @@ impl NoProc {
     fn new() -> Option<Self> {
         let sandbox = Sandbox::new();
         let data = sandbox.path(&"long".repeat(30));
-        let place = Self { sandbox, data };
-        let tried = run(place.command("true", "true"), "");
-        if tried.code == Some(0) {
-            return Some(place);
-        }
-        skipped("a /proc of one's own, which needs root", &tried.stderr);
-        None
+        sandbox
+            .can_mount(HIDE_PROC)
+            .then_some(Self { sandbox, data })
     }
 
     /// A command that runs the shell line `before`, and then `program`.
     fn command(&self, before: &str, program: &str) -> Command {
-        let mut command = self.sandbox.isolate(Command::new("unshare"));
-        let line = format!("mount -t tmpfs none /proc && {before} && exec \"$0\" \"$@\"");
-        command.args(["--mount", "sh", "-c", &line, program]);
-        command.env("STATEKEEPER_DATA", &self.data);
+        let mut command = self
+            .sandbox
+            .with_mounts(&format!("{HIDE_PROC} && {before}"));
+        command.arg(program).env("STATEKEEPER_DATA", &self.data);
         command
     }
 
@@ -110,9 +107,7 @@ fn a_cluster_without_proc_answers_and_hears_of_a_crash_from_the_guardian() {
     assert_eq!(status.matches(": serving").count(), 3, "{status}");
     let crashed = Pid::from_raw(place.process("app_node3"));
     signal::kill(crashed, Signal::SIGKILL).expect("a node to kill");
-    wait_until("a guardian has told of the crash", || {
-        place.sandbox.log("nodes").contains("says its guardian")
-    });
+    place.sandbox.wait_logged("nodes", "says its guardian");
     assert_eq!(place.ask("app_node2", "reward_player player1 1"), "6");
 }
 

@@ -3,7 +3,6 @@
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
@@ -11,14 +10,8 @@ use statekeeper::door::{Answer, Question};
 use statekeeper::{BoxError, Context, GenServer, Node, ReplyTo};
 
 use crate::support::cluster::Cluster;
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{Ended, Sandbox};
+use crate::support::sandbox::Sandbox;
 use crate::support::{reexec, wait_until};
-
-/// Runs one command in a running node.
-fn eval(sandbox: &Sandbox, node: &str, command: &str) -> Ended {
-    sandbox.run(&["--remsh", node, "--eval", command], "")
-}
 
 fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
     let files = fs::read_dir(sandbox.path("run")).expect("the runtime directory");
@@ -36,19 +29,11 @@ fn sockets(sandbox: &Sandbox) -> Vec<PathBuf> {
 #[test]
 fn one_command_prints_its_answer_and_ends_with_its_status() {
     let cluster = Cluster::lenient(2);
-    let reward = eval(&cluster.sandbox, "a", "reward_player player1 5");
-    assert_eq!(
-        (reward.code, reward.stdout.as_str()),
-        (Some(0), "5\n"),
-        "{reward:?}"
-    );
+    let reward = cluster.sandbox.eval("a", "reward_player player1 5");
+    reward.assert_stdout(0, "5\n");
     assert_eq!(cluster.node("b").points("player1"), 5);
-    let crash = eval(&cluster.sandbox, "a", "reward_player player1 x");
-    assert_eq!(
-        (crash.code, crash.stdout.as_str()),
-        (Some(1), ""),
-        "{crash:?}"
-    );
+    let crash = cluster.sandbox.eval("a", "reward_player player1 x");
+    crash.assert_stdout(1, "");
     assert!(crash.stderr.contains("** CRASH "), "{crash:?}");
     // A script can be piped in as well.
     let script = cluster
@@ -63,12 +48,8 @@ fn one_command_prints_its_answer_and_ends_with_its_status() {
 fn a_node_that_does_not_run_is_named_with_those_that_do() {
     let cluster = Cluster::empty(Sandbox::lenient());
     cluster.add("a");
-    let nobody = eval(&cluster.sandbox, "nobody", "view");
-    assert_eq!(
-        (nobody.code, nobody.stdout.as_str()),
-        (Some(1), ""),
-        "{nobody:?}"
-    );
+    let nobody = cluster.sandbox.eval("nobody", "view");
+    nobody.assert_stdout(1, "");
     assert!(
         nobody
             .stderr
@@ -89,13 +70,10 @@ fn the_socket_is_its_users_alone_and_goes_with_the_node() {
     assert_eq!(mode & 0o777, 0o600);
     a.kill9();
     assert!(socket.exists(), "nobody was left to remove it");
-    let dead = eval(&cluster.sandbox, "a", "view");
-    assert!(
-        dead.code == Some(1) && dead.stderr.contains("no node called a runs"),
-        "{dead:?}"
-    );
+    let dead = cluster.sandbox.eval("a", "view");
+    dead.assert_stderr(1, "no node called a runs");
     let a = cluster.restart(&a);
-    assert_eq!(eval(&cluster.sandbox, "a", "view").code, Some(0));
+    assert_eq!(cluster.sandbox.eval("a", "view").code, Some(0));
     assert_eq!(a.ask_to_exit("quit"), "left");
     a.wait_for_end();
     assert!(sockets(&cluster.sandbox).is_empty());
@@ -108,14 +86,14 @@ fn a_suspended_node_can_be_asked_what_it_waits_for() {
         cluster.stop(name);
     }
     cluster.wait_state("c", "suspended");
-    let view = eval(&cluster.sandbox, "c", "view");
+    let view = cluster.sandbox.eval("c", "view");
     assert!(
         view.code == Some(0) && view.stdout.contains("waiting for: "),
         "{view:?}"
     );
-    let nodes = eval(&cluster.sandbox, "c", "nodes");
+    let nodes = cluster.sandbox.eval("c", "nodes");
     assert_eq!(nodes.stdout, "(none)\n", "it is connected to nobody");
-    let refused = eval(&cluster.sandbox, "c", "reward_player player1 5");
+    let refused = cluster.sandbox.eval("c", "reward_player player1 5");
     assert!(
         refused.code == Some(1) && refused.stderr.starts_with("error: suspended"),
         "{refused:?}"
@@ -127,7 +105,7 @@ fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
     let cluster = Cluster::lenient(2);
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("a");
-    let silent = eval(&cluster.sandbox, "a", "reward_player player1 1");
+    let silent = cluster.sandbox.eval("a", "reward_player player1 1");
     assert!(
         silent.code == Some(1)
             && silent.stderr.contains("a@")
@@ -135,7 +113,7 @@ fn a_frozen_node_is_not_waited_for_and_does_nothing_later() {
         "{silent:?}"
     );
     cluster.cont("a");
-    let total = eval(&cluster.sandbox, "a", "reward_player player1 0");
+    let total = cluster.sandbox.eval("a", "reward_player player1 0");
     assert_eq!(total.stdout, "5\n", "{total:?}");
 }
 
@@ -180,10 +158,8 @@ async fn commands(node: Node, question: Question) -> Answer {
     node.answer(question).await
 }
 
-/// Not a test: the application that the test below starts.
-#[test]
-#[ignore = "a program that the test below starts"]
-fn program_of_its_own() {
+/// Runs an application on the library, until its node has left.
+fn run_application() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let builder = Node::builder(Config::new("own")).register(Counter);
@@ -195,40 +171,29 @@ fn program_of_its_own() {
 
 #[test]
 fn a_program_built_on_the_library_answers_with_its_own_commands_and_those_of_every_node() {
+    if reexec::name().is_some() {
+        return run_application();
+    }
     let cluster = Cluster::start(2);
     let sandbox = &cluster.sandbox;
-    let mut program = sandbox.isolate(reexec::again(concat!(
-        module_path!(),
-        "::program_of_its_own"
-    )));
-    program.stdin(Stdio::null()).stdout(Stdio::null());
-    let mut program = KillOnDrop::spawn(&mut program);
+    let mut program = reexec::start(sandbox, &reexec::this_test(), "own");
     wait_until("it serves", || {
-        eval(sandbox, "own", "view")
+        sandbox
+            .eval("own", "view")
             .stdout
             .contains("state: serving")
     });
-    let total = eval(sandbox, "own", "add 5");
-    assert_eq!(
-        (total.code, total.stdout.as_str()),
-        (Some(0), "5\n"),
-        "{total:?}"
-    );
-    assert_eq!(eval(sandbox, "own", "add x").code, Some(1));
-    let servers = eval(sandbox, "own", "servers counter");
+    let total = sandbox.eval("own", "add 5");
+    total.assert_stdout(0, "5\n");
+    assert_eq!(sandbox.eval("own", "add x").code, Some(1));
+    let servers = sandbox.eval("own", "servers counter");
     assert!(
         servers.stdout.starts_with("visits node own@"),
         "{servers:?}"
     );
-    let found = eval(sandbox, "own", "whereis counter visits");
+    let found = sandbox.eval("own", "whereis counter visits");
     assert!(found.stdout.contains("version 1"), "{found:?}");
-    let left = eval(sandbox, "own", "leave");
-    assert_eq!(
-        (left.code, left.stdout.as_str()),
-        (Some(0), "ok\n"),
-        "{left:?}"
-    );
-    wait_until("it ends", || {
-        program.0.try_wait().expect("its status").is_some()
-    });
+    let left = sandbox.eval("own", "leave");
+    left.assert_stdout(0, "ok\n");
+    assert!(program.wait_for_end().success());
 }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::support::cluster::Cluster;
 use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{wait_for, wait_until};
+use crate::support::wait_until;
 
 #[test]
 fn a_bad_name_is_refused() {
@@ -184,7 +184,7 @@ fn a_node_whose_reader_has_gone_leaves() {
     drop(child.0.stdout.take());
     let mut stdin = child.0.stdin.take().expect("a pipe");
     stdin.write_all(b"nodes\n").expect("a command");
-    let status = wait_for("the node ends", || child.0.try_wait().expect("its status"));
+    let status = child.wait_for_end();
     assert!(status.success(), "{status}");
     wait_until("it has left", || {
         cluster.node("a").view().members == ["a", "b"]

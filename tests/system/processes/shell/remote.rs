@@ -6,28 +6,20 @@ use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use crate::support::cluster::Cluster;
-use crate::support::node::Spec;
 use crate::support::sandbox::{Ended, Sandbox};
 use crate::support::{wait_for, wait_until};
 
 /// Two nodes in one cluster. Each has its own data directory, as on two machines.
 fn machines(sandbox: Sandbox) -> Cluster {
     let cluster = Cluster::empty(sandbox);
-    let on_its_own = |name: &str| -> Spec {
-        let data = cluster.sandbox.path(&format!("data-{name}"));
-        let spec = cluster.spec(name);
-        spec.option("--data", &data.to_string_lossy())
-    };
-    let nodes = cluster.add_all(["a", "b"].map(on_its_own));
-    let peer = format!("connect b@{}", nodes[1].addr());
-    assert_eq!(nodes[0].ask(&peer), "true");
-    cluster.wait_serving();
+    let nodes = cluster.add_all(["a", "b"].map(|name| cluster.with_own_data(cluster.spec(name))));
+    cluster.connect("a", &format!("b@{}", nodes[1].addr()));
     cluster
 }
 
 /// Runs the binary on the machine of `a`.
 fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Ended {
-    let data = cluster.sandbox.path("data-a");
+    let data = cluster.data("a");
     let data = data.to_string_lossy();
     let arguments = [&["--data", &*data], arguments].concat();
     cluster.sandbox.run(&arguments, input)
@@ -64,7 +56,7 @@ fn a_shell_reaches_a_node_of_another_machine_and_its_answers_come_whole() {
         "{status:?}"
     );
     let left = eval(&cluster, "b", "leave");
-    assert_eq!((left.code, &*left.stdout), (Some(0), "left\n"), "{left:?}");
+    left.assert_stdout(0, "left\n");
     cluster.take("b").wait_for_end();
 }
 
@@ -83,7 +75,7 @@ fn an_unknown_name_and_a_lost_node_are_told_with_what_is_known() {
     cluster.kill9("b");
     wait_until("a knows why there is no link", || {
         let lost = eval(&cluster, "b", "view");
-        assert_eq!((lost.code, &*lost.stdout), (Some(1), ""), "{lost:?}");
+        lost.assert_stdout(1, "");
         lost.stderr.contains("has no link to b@")
     });
 }
@@ -113,10 +105,7 @@ fn an_answer_may_take_longer_than_a_handshake() {
     let cluster = machines(Sandbox::lenient());
     let silent = TcpListener::bind(cluster.sandbox.addr(21_700)).expect("a free port");
     let slow = eval(&cluster, "b", &slow_command(&silent));
-    assert!(
-        slow.code == Some(1) && slow.stderr.contains("no answer from"),
-        "{slow:?}"
-    );
+    slow.assert_stderr(1, "no answer from");
     assert!(slow.stderr.contains("5000 ms"), "{slow:?}");
 }
 
@@ -131,10 +120,7 @@ fn the_outcome_is_unknown_if_the_node_is_lost_while_it_answers() {
         cluster.kill9("b");
         shell.join().expect("an end")
     });
-    assert!(
-        lost.code == Some(1) && lost.stderr.contains("the outcome is unknown"),
-        "{lost:?}"
-    );
+    lost.assert_stderr(1, "the outcome is unknown");
     assert!(
         lost.stderr.starts_with("error: no answer from b@"),
         "{lost:?}"
@@ -147,10 +133,7 @@ fn a_frozen_node_elsewhere_is_not_waited_for_and_does_nothing_later() {
     assert_eq!(cluster.node("a").reward("player1", 5), "5");
     cluster.stop("b");
     let silent = eval(&cluster, "b", "reward_player player1 1");
-    assert!(
-        silent.code == Some(1) && silent.stderr.contains("nothing was carried out"),
-        "{silent:?}"
-    );
+    silent.assert_stderr(1, "nothing was carried out");
     cluster.cont("b");
     let total = eval(&cluster, "b", "reward_player player1 0");
     assert_eq!(total.stdout, "5\n", "{total:?}");

@@ -12,11 +12,7 @@ fn a_command_that_fails_shows_on_stderr_and_in_the_exit_code() {
     let cluster = Cluster::lenient(2);
     let script = |input: &str| cluster.sandbox.run(&["c", "--connect", "a"], input);
     let good = script("reward_player player1 5\n# a comment\n\nlocal_players\n");
-    assert_eq!(
-        (good.code, good.stdout.as_str()),
-        (Some(0), "5\nplayer1 5\n"),
-        "{good:?}"
-    );
+    good.assert_stdout(0, "5\nplayer1 5\n");
     for bad in [
         "xyzzy",
         "reward_player player1",

@@ -16,7 +16,7 @@ fn status_tells_in_one_line_and_by_its_exit_code_whether_a_node_serves() {
     let cluster = Cluster::empty(Sandbox::new());
     let sandbox = &cluster.sandbox;
     let none = status(sandbox, &[]);
-    assert_eq!((none.code, &*none.stdout), (Some(1), ""), "{none:?}");
+    none.assert_stdout(1, "");
     assert!(
         none.stderr.starts_with("error: no node runs here"),
         "{none:?}"
@@ -45,10 +45,7 @@ fn status_tells_in_one_line_and_by_its_exit_code_whether_a_node_serves() {
     let names: Vec<&str> = all.stdout.split_inclusive('\n').map(|l| &l[..2]).collect();
     assert_eq!((all.code, &names[..]), (Some(0), &["a@", "b@", "c@"][..]));
     let missing = status(sandbox, &["d"]);
-    assert!(
-        missing.code == Some(1) && missing.stderr.contains("no node called d runs here"),
-        "{missing:?}"
-    );
+    missing.assert_stderr(1, "no node called d runs here");
 
     for name in ["a", "b"] {
         cluster.stop(name);
@@ -81,10 +78,7 @@ fn help_replay_and_completions_explain_and_start_no_node() {
     );
     assert_eq!(sandbox.run(&["help", "xyzzy"], "").code, Some(65));
     let replay = sandbox.run(&["replay"], "");
-    assert!(
-        replay.code == Some(65) && replay.stderr.contains("Usage: statekeeper replay FILE"),
-        "{replay:?}"
-    );
+    replay.assert_stderr(65, "Usage: statekeeper replay FILE");
     assert!(
         !sandbox
             .path("run")
@@ -174,11 +168,7 @@ fn variables_that_are_set_but_empty_count_as_unset() {
         node.env(format!("STATEKEEPER_{name}"), "");
     }
     let ended = run(node, "nodes\n");
-    assert_eq!(
-        (ended.code, &*ended.stdout),
-        (Some(0), "(none)\n"),
-        "{ended:?}"
-    );
+    ended.assert_stdout(0, "(none)\n");
 }
 
 #[test]
@@ -216,8 +206,5 @@ fn status_builds_nothing() {
         .env("CARGO_TARGET_DIR", sandbox.path("nothing"))
         .arg("status");
     let ended = run(script, "");
-    assert!(
-        ended.code == Some(1) && ended.stderr.contains("not built yet"),
-        "{ended:?}"
-    );
+    ended.assert_stderr(1, "not built yet");
 }

@@ -84,8 +84,7 @@ fn one_connect_to_any_member_connects_all() {
     cluster.add_all(["a", "b", "c", "d"].map(|name| cluster.spec(name)));
     assert_eq!(cluster.node("a").ask("connect b"), "true");
     assert_eq!(cluster.node("c").ask("connect b"), "true");
-    assert_eq!(cluster.node("a").ask("connect d"), "true");
-    cluster.wait_serving();
+    cluster.connect("a", "d");
     for node in cluster.nodes() {
         assert_eq!(
             node.lines("nodes").len(),
@@ -95,8 +94,7 @@ fn one_connect_to_any_member_connects_all() {
         );
     }
     // `connect` is idempotent.
-    assert_eq!(cluster.node("d").ask("connect a"), "true");
-    cluster.wait_serving();
+    cluster.connect("d", "a");
 }
 
 #[test]
