@@ -9,6 +9,7 @@
 //! executables: `rules` has the tests that must be deterministic, `budget` has a counting
 //! allocator, and `interleavings` has loom's locks.
 
+mod actors;
 mod api;
 mod architecture;
 mod endpoints;

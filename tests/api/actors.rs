@@ -2,18 +2,21 @@
 //! without a network.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::support::depth::at_depth;
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::simulate;
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server, VALUE_BYTES_MAX,
+    Answer, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, Server, VALUE_BYTES_MAX,
     Version,
 };
+
+use crate::actors::counter::{self, Forgetful};
+use crate::actors::{Res, solo};
+use crate::support::depth::at_depth;
+use crate::support::until;
 
 /// The example actor: a desk with a pile of notes.
 struct Desk;
@@ -67,7 +70,7 @@ impl GenServer for Desk {
     type State = Pile;
     type Call = Call;
 
-    async fn init(&self, cx: &Context<Self>) -> Result<Pile, BoxError> {
+    async fn init(&self, cx: &Context<Self>) -> Res<Pile> {
         tokio::task::yield_now().await;
         match cx.key() {
             "nobody's" => Err("nobody sits there".into()),
@@ -75,12 +78,7 @@ impl GenServer for Desk {
         }
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        pile: &mut Pile,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, pile: &mut Pile) -> Res<Answer> {
         match call {
             Call::Put(note, to) => {
                 pile.notes.push(note);
@@ -146,9 +144,22 @@ impl GenServer for Desk {
     }
 }
 
-async fn start() -> Node {
-    let builder = Node::builder("test").register(Desk);
-    builder.solo().start().await.expect("a node")
+/// Starts a node, and returns it with the desk "one".
+async fn start() -> (Node, Server<Desk>) {
+    let node = solo(Desk).await.expect("a node");
+    let desk = node.server("one");
+    (node, desk)
+}
+
+/// A node that passivates an actor after 100 ms.
+fn with_short_idle() -> NodeBuilder {
+    let mut config = Config::new("test");
+    config.idle = Duration::from_millis(100);
+    Node::builder(config).solo()
+}
+
+async fn is_active(node: &Node) -> bool {
+    !node.local::<Desk>().await.expect("a list").is_empty()
 }
 
 async fn put(desk: &Server<Desk>, note: &str) -> Result<usize, CallError> {
@@ -159,10 +170,14 @@ async fn notes(desk: &Server<Desk>) -> Vec<String> {
     desk.call(Call::Notes).await.expect("an answer")
 }
 
+async fn has_notes(desk: &Server<Desk>, wanted: &[&str]) {
+    let what = format!("the desk has {wanted:?}");
+    until(&what, async || notes(desk).await == wanted).await;
+}
+
 #[tokio::test]
 async fn each_call_has_an_answer_of_its_own_type() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     assert_eq!(notes(&desk).await, ["a"]);
     let nothing = desk.call(Call::Silent).await;
@@ -171,8 +186,7 @@ async fn each_call_has_an_answer_of_its_own_type() {
 
 #[tokio::test]
 async fn after_an_error_or_a_panic_the_state_is_as_before() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     let failed = desk.call(Call::Fail).await;
     assert_eq!(failed, Err(CallError::Failed("no more room".to_owned())));
@@ -187,20 +201,18 @@ async fn after_an_error_or_a_panic_the_state_is_as_before() {
 
 #[tokio::test]
 async fn a_server_that_cannot_begin_does_not_exist() {
-    let node = start().await;
+    let (node, _) = start().await;
     let desk = node.server::<Desk>("nobody's");
     let failed = Err(CallError::Failed("nobody sits there".to_owned()));
     assert_eq!(put(&desk, "a").await, failed);
-    while node.whereis::<Desk>("nobody's").await != Ok(None) {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let is_gone = async || node.whereis::<Desk>("nobody's").await == Ok(None);
+    until("it does not exist", is_gone).await;
     assert_eq!(put(&desk, "a").await, failed);
 }
 
 #[tokio::test]
 async fn a_call_with_an_id_is_carried_out_once_however_often_it_is_tried() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     let (first, second) = (desk.clone().once("first"), desk.clone().once(("second", 2)));
     for _ in 0..3 {
         assert_eq!(put(&first, "a").await, Ok(1));
@@ -214,8 +226,7 @@ async fn a_call_with_an_id_is_carried_out_once_however_often_it_is_tried() {
 
 #[tokio::test]
 async fn a_cast_leaves_after_the_handler_and_only_if_it_succeeds() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (node, desk) = start().await;
     for (to, fails) in [("two", true), ("three", false)] {
         let copied = desk.call(|done| Call::Copy {
             to: to.to_owned(),
@@ -225,9 +236,7 @@ async fn a_cast_leaves_after_the_handler_and_only_if_it_succeeds() {
         assert_eq!(copied.await.is_err(), fails);
     }
     let three = node.server::<Desk>("three");
-    while notes(&three).await != ["a copy"] {
-        tokio::task::yield_now().await;
-    }
+    has_notes(&three, &["a copy"]).await;
     assert!(notes(&node.server("two")).await.is_empty());
     // A client can cast as well.
     three
@@ -238,7 +247,7 @@ async fn a_cast_leaves_after_the_handler_and_only_if_it_succeeds() {
 
 #[tokio::test]
 async fn a_call_that_comes_back_fails_at_once() {
-    let node = start().await;
+    let (node, _) = start().await;
     let chain = async |desks: &[&str]| {
         let mut desks: Vec<String> = desks.iter().map(|desk| (*desk).to_owned()).collect();
         let first = node.server::<Desk>(&desks.pop().expect("a desk"));
@@ -253,8 +262,7 @@ async fn a_call_that_comes_back_fails_at_once() {
 
 #[tokio::test]
 async fn a_server_can_delete_itself() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     assert_eq!(desk.call(Call::Clear).await, Ok(()));
     assert!(notes(&desk).await.is_empty());
@@ -262,8 +270,7 @@ async fn a_server_can_delete_itself() {
 
 #[tokio::test]
 async fn a_version_grows_with_each_change_and_with_no_read() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     let mut last = Version::default();
     for note in ["a", "b", "c"] {
         put(&desk, note).await.expect("an answer");
@@ -276,8 +283,7 @@ async fn a_version_grows_with_each_change_and_with_no_read() {
 
 #[tokio::test]
 async fn who_says_that_nothing_has_changed_must_not_lie() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     let count = |lies| desk.call(move |to| Call::Count(lies, to));
     assert_eq!(count(false).await, Ok(0));
     assert_eq!(put(&desk, "a").await, Ok(1));
@@ -289,8 +295,7 @@ async fn who_says_that_nothing_has_changed_must_not_lie() {
 
 #[tokio::test]
 async fn a_state_that_could_not_be_read_back_is_refused() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     let odd = desk.call(Call::Odd).await.expect_err("it is refused");
     assert!(
@@ -306,10 +311,8 @@ async fn a_state_that_could_not_be_read_back_is_refused() {
 
 #[tokio::test]
 async fn a_client_can_have_a_timeout_of_its_own() {
-    let node = start().await;
-    let hasty = node
-        .server::<Desk>("one")
-        .timeout(Duration::from_millis(10));
+    let (_node, desk) = start().await;
+    let hasty = desk.timeout(Duration::from_millis(10));
     let late = hasty.call(Call::Sleep).await;
     assert_eq!(late, Err(CallError::Unknown { timeout_ms: 10 }));
     // This call waits behind the first one.
@@ -319,71 +322,45 @@ async fn a_client_can_have_a_timeout_of_its_own() {
 
 #[tokio::test]
 async fn an_actor_is_passivated_and_comes_back_with_its_state() {
-    let config = Config {
-        idle: Duration::from_millis(100),
-        ..Config::new("test")
-    };
-    let builder = Node::builder(config).register_shared(Desk);
-    let node = builder.solo().start().await.expect("a node");
+    let builder = with_short_idle().register_shared(Desk);
+    let node = builder.start().await.expect("a node");
     let desk = node.server::<Desk>("one");
     assert_eq!(put(&desk, "a").await, Ok(1));
-    let is_active = async || {
-        let active = node.local::<Desk>().await;
-        !active.expect("a list").is_empty()
-    };
-    while is_active().await {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until("it is passivated", async || !is_active(&node).await).await;
     assert_eq!(put(&desk, "b").await, Ok(2));
 }
 
 #[tokio::test]
 async fn a_server_gets_the_call_that_it_wanted_later_once() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (_node, desk) = start().await;
     let remind = |ms, then| desk.call(move |to| Call::Remind(ms, then, to));
     assert_eq!(remind(0, Then::Nothing).await, Ok(()));
-    while notes(&desk).await != ["after 0"] {
-        tokio::task::yield_now().await;
-    }
+    has_notes(&desk, &["after 0"]).await;
     // The last timer replaces the earlier ones, unless the handler that set it failed.
     assert_eq!(remind(60_000, Then::Nothing).await, Ok(()));
     assert_eq!(remind(200, Then::Nothing).await, Ok(()));
     assert!(remind(0, Then::Fail).await.is_err());
     assert!(desk.call(Call::Panic).await.is_err());
-    while notes(&desk).await != ["after 0", "after 200"] {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    has_notes(&desk, &["after 0", "after 200"]).await;
     assert_eq!(remind(0, Then::Cancel).await, Ok(()));
     assert_eq!(put(&desk, "last").await, Ok(3));
 }
 
 #[tokio::test]
 async fn a_timer_activates_a_passivated_actor() {
-    let config = Config {
-        idle: Duration::from_millis(100),
-        ..Config::new("test")
-    };
-    let node = Node::builder(config).register(Desk).solo().start();
-    let node = node.await.expect("a node");
+    let builder = with_short_idle().register(Desk);
+    let node = builder.start().await.expect("a node");
     let desk = node.server::<Desk>("one");
     let remind = desk.call(|to| Call::Remind(1_000, Then::Nothing, to));
     assert_eq!(remind.await, Ok(()));
-    let is_active = async || !node.local::<Desk>().await.expect("a list").is_empty();
-    while is_active().await {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    while !is_active().await {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    while notes(&desk).await != ["after 1000"] {
-        tokio::task::yield_now().await;
-    }
+    until("it is passivated", async || !is_active(&node).await).await;
+    until("it is active again", async || is_active(&node).await).await;
+    has_notes(&desk, &["after 1000"]).await;
 }
 
 #[tokio::test]
 async fn every_server_is_listed_once() {
-    let node = start().await;
+    let (node, _) = start().await;
     // From the depth `merge` on, one shard has more keys than fit into one reply.
     let count = at_depth(500, 20_000, 20_000);
     let names: BTreeSet<String> = (0..count).map(|n| n.to_string()).collect();
@@ -400,8 +377,7 @@ async fn every_server_is_listed_once() {
 
 #[tokio::test]
 async fn who_waits_for_a_change_hears_of_the_next_one() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (node, desk) = start().await;
     let mut seen = Version::default();
     assert_eq!(desk.changed(&mut seen).await, Ok(()));
     for count in 1..5 {
@@ -446,38 +422,16 @@ fn a_server_that_always_fails_is_found() {
     simulate(0..3, || Desk, |_| Call::Panic(ReplyTo::NOBODY));
 }
 
-/// An actor whose answers depend on more than its state: on how often it was called on this node.
-struct Forgetful(AtomicU64);
-
-impl GenServer for Forgetful {
-    const NAME: &'static str = "forgetful";
-    type State = ();
-    type Call = ReplyTo<u64>;
-
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        to: ReplyTo<u64>,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
-        to.reply(&self.0.fetch_add(1, Ordering::Relaxed))
-    }
-}
-
 #[test]
 #[should_panic = "no order of the calls explains their answers"]
 fn a_server_that_depends_on_more_than_its_state_is_found() {
-    simulate(0..10, || Forgetful(AtomicU64::new(0)), |_| ReplyTo::NOBODY);
+    let add = |_| counter::Call::Add(1, ReplyTo::NOBODY);
+    simulate(0..10, Forgetful::default, add);
 }
 
 #[tokio::test]
 async fn who_calls_a_node_that_has_left_hears_of_it() {
-    let node = start().await;
-    let desk = node.server::<Desk>("one");
+    let (node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     assert_eq!(node.leave().await, Ok(()));
     assert_eq!(put(&desk, "b").await, Err(CallError::Leaving));

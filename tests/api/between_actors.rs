@@ -5,35 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
-use tokio::sync::watch;
+use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server};
 
-/// A purse with 100 coins. Its handler waits while the purse is closed.
-struct Purse(Arc<watch::Sender<bool>>);
+use crate::actors::counter::Step::{Add, Fail, Wait};
+use crate::actors::counter::{Counter, run};
+use crate::actors::gate::Gate;
+use crate::actors::{Res, actor};
+use crate::support::{WAIT_TIMEOUT, until};
 
-#[derive(Serialize, Deserialize)]
-struct Charge(u64, ReplyTo<u64>);
-
-impl GenServer for Purse {
-    const NAME: &'static str = "purse";
-    type State = u64;
-    type Call = Charge;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(100)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        Charge(price, to): Charge,
-        coins: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        self.0.subscribe().wait_for(|is_open| *is_open).await?;
-        *coins = coins.checked_sub(price).ok_or("not enough")?;
-        to.reply(coins)
-    }
-}
+/// How many seats the purse can pay for.
+const AFFORDABLE: u64 = 4;
 
 /// How a handler propagates the error of a call.
 #[derive(Clone, Copy, Serialize, Deserialize, Debug)]
@@ -53,6 +34,7 @@ enum HallError {
     Purse(#[source] CallError),
 }
 
+/// Charges a purse for each seat. The purse is a counter, which waits at its gate.
 struct Hall;
 
 #[derive(Serialize, Deserialize)]
@@ -70,22 +52,18 @@ impl GenServer for Hall {
     type State = Vec<u64>;
     type Call = Ask;
 
-    async fn init(&self, _: &Context<Self>) -> Result<Vec<u64>, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<Vec<u64>> {
         Ok(Vec::new())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Ask,
-        sold: &mut Vec<u64>,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Ask, sold: &mut Vec<u64>) -> Res<Answer> {
         match call {
             Ask::Sell(number, way, to) => {
                 sold.push(number);
-                let purse = cx.server::<Purse>("ann").with_id(("seat", number));
+                let purse = cx.server::<Counter>("ann").with_id(("seat", number));
                 let purse = purse.timeout(Duration::from_millis(50));
-                let paid = purse.call(|to| Charge(25, to)).await;
+                let charge = if number < AFFORDABLE { Add(25) } else { Fail };
+                let paid = run(&purse, [Wait, charge]).await;
                 match way {
                     Way::Plain => drop(paid?),
                     Way::Transparent => drop(paid.map_err(HallError::Call)?),
@@ -106,29 +84,18 @@ impl GenServer for Hall {
     }
 }
 
-struct Fixture {
-    node: Node,
-    purse: Arc<watch::Sender<bool>>,
-}
-
-impl Fixture {
-    async fn new() -> Self {
-        let purse = Arc::new(watch::Sender::new(true));
-        let builder = Node::builder("test")
-            .register(Purse(Arc::clone(&purse)))
-            .register(Hall);
-        let node = builder.solo().start().await.expect("a node");
-        Self { node, purse }
-    }
-
-    fn hall(&self) -> Server<Hall> {
-        self.node.server("opera")
-    }
+/// Starts a node. Returns the hall "opera", and the gate of the purse.
+async fn start() -> (Node, Server<Hall>, Arc<Gate>) {
+    let purse = Counter::default();
+    let builder = Node::builder("test").register(purse.clone()).register(Hall);
+    let node = builder.solo().start().await.expect("a node");
+    let hall = node.server("opera");
+    (node, hall, purse.gate)
 }
 
 #[tokio::test]
 async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_again() {
-    let fixture = Fixture::new().await;
+    let (node, opera, purse) = start().await;
     let ways = [
         Way::Plain,
         Way::Transparent,
@@ -137,58 +104,49 @@ async fn a_client_hears_that_a_handler_does_not_know_the_outcome_and_may_ask_aga
         Way::Text,
     ];
     for (number, way) in (0..).zip(ways) {
-        let hall = fixture.hall().with_id(("order", number));
+        let hall = opera.clone().with_id(("order", number));
         // The last order finds an empty purse.
-        let is_rich = number < 4;
-        fixture.purse.send_replace(false);
+        let is_rich = number < AFFORDABLE;
+        purse.close();
         let unknown = hall.call(|to| Ask::Sell(number, way, to)).await;
         assert_eq!(
             unknown,
             Err(CallError::Unknown { timeout_ms: 50 }),
             "{way:?}"
         );
-        fixture.purse.send_replace(true);
+        purse.open();
+        // On a busy machine, even the open purse may answer too late.
+        let hall = hall.retry_for(WAIT_TIMEOUT);
         for _ in 0..2 {
-            let sold = loop {
-                match hall.call(|to| Ask::Sell(number, way, to)).await {
-                    Err(CallError::Unknown { .. }) => {} // On a slow machine.
-                    sold => break sold,
-                }
-            };
+            let sold = hall.call(|to| Ask::Sell(number, way, to)).await;
             match is_rich {
                 true => assert_eq!(sold, Ok(number as usize + 1)),
                 false => assert!(matches!(sold, Err(CallError::Failed(_))), "{sold:?}"),
             }
         }
     }
-    assert_eq!(fixture.hall().call(Ask::Sold).await, Ok(4));
+    assert_eq!(opera.call(Ask::Sold).await, Ok(4));
+    let paid = node.server::<Counter>("ann").state().await;
+    assert_eq!(paid, Ok(Some(100)), "each seat is paid once");
 }
 
 #[tokio::test]
 async fn a_timer_whose_handler_did_not_reach_another_actor_fires_again() {
-    let fixture = Fixture::new().await;
-    fixture.purse.send_replace(false);
-    let hall = fixture.hall();
+    let (_node, hall, purse) = start().await;
     assert_eq!(hall.call(|to| Ask::SellSoon(1, to)).await, Ok(()));
-    let opened = async {
-        // The first firing has timed out by then.
-        tokio::time::sleep(Duration::from_millis(500)).await;
-        fixture.purse.send_replace(true);
-    };
-    let sold = async {
-        while hall.call(Ask::Sold).await != Ok(1) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::join!(opened, sold);
+    purse.has(1).await;
+    // The first firing has timed out by then.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    purse.open();
+    until("it is sold", async || hall.call(Ask::Sold).await == Ok(1)).await;
 }
 
 #[tokio::test]
 async fn a_deletion_with_an_id_counts_once() {
-    let fixture = Fixture::new().await;
-    let hall = fixture.hall();
+    let (node, hall, purse) = start().await;
+    purse.open();
     let sell = async |number| {
-        let order = hall.clone().with_id(("order", number));
+        let order = actor::<Hall>(&node, "opera").with_id(("order", number));
         order.call(|to| Ask::Sell(number, Way::Plain, to)).await
     };
     let deletion = hall.clone().with_id("the opera moves");
@@ -210,7 +168,7 @@ async fn a_deletion_with_an_id_counts_once() {
     }
     assert_eq!(hall.call(Ask::Sold).await, Ok(1));
     // A handler can delete another actor, but not one that waits for the handler.
-    let other = fixture.node.server::<Hall>("arena");
+    let other = node.server::<Hall>("arena");
     let delete = |name: &str| {
         let name = name.to_owned();
         other.call(move |to| Ask::Delete(name, to))

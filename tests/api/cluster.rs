@@ -1,60 +1,32 @@
 //! `testing::Cluster`, as a user tests actors with it: several nodes in this process, which are
 //! killed, partitioned and restarted.
 
-use std::collections::HashMap;
 use std::env::temp_dir;
 use std::fs;
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{CallError, GenServer, Node};
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
+use crate::actors::counter::Step::{Add, Arrive, CallTo, Wait};
+use crate::actors::counter::{self, Call, Counter, Forgetful, run};
+use crate::actors::{Res, actor, cluster};
 use crate::support::depth::at_depth;
 
-type Res = Result<(), BoxError>;
-
-struct Counter;
-
-#[derive(Serialize, Deserialize)]
-struct Add(u64, ReplyTo<u64>);
-
-impl GenServer for Counter {
-    const NAME: &'static str = "counter";
-    type State = u64;
-    type Call = Add;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        Add(n, to): Add,
-        total: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        *total += n;
-        to.reply(total)
-    }
+async fn counters(nodes: usize) -> Res<Cluster> {
+    cluster(nodes, &Counter::default(), Node::builder).await
 }
 
-async fn counters(nodes: usize) -> Result<Cluster, BoxError> {
-    Cluster::start(nodes, |config| Node::builder(config).register(Counter)).await
-}
-
+/// Adds to the counter "visits" through that node.
 async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
     let server = cluster.node(node).server::<Counter>("visits");
     let server = server.with_id(rand::random::<u64>());
     loop {
-        match server.call(|to| Add(n, to)).await {
+        match counter::add(&server, n).await {
             // On a busy machine, live nodes may be evicted as well. The id makes the retry
             // idempotent.
             Err(CallError::Suspended(_) | CallError::Lost | CallError::Unknown { .. }) => {
@@ -95,7 +67,7 @@ async fn no_call_is_given_up_before_its_time() -> Res {
         cluster.cut(0, 1);
         let begun = Instant::now();
         let server = cluster.node(0).server::<Counter>("visits");
-        let answer = server.timeout(call_timeout).call(|to| Add(1, to)).await;
+        let answer = counter::add(&server.timeout(call_timeout), 1).await;
         if let Err(CallError::Unknown { .. }) = answer {
             assert!(begun.elapsed() >= call_timeout, "{:?}", begun.elapsed());
             given_up += 1;
@@ -140,7 +112,7 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
     cluster.cut(0, 2);
     assert_eq!(add(&cluster, 1, 1).await?, 2, "the majority goes on");
     let stranded = cluster.node(0).server::<Counter>("visits");
-    let answer = stranded.call(|to| Add(10, to)).await;
+    let answer = counter::add(&stranded, 10).await;
     assert!(answer.is_err(), "{answer:?}");
     cluster.heal();
     cluster.ready().await?;
@@ -150,103 +122,29 @@ async fn a_partitioned_node_answers_nobody_and_comes_back() -> Res {
     Ok(())
 }
 
-/// Adds when the test allows it.
-struct Slow {
-    begun: Arc<AtomicUsize>,
-    goes_on: Arc<Semaphore>,
-    ended: Arc<AtomicUsize>,
-}
-
-impl GenServer for Slow {
-    const NAME: &'static str = "slow";
-    type State = u64;
-    type Call = Add;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        Add(n, to): Add,
-        total: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        if n > 0 {
-            self.begun.fetch_add(1, SeqCst);
-            self.goes_on.acquire().await?.forget();
-            cx.server::<Counter>("visits").call(|to| Add(n, to)).await?;
-            self.ended.fetch_add(1, SeqCst);
-        }
-        *total += n;
-        to.reply(total)
-    }
-}
-
 #[tokio::test]
 async fn what_ran_on_a_killed_node_has_no_effect() -> Res {
-    let (begun, ended) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let goes_on = Arc::new(Semaphore::new(0));
-    let (counts, semaphore) = ((begun.clone(), ended.clone()), goes_on.clone());
-    let cluster = Cluster::start(3, move |config| {
-        let slow = Slow {
-            begun: counts.0.clone(),
-            ended: counts.1.clone(),
-            goes_on: semaphore.clone(),
-        };
-        Node::builder(config).register(slow).register(Counter)
-    });
-    let cluster = cluster.await?;
-    let slow = cluster.node(0).server::<Slow>("slow");
-    let call = tokio::spawn(async move { slow.call(|to| Add(1, to)).await });
-    while begun.load(SeqCst) == 0 {
-        tokio::task::yield_now().await;
-    }
+    let counter = Counter::default();
+    let cluster = cluster(3, &counter, Node::builder).await?;
+    let slow = cluster.node(0).server::<Counter>("slow");
+    let steps = [Wait, CallTo("visits".into(), vec![Add(1)]), Arrive, Add(1)];
+    let call = tokio::spawn(async move { run(&slow, steps).await });
+    counter.gate.has(1).await;
     cluster.kill(0).await;
-    goes_on.add_permits(10);
+    counter.gate.open();
     assert!(call.await?.is_err());
     cluster.ready().await?;
-    let slow = cluster.node(1).server::<Slow>("slow");
-    assert_eq!(slow.call(|to| Add(0, to)).await?, 0);
+    let slow = actor::<Counter>(&cluster.node(1), "slow");
+    assert_eq!(counter::add(&slow, 0).await?, 0);
     assert_eq!(add(&cluster, 1, 0).await?, 0);
-    assert_eq!(ended.load(SeqCst), 0);
+    assert_eq!(counter.gate.arrivals(), 1, "no handler has ended");
     Ok(())
 }
 
-/// Has a deliberate bug: it keeps its count in the memory of its node, and not in its state.
-#[derive(Default)]
-struct Forgetful(Mutex<HashMap<String, u64>>);
-
-impl GenServer for Forgetful {
-    const NAME: &'static str = "forgetful";
-    type State = ();
-    type Call = Add;
-
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        Add(n, to): Add,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
-        let mut totals = self.0.lock().expect("no handler panics");
-        let total = totals.entry(cx.key().to_owned()).or_default();
-        *total += n;
-        to.reply(total)
-    }
-}
-
 /// A test as a user would write it: the answers must not depend on a lost node.
-async fn counts_on<G: GenServer<Call = Add>>(server: fn() -> G) -> Result<bool, BoxError> {
-    let cluster = Cluster::start(3, move |config| Node::builder(config).register(server()));
-    let cluster = cluster.await?;
-    let add = async |node: usize| {
-        let server = cluster.node(node).server::<G>("visits");
-        server.call(|to| Add(1, to)).await
-    };
+async fn counts_on<G: GenServer<Call = Call> + Default>() -> Res<bool> {
+    let cluster = Cluster::start(3, |config| Node::builder(config).register(G::default())).await?;
+    let add = async |node| counter::add(&actor::<G>(&cluster.node(node), "visits"), 1).await;
     assert_eq!(add(0).await?, 1);
     cluster.kill(0).await;
     cluster.ready().await?;
@@ -255,8 +153,8 @@ async fn counts_on<G: GenServer<Call = Add>>(server: fn() -> G) -> Result<bool, 
 
 #[tokio::test]
 async fn a_loss_shows_what_a_server_does_not_save() -> Res {
-    assert!(counts_on(|| Counter).await?);
-    assert!(!counts_on(Forgetful::default).await?);
+    assert!(counts_on::<Counter>().await?);
+    assert!(!counts_on::<Forgetful>().await?);
     Ok(())
 }
 

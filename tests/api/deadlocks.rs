@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server};
 use tokio::sync::Barrier;
+
+use crate::actors::{Res, solo};
 
 /// A call that is not answered by then fails with another error.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,16 +39,11 @@ impl GenServer for Desk {
     type State = usize;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<usize, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<usize> {
         Ok(0)
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        notes: &mut usize,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, notes: &mut usize) -> Res<Answer> {
         *notes += 1;
         match call {
             Call::Pass {
@@ -84,26 +81,22 @@ impl GenServer for Desk {
     }
 }
 
-fn desks(together: usize) -> (Desk, Arc<OnceLock<Node>>) {
+/// Starts a node on which that many handlers begin their calls together.
+async fn start(together: usize) -> Node {
     let node = Arc::new(OnceLock::new());
     let desk = Desk {
         together: Arc::new(Barrier::new(together)),
         node: Arc::clone(&node),
     };
-    (desk, node)
+    let started = solo(desk).await.expect("a node");
+    node.get_or_init(|| started).clone()
 }
 
 /// Each of `count` desks passes a note to the next one, and the last one to the first. Returns the
 /// clients' results, and the number of notes on each desk.
 async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>>, Vec<usize>) {
-    let (desk, node) = desks(count);
-    let started = Node::builder("test").register(desk).solo().start().await;
-    let started = node.get_or_init(|| started.expect("a node"));
-    let desk = |at: usize| {
-        started
-            .server::<Desk>(&at.to_string())
-            .timeout(CALL_TIMEOUT)
-    };
+    let node = start(count).await;
+    let desk = |at: usize| node.server::<Desk>(&at.to_string()).timeout(CALL_TIMEOUT);
     let passed = (0..count).map(|at| {
         let to = ((at + 1) % count).to_string();
         let desk = desk(at);
@@ -147,14 +140,12 @@ async fn of_servers_that_wait_for_each_other_one_is_told_so_and_the_others_go_on
 /// The call from a to b is being handled, so it cannot be aborted. Only queued calls can.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadlock_ends_also_if_some_of_its_calls_are_being_handled() {
-    let (desk, node) = desks(2);
-    let started = Node::builder("test").register(desk).solo().start().await;
-    let started = node.get_or_init(|| started.expect("a node"));
+    let node = start(2).await;
     // The numbers of the calls are random, so each call has the greatest one in some rounds.
     for round in 0..20 {
         let pass = async |from: &str, next: &[&str]| {
             let next = next.iter().map(|desk| format!("{desk}{round}")).collect();
-            let from = started.server::<Desk>(&format!("{from}{round}"));
+            let from = node.server::<Desk>(&format!("{from}{round}"));
             let pass = |here| Call::Pass {
                 next,
                 is_first: true,

@@ -11,11 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
-use std::time::Duration;
 
-use crate::support::process::KillOnDrop;
-use crate::support::sandbox::{PROGRAM, Sandbox, run};
-use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use ractor::ActorCell;
@@ -23,90 +19,35 @@ use ractor::registry::get_all_pids;
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, StartError,
-    Status, Stopped,
+    Answer, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, StartError, Status, Stopped,
 };
 use tokio::runtime;
 
-/// The variable that tells a child process to run the body of the test.
-const INSIDE: &str = "STATEKEEPER_LIFE_INSIDE";
+use crate::actors::Res;
+use crate::actors::counter::Step::{Panic, Wait};
+use crate::actors::counter::{self, Counter, run};
+use crate::actors::own_process::alone;
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::PROGRAM;
+use crate::support::{until, wait_until};
+
 /// The variable for the data directory, where node names are claimed.
 const DATA_DIR: &str = "STATEKEEPER_DATA";
 
-/// Runs the test of that name in its own process, with one worker thread for the whole node.
-#[track_caller]
-fn alone(name: &str, test: impl Future<Output = ()>) {
-    if std::env::var_os(INSIDE).is_some() {
-        let mut runtime = runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(1).enable_all().build();
-        let runtime = runtime.expect("a runtime");
-        let in_time = runtime.block_on(async { tokio::time::timeout(WAIT_TIMEOUT, test).await });
-        in_time.expect("the test takes too long");
-        return;
-    }
-    let sandbox = Sandbox::new();
-    let mut inside = sandbox.isolate(reexec::again(&format!("{}::{name}", module_path!())));
-    inside.env(INSIDE, "1");
-    let ended = run(inside, "");
-    assert!(
-        ended.stdout.contains("1 passed"),
-        "{}\n{}",
-        ended.stdout,
-        ended.stderr
-    );
-}
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Add(u64, ReplyTo<u64>),
-    Panic(String, ReplyTo<u64>),
-    /// Waits for ever.
-    Wait(ReplyTo<u64>),
-}
-
-/// Adds numbers.
-struct Sums {
-    /// Shows when the actor type is dropped.
-    _held: Arc<()>,
-}
-
-impl GenServer for Sums {
-    const NAME: &'static str = "sums";
-    type State = u64;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        sum: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Add(number, to) => {
-                *sum += number;
-                to.reply(sum)
-            }
-            Call::Panic(reason, _) => panic!("{reason}"),
-            Call::Wait(_) => std::future::pending().await,
-        }
+fn config(name: &str) -> Config {
+    Config {
+        listen: Some(([127, 0, 0, 1], 0).into()),
+        ..Config::new(format!("{name}@localhost"))
     }
 }
 
 fn builder(name: &str) -> NodeBuilder {
-    let mut config = Config::new(format!("{name}@localhost"));
-    config.listen = Some(([127, 0, 0, 1], 0).into());
-    Node::builder(config).register(Sums {
-        _held: Arc::default(),
-    })
+    Node::builder(config(name)).register(Counter::default())
 }
 
-/// Adds 1 to that sum.
+/// Adds 1 to that counter.
 async fn add(node: &Node, key: &str) -> Result<u64, CallError> {
-    node.server::<Sums>(key).call(|to| Call::Add(1, to)).await
+    counter::add(&node.server::<Counter>(key), 1).await
 }
 
 /// Starts a node, without connecting it.
@@ -119,9 +60,7 @@ async fn with_keeper(node: &Node) -> KillOnDrop {
     let mut keeper = Command::new(PROGRAM);
     keeper.args(["keeper", "--no-shell"]).stdin(Stdio::null());
     let keeper = KillOnDrop::spawn(&mut keeper);
-    while node.connect("keeper").await.is_err() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until("it connects", async || node.connect("keeper").await.is_ok()).await;
     node.wait_for(|view| view.status == Status::Serving).await;
     keeper
 }
@@ -141,7 +80,7 @@ fn inside() -> Vec<ActorCell> {
 
 #[test]
 fn all_who_ask_hear_why_a_node_stopped() {
-    alone("all_who_ask_hear_why_a_node_stopped", async {
+    alone(async {
         let node = start("a").await;
         let early = [node.stopped(), node.stopped()].map(tokio::spawn);
         assert!(node.stopped().now_or_never().is_none());
@@ -157,8 +96,7 @@ fn all_who_ask_hear_why_a_node_stopped() {
 
 #[test]
 fn a_node_stops_when_any_actor_of_its_inside_ends_and_another_can_start() {
-    let name = "a_node_stops_when_any_actor_of_its_inside_ends_and_another_can_start";
-    alone(name, async {
+    alone(async {
         let mut ended = 0;
         loop {
             let node = start("a").await;
@@ -183,7 +121,7 @@ fn a_node_stops_when_any_actor_of_its_inside_ends_and_another_can_start() {
 
 #[test]
 fn a_leave_that_nobody_waits_for_goes_on() {
-    alone("a_leave_that_nobody_waits_for_goes_on", async {
+    alone(async {
         let node = start("a").await;
         assert!(node.leave().now_or_never().is_none(), "it has begun");
         assert_eq!(node.leave().await, Ok(()));
@@ -193,7 +131,7 @@ fn a_leave_that_nobody_waits_for_goes_on() {
 
 #[test]
 fn a_node_that_nobody_has_any_more_leaves() {
-    alone("a_node_that_nobody_has_any_more_leaves", async {
+    alone(async {
         let node = start("a").await;
         let (addr, stopped, other) = (node.addr(), node.stopped(), node.clone());
         drop(node);
@@ -209,27 +147,22 @@ fn a_node_that_nobody_has_any_more_leaves() {
 
 #[test]
 fn a_node_that_has_stopped_leaves_nothing_in_memory() {
-    alone("a_node_that_has_stopped_leaves_nothing_in_memory", async {
-        let held = Arc::new(());
-        let mut config = Config::new("a@localhost");
-        config.listen = Some(([127, 0, 0, 1], 0).into());
-        let builder = Node::builder(config).register(Sums {
-            _held: Arc::clone(&held),
-        });
+    alone(async {
+        let counter = Counter::default();
+        let builder = Node::builder(config("a")).register(counter.clone());
         let node = builder.start().await.expect("a node");
         let keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));
         node.leave().await.expect("it hands over");
         drop((node, keeper));
-        while Arc::strong_count(&held) > 1 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        let is_dropped = async || Arc::strong_count(&counter.gate) == 1;
+        until("the actor type is dropped", is_dropped).await;
     });
 }
 
 #[test]
 fn a_start_that_failed_leaves_nothing_behind() {
-    alone("a_start_that_failed_leaves_nothing_behind", async {
+    alone(async {
         // The disk is full when the node writes its listen address.
         let record = record_of("a");
         std::os::unix::fs::symlink("/dev/full", &record).expect("a link");
@@ -243,19 +176,16 @@ fn a_start_that_failed_leaves_nothing_behind() {
 
 #[test]
 fn a_start_that_was_given_up_leaves_nothing_behind() {
-    alone("a_start_that_was_given_up_leaves_nothing_behind", async {
+    alone(async {
         assert!(builder("a").start().now_or_never().is_none());
         // Whatever the dropped start had begun is cleaned up in the background.
-        while builder("a").start().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        until("a node starts", async || builder("a").start().await.is_ok()).await;
     });
 }
 
 #[test]
 fn a_start_that_waits_for_its_name_lets_other_tasks_go_on() {
-    let name = "a_start_that_waits_for_its_name_lets_other_tasks_go_on";
-    alone(name, async {
+    alone(async {
         let other = File::create(record_of("a")).expect("a record");
         other.lock().expect("nobody has it");
         let mut starting = pin!(tokio::spawn(builder("a").start()));
@@ -274,13 +204,12 @@ fn record_of(name: &str) -> PathBuf {
 
 #[test]
 fn who_waits_for_an_answer_of_a_node_that_ends_hears_that_it_got_lost() {
-    let name = "who_waits_for_an_answer_of_a_node_that_ends_hears_that_it_got_lost";
-    alone(name, async {
+    alone(async {
         let node = start("a").await;
         let _keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));
-        let one = node.server::<Sums>("one");
-        let mut waiting = pin!(one.call(Call::Wait));
+        let one = node.server::<Counter>("one");
+        let mut waiting = pin!(run(&one, [Wait]));
         assert!(waiting.as_mut().now_or_never().is_none());
         inside().pop().expect("the node's actors").kill();
         assert_eq!(waiting.await, Err(CallError::Lost));
@@ -289,14 +218,13 @@ fn who_waits_for_an_answer_of_a_node_that_ends_hears_that_it_got_lost() {
 
 #[test]
 fn the_report_of_a_crash_has_its_message_whoever_has_the_panic_hook() {
-    let name = "the_report_of_a_crash_has_its_message_whoever_has_the_panic_hook";
-    alone(name, async {
+    alone(async {
         let node = start("a").await;
         let _keeper = with_keeper(&node).await;
         assert_eq!(add(&node, "one").await, Ok(1));
         std::panic::set_hook(Box::new(|_| {}));
-        let one = node.server::<Sums>("one");
-        let crashed = one.call(|to| Call::Panic("no such thing".to_owned(), to));
+        let one = node.server::<Counter>("one");
+        let crashed = run(&one, [Panic("no such thing".to_owned())]);
         let crashed = crashed.await.expect_err("it panics").to_string();
         assert!(crashed.contains("no such thing"), "{crashed}");
     });
@@ -321,7 +249,7 @@ impl GenServer for Stubborn {
     type State = Self;
     type Call = (u64, ReplyTo<u64>);
 
-    async fn init(&self, _: &Context<Self>) -> Result<Self, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<Self> {
         Ok(Self(0))
     }
 
@@ -330,7 +258,7 @@ impl GenServer for Stubborn {
         _: &Context<Self>,
         (number, to): Self::Call,
         sum: &mut Self,
-    ) -> Result<Answer, BoxError> {
+    ) -> Res<Answer> {
         sum.0 += number;
         to.reply(&sum.0)
     }
@@ -338,24 +266,19 @@ impl GenServer for Stubborn {
 
 #[test]
 fn a_destructor_that_blocks_holds_nobody_up() {
-    alone("a_destructor_that_blocks_holds_nobody_up", async {
+    alone(async {
         let node = builder("a").register(Stubborn(0)).start().await;
         let node = node.expect("a node");
         let _keeper = with_keeper(&node).await;
-        assert_eq!(
-            node.server::<Stubborn>("one").call(|to| (1, to)).await,
-            Ok(1)
-        );
+        let one = node.server::<Stubborn>("one");
+        assert_eq!(one.call(|to| (1, to)).await, Ok(1));
         assert_eq!(node.kill::<Stubborn>("one").await, Ok(true));
         while !IS_DROPPED.load(SeqCst) {
             thread::yield_now();
         }
         // The previous state is still being dropped, and there is only one thread for actors and
         // the network.
-        assert_eq!(
-            node.server::<Stubborn>("one").call(|to| (1, to)).await,
-            Ok(2)
-        );
+        assert_eq!(one.call(|to| (1, to)).await, Ok(2));
         assert_eq!(add(&node, "other").await, Ok(1));
         IS_LET_GO.store(true, SeqCst);
     });
@@ -444,17 +367,12 @@ impl GenServer for Hostile {
     type State = Trap;
     type Call = Attack;
 
-    async fn init(&self, cx: &Context<Self>) -> Result<Trap, BoxError> {
+    async fn init(&self, cx: &Context<Self>) -> Res<Trap> {
         assert_ne!(cx.key(), "unborn", "it cannot begin");
         Ok(Trap(0))
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        attack: Attack,
-        sum: &mut Trap,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, _: &Context<Self>, attack: Attack, sum: &mut Trap) -> Res<Answer> {
         match attack {
             Attack::Add(ref number, to) => {
                 sum.0 += number.0;
@@ -476,7 +394,7 @@ impl GenServer for Hostile {
 
 #[test]
 fn no_panic_of_the_applications_code_ends_a_node() {
-    alone("no_panic_of_the_applications_code_ends_a_node", async {
+    alone(async {
         let builder = builder("a").register(Hostile);
         let builder = builder.commands(|_, _| async { panic!("no command") });
         let node = builder.start().await.expect("a node");
@@ -497,10 +415,10 @@ fn no_panic_of_the_applications_code_ends_a_node() {
             assert!(unread.await.is_err());
             // A task whose waker panics waits for an answer.
             let mut context = std::task::Context::from_waker(&broken);
-            let slow = node.server::<Sums>("slow");
+            let slow = node.server::<Counter>("slow");
             // On a busy machine the answer may be ready at the first poll.
             let waiting = loop {
-                let mut call = Box::pin(slow.call(|to| Call::Add(1, to)));
+                let mut call = Box::pin(counter::add(&slow, 1));
                 if call.as_mut().poll(&mut context).is_pending() {
                     break call;
                 }
@@ -518,7 +436,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
                 person: false,
             };
             assert!(admin.ask(&asked).await.is_err());
-            let _ = node.kill::<Hostile>("one").await;
+            node.kill::<Hostile>("one").await.expect("the node runs");
             assert_eq!(add(&node, "other").await, Ok(round));
         }
         assert_eq!(node.leave().await, Ok(()));
@@ -531,15 +449,12 @@ fn no_panic_of_the_applications_code_ends_a_node() {
 
 #[test]
 fn a_node_can_start_when_the_runtime_of_another_has_ended() {
-    let name = "a_node_can_start_when_the_runtime_of_another_has_ended";
-    alone(name, async {
+    alone(async {
         let first = thread::spawn(|| {
             let runtime = runtime::Runtime::new().expect("a runtime");
             runtime.block_on(async { drop(start("a").await.stopped()) });
         });
         first.join().expect("it does not panic");
-        while builder("a").start().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        until("a node starts", async || builder("a").start().await.is_ok()).await;
     });
 }

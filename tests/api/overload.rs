@@ -3,8 +3,8 @@
 //! recover fully after the flood.
 //!
 //! The test re-executes itself as three real processes, each a node that takes commands. Two of
-//! them are flooded by their own clients. The third, which owns half of the players and is a keeper
-//! of most others, is frozen with SIGSTOP.
+//! them are flooded by their own clients. The third, which owns half of the counters and is a
+//! keeper of most others, is frozen with SIGSTOP.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,15 +12,20 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::depth::at_depth;
-use crate::support::process::{Process, Res, lines};
-use crate::support::{memory, reexec};
 use futures_util::FutureExt;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
-use statekeeper::config::Millis;
-use statekeeper::config::{Config, WAITING_BYTES_MIN};
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Status};
+use serde_json::{from_str, to_string};
+use statekeeper::config::{Config, Millis, WAITING_BYTES_MIN};
+use statekeeper::{CallError, Node, Status};
+
+use crate::actors::counter::Step::{Add, Ballast};
+use crate::actors::counter::{Counter, add, run};
+use crate::actors::own_process::this_test;
+use crate::actors::{Res, actor};
+use crate::support::depth::at_depth;
+use crate::support::process::{Process, lines};
+use crate::support::{memory, reexec};
 
 /// The variable with the failure detector's timeout, in milliseconds. Even a slow machine must be
 /// able to overload a node within that time.
@@ -39,44 +44,10 @@ fn few() -> usize {
 }
 
 /// Per node.
-const PLAYERS: usize = 200;
+const COUNTERS: usize = 200;
 /// The memory that clients, frames in flight and the allocator may take, in addition to the pending
 /// requests.
 const SLACK_BYTES: usize = 96 * 1024 * 1024;
-
-struct Player;
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    /// Adds a point. The ballast is unused. It is a string, which is fast to serialize.
-    Reward(String, ReplyTo<u64>),
-    Points(ReplyTo<u64>),
-}
-
-impl GenServer for Player {
-    const NAME: &'static str = "player";
-    type State = u64;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        points: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Call::Reward(_, to) => {
-                *points += 1;
-                to.reply(points)
-            }
-            Call::Points(to) => to.reply(points),
-        }
-    }
-}
 
 /// The outcomes of the requests of one node's clients.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -110,75 +81,44 @@ impl Tally {
     }
 }
 
-/// Not a test: runs a node, if this process was started as one.
-#[test]
-#[ignore = "started by the other tests of this file"]
-fn node() {
-    let Some(name) = reexec::name() else {
-        return;
-    };
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(serve(&name));
-}
-
-async fn serve(name: &str) {
+/// Runs a node that takes commands.
+async fn serve(name: String) -> Res {
     let mut config = Config::new(name);
     config.waiting_bytes_max = WAITING_BYTES_MIN;
     config.call_timeout = Duration::from_secs(60);
-    let suspicion = std::env::var(SUSPICION).expect("milliseconds");
-    config.timings.suspicion = Millis(suspicion.parse().expect("milliseconds"));
-    let node = Node::builder(config)
-        .register(Player)
-        .start()
-        .await
-        .expect("a node");
+    config.timings.suspicion = Millis(std::env::var(SUSPICION)?.parse()?);
+    let builder = Node::builder(config).register(Counter::default());
+    let node = builder.start().await?;
     println!("up");
     let mut commands = lines();
     while let Some(line) = commands.recv().await {
         let words: Vec<&str> = line.split(' ').collect();
         let answer = match words[..] {
             ["connect", peer] => format!("{:?}", node.connect(peer).await.is_ok()),
-            ["own", prefix] => {
-                for key in keys(prefix) {
-                    let player = node.server::<Player>(&key);
-                    player.call(Call::Points).await.expect("an answer");
-                }
-                "owned".to_owned()
-            }
+            // A counter that does not exist is created on this node.
             ["points", prefix] => {
                 let mut points = BTreeMap::new();
                 for key in keys(prefix) {
-                    let total = node.server::<Player>(&key).call(Call::Points).await;
-                    points.insert(key, total.expect("an answer"));
+                    let total = add(&actor::<Counter>(&node, &key), 0).await?;
+                    points.insert(key, total);
                 }
-                hex(&points)
+                to_string(&points)?
             }
             ["serving"] => {
                 let view = node.view();
                 (view.status == Status::Serving && view.members.len() == 3).to_string()
             }
             ["waiting"] => node.waiting_bytes().to_string(),
-            ["flood", count] => hex(&flood(&node, count.parse().expect("a count")).await),
+            ["flood", count] => to_string(&flood(&node, count.parse()?).await)?,
             _ => panic!("no such command: {line}"),
         };
         println!("{answer}");
     }
-}
-
-/// Serializes a value to hex, so that it fits into a line.
-fn hex<T: Serialize>(value: &T) -> String {
-    let bytes = postcard::to_stdvec(value).expect("an encoding");
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex<T: for<'a> Deserialize<'a>>(text: &str) -> T {
-    let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("a byte");
-    let bytes: Vec<u8> = (0..text.len()).step_by(2).map(byte).collect();
-    postcard::from_bytes(&bytes).expect("a value")
+    Ok(())
 }
 
 fn keys(prefix: &str) -> Vec<String> {
-    (0..PLAYERS).map(|n| format!("{prefix}{n}")).collect()
+    (0..COUNTERS).map(|n| format!("{prefix}{n}")).collect()
 }
 
 /// Submits that many requests as fast as possible, and waits for replies only afterwards.
@@ -190,9 +130,8 @@ async fn flood(node: &Node, count: usize) -> Tally {
         let (node, key) = (node.clone(), keys[n % keys.len()].clone());
         let tally_of = tally.clone();
         let mut call = Box::pin(async move {
-            let player = node.server::<Player>(&key);
-            let ballast = " ".repeat(ballast());
-            let result = player.call(|to| Call::Reward(ballast, to)).await;
+            let steps = [Ballast(" ".repeat(ballast())), Add(1)];
+            let result = run(&node.server::<Counter>(&key), steps).await;
             tally_of.lock().expect("a tally").record(&key, result);
         });
         if (&mut call).now_or_never().is_none() {
@@ -210,7 +149,7 @@ async fn flood(node: &Node, count: usize) -> Tally {
 
 /// Starts this test again, as that node.
 fn start(dir: &Path, name: &str, suspicion: &str) -> Res<Process> {
-    let mut command = reexec::role(concat!(module_path!(), "::node"), name, dir);
+    let mut command = reexec::role(&this_test(), name, dir);
     command.env(SUSPICION, suspicion);
     let mut process = Process::start(command)?;
     process.timeout = WAIT_TIMEOUT;
@@ -218,7 +157,7 @@ fn start(dir: &Path, name: &str, suspicion: &str) -> Res<Process> {
 }
 
 /// Repeats a command until the node gives that answer.
-fn wait(node: &mut Process, line: &str, wanted: &str) -> Res<()> {
+fn wait(node: &mut Process, line: &str, wanted: &str) -> Res {
     let until = Instant::now() + WAIT_TIMEOUT;
     loop {
         let answer = node.ask(line)?;
@@ -238,7 +177,7 @@ fn resident(node: &Process, which: &str) -> usize {
 
 /// Floods the cluster while a node is frozen. With `goes_on`, the node resumes once all requests
 /// are submitted. Otherwise it stays frozen until it is evicted.
-fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
+fn overload(suspicion: &str, goes_on: bool) -> Res {
     let dir = tempfile::tempdir().expect("a directory");
     let start = |name| start(dir.path(), name, suspicion);
     let [mut first, mut third, mut stopped] = [start("first")?, start("third")?, start("stopped")?];
@@ -248,14 +187,14 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
     for node in [&mut first, &mut third, &mut stopped] {
         wait(node, "serving", "true")?;
     }
-    first.ask("own mine")?;
-    stopped.ask("own theirs")?;
+    first.ask("points mine")?;
+    stopped.ask("points theirs")?;
     // Measure the baseline of a working cluster: actors, connections, buffers, and what the
     // allocator retains of a first small flood.
     let mut tallies: Vec<Tally> = Vec::new();
     for node in [&mut first, &mut third] {
         assert_eq!(node.ask(&format!("flood {}", few()))?, "offered");
-        tallies.push(from_hex(&node.answer()?));
+        tallies.push(from_str(&node.answer()?)?);
     }
     let rss = [&first, &third].map(|node| resident(node, "VmRSS"));
 
@@ -275,7 +214,7 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
         stopped.child.signal(Signal::SIGCONT);
     }
     for node in [&mut first, &mut third] {
-        tallies.push(from_hex(&node.answer()?));
+        tallies.push(from_str(&node.answer()?)?);
     }
     eprintln!("all answered within {:?}", start.elapsed());
     let peak = [&first, &third].map(|node| resident(node, "VmHWM"));
@@ -308,10 +247,9 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
         wait(node, "serving", "true")?;
         wait(node, "waiting", "0")?;
     }
-    let mut points: BTreeMap<String, u64> = from_hex(&third.ask("points mine")?);
-    points.extend(from_hex::<BTreeMap<String, u64>>(
-        &third.ask("points theirs")?,
-    ));
+    let mut points: BTreeMap<String, u64> = from_str(&third.ask("points mine")?)?;
+    points.append(&mut from_str(&third.ask("points theirs")?)?);
+    assert_eq!(points.len(), 2 * COUNTERS);
     for (key, total) in points {
         let sum = |of: fn(&Tally) -> &BTreeMap<String, u64>| -> u64 {
             tallies.iter().filter_map(|t| of(t).get(&key)).sum()
@@ -327,7 +265,7 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
     let flooded = [("first", &mut first), ("third", &mut third)];
     for ((name, node), peak_max) in flooded.into_iter().zip(limits) {
         assert_eq!(node.ask(&format!("flood {}", few()))?, "offered");
-        let _: Tally = from_hex(&node.answer()?);
+        assert_eq!(from_str::<Tally>(&node.answer()?)?.count(), few());
         let peak = resident(node, "VmHWM");
         assert!(peak < peak_max, "{name}: {peak} bytes of memory");
         wait(node, "waiting", "0")?;
@@ -336,11 +274,12 @@ fn overload(suspicion: &str, goes_on: bool) -> Res<()> {
 }
 
 #[test]
-fn a_flood_is_refused_while_a_stopped_node_is_evicted() -> Res<()> {
-    overload(at_depth("8000", "20000", "20000"), false)
+fn a_flood_is_refused_while_a_stopped_node_is_evicted() -> Res {
+    let suspicion = at_depth("8000", "20000", "20000");
+    reexec::in_roles(serve, || overload(suspicion, false))
 }
 
 #[test]
-fn a_flood_is_refused_while_a_stopped_node_stays_a_member() -> Res<()> {
-    overload("120000", true)
+fn a_flood_is_refused_while_a_stopped_node_stays_a_member() -> Res {
+    reexec::in_roles(serve, || overload("120000", true))
 }

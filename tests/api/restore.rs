@@ -1,115 +1,22 @@
 //! A restore gives exactly the backup: nothing that an import brings runs before it has succeeded.
 
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use statekeeper::door::Question;
 use statekeeper::testing::Cluster;
-use statekeeper::transfer::{self, Imported, TransferReply, TransferRequest};
-use statekeeper::{
-    AlarmKind, Answer, BoxError, Context, GenServer, History, Job, JobContext, JobFailure, JobType,
-    Node, ReplyTo, Retention, Server,
-};
+use statekeeper::transfer::{Imported, TransferReply, TransferRequest};
+use statekeeper::{AlarmKind, Node};
 use tokio::io::{AsyncWriteExt, duplex};
 
+use crate::actors::account::{Account, Call, add};
+use crate::actors::exports::{ask, command, export};
+use crate::actors::{Res, actor, cluster, power_cycle, solo, steady};
 use crate::support::{WAIT_TIMEOUT, until};
 
-type Res<T = ()> = Result<T, BoxError>;
-
-/// An account starts from `init` with nothing.
-struct Account;
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    /// Pays one to this account, by a send, a cast or a call.
-    Send(String),
-    Cast(String),
-    Ask(String),
-    Add(i64, ReplyTo<i64>),
-    /// Adds one after this many milliseconds.
-    AddLater(u64, ReplyTo<i64>),
-    Emit(ReplyTo<()>),
-    /// Starts a job that never ends, and sets a timer that adds one.
-    Start(ReplyTo<()>),
-}
-
-#[derive(Serialize, Deserialize)]
-struct Endless;
-
-impl Job for Endless {
-    const NAME: &'static str = "endless";
-    type Actor = Account;
-
-    async fn run(self, _: &Account, _: &JobContext<Account>) -> Res<Call> {
-        std::future::pending().await
-    }
-
-    fn failed(self, _: JobFailure) -> Call {
-        Call::Add(0, ReplyTo::NOBODY)
-    }
-}
-
-impl History for Account {
-    type Event = ();
-    const RETENTION: Retention = Retention::UNLIMITED.age(Duration::from_secs(3_600));
-}
-
-impl GenServer for Account {
-    const JOBS: &'static [JobType<Self>] = &[JobType::of::<Endless>()];
-    const NAME: &'static str = "account";
-    type State = i64;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Res<i64> {
-        Ok(0)
-    }
-
-    async fn handle_call(&self, cx: &Context<Self>, call: Call, balance: &mut i64) -> Res<Answer> {
-        let credit = || Call::Add(1, ReplyTo::NOBODY);
-        match call {
-            Call::Send(to) => _ = cx.send::<Self>(&to, credit())?,
-            Call::Cast(to) => cx.server::<Self>(&to).cast(credit())?,
-            Call::Ask(to) => _ = cx.server::<Self>(&to).call(|to| Call::Add(1, to)).await?,
-            Call::Add(amount, to) => {
-                *balance += amount;
-                return to.reply(balance);
-            }
-            Call::AddLater(ms, to) => {
-                cx.send_after(Duration::from_millis(ms), credit())?;
-                return to.reply(balance);
-            }
-            Call::Emit(to) => {
-                cx.emit(&())?;
-                return to.reply(&());
-            }
-            Call::Start(to) => {
-                cx.job("endless").start(Endless)?;
-                cx.send_after(Duration::from_secs(3_600), credit())?;
-                return to.reply(&());
-            }
-        }
-        *balance -= 1;
-        Ok(Answer::NONE)
-    }
-}
-
-async fn solo() -> Res<Node> {
-    let builder = Node::builder("solo").register(Account);
-    Ok(builder.solo().start().await?)
-}
-
 async fn three() -> Res<Cluster> {
-    Cluster::start(3, |config| Node::builder(config).register(Account).disk()).await
-}
-
-fn account(node: &Node, key: &str) -> Server<Account> {
-    node.server(key).retry_for(WAIT_TIMEOUT)
+    cluster(3, &Account, |config| steady(config).disk()).await
 }
 
 async fn balance(node: &Node, key: &str) -> i64 {
-    let balance = account(node, key).call(|to| Call::Add(0, to)).await;
-    balance.expect("a balance")
+    add(&actor(node, key), 0).await.expect("a balance")
 }
 
 async fn has_balance(node: &Node, key: &str, wanted: i64) {
@@ -119,7 +26,7 @@ async fn has_balance(node: &Node, key: &str, wanted: i64) {
 
 /// Waits for a timer that no import has brought. Any imported timer was due long before.
 async fn another_timer_fires(node: &Node, after_ms: u64) -> Res {
-    let clock = account(node, "clock");
+    let clock = actor::<Account>(node, "clock");
     let before = clock.call(|to| Call::AddLater(after_ms, to)).await?;
     has_balance(node, "clock", before + 1).await;
     Ok(())
@@ -133,16 +40,6 @@ fn line(key: &str, timers: &[Value]) -> String {
 
 fn overdue(call: &str, to: &str) -> Value {
     json!({"name": call, "due_ms": 1, "call": {call: to}})
-}
-
-async fn run(node: &Node, line: &str) -> Result<String, String> {
-    let (line, person) = (line.to_owned(), false);
-    Ok(node.answer(Question::Run { line, person }).await?.concat())
-}
-
-async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
-    let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
-    transfer::decode(&run(node, &line).await?)
 }
 
 /// How many nodes have the alarm for paused actors.
@@ -175,8 +72,7 @@ async fn restore_through_a_kill_and_a_power_loss(replaces: bool) -> Res {
     cluster.ready().await?;
     another_timer_fires(&other, 300).await?;
     other.wait_safe(WAIT_TIMEOUT).await?;
-    cluster.power_off().await;
-    cluster.power_on().await?;
+    power_cycle(&cluster).await?;
     until("the alarm is raised", async || alarms(&cluster) >= 2).await;
 
     let (node, all) = (cluster.node(2), first + &line("heir", &[]));
@@ -215,7 +111,8 @@ async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
 
     // As long as requests of an import arrive at one node, no node raises the alarm.
     let goes_on = until("the other timer fires", async || {
-        let _ = ask(&importer, &TransferRequest::Begin).await;
+        let begun = ask(&importer, &TransferRequest::Begin).await;
+        begun.expect("the request arrives");
         assert_eq!(alarms(&cluster), 0);
         false
     });
@@ -229,39 +126,37 @@ async fn a_failed_import_raises_an_alarm_until_its_actors_are_resumed() -> Res {
     .await;
     assert_eq!(balance(&other, "ann").await, 100);
 
-    assert_eq!(run(&other, "resume_imported").await?, "resumed: 1");
+    assert_eq!(command(&other, "resume_imported").await?, ["resumed: 1"]);
     until("the timer repeats", async || {
         balance(&other, "heir").await > 1
     })
     .await;
     until("the alarm ends", async || alarms(&cluster) == 0).await;
-    assert_eq!(run(&other, "resume_imported").await?, "resumed: 0");
+    assert_eq!(command(&other, "resume_imported").await?, ["resumed: 0"]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_its_timers() -> Res {
-    let (old, mut lines) = (solo().await?, Vec::new());
-    account(&old, "ann").call(Call::Emit).await?;
-    old.export(&mut lines).await?;
-    let mut ann: Value = serde_json::from_slice(&lines)?;
+    let old = solo(Account).await?;
+    actor::<Account>(&old, "ann").call(Call::Emit).await?;
+    let mut ann: Value = serde_json::from_str(&export(&old).await?)?;
     ann["history"]["events"][0]["time_ms"] = 1.into();
 
-    let node = solo().await?;
+    let node = solo(Account).await?;
     let lines = format!("{ann}\n{}bad\n", line("bob", &[overdue("Send", "ann")]));
     node.import(lines.as_bytes()).await.unwrap_err();
-    let (ann, bob) = (account(&node, "ann"), account(&node, "bob"));
-    assert_eq!(bob.call(|to| Call::Add(5, to)).await?, 105);
+    let [ann, bob] = ["ann", "bob"].map(|key| actor::<Account>(&node, key));
+    assert_eq!(add(&bob, 5).await?, 105);
     another_timer_fires(&node, 300).await?;
     assert_eq!(ann.events().last(9).await?.events.len(), 1);
 
-    let (next, mut lines) = (solo().await?, Vec::new());
-    node.export(&mut lines).await?;
-    next.import(&lines[..]).await?;
+    let next = solo(Account).await?;
+    next.import(export(&node).await?.as_bytes()).await?;
     has_balance(&next, "ann", 1).await;
     assert_eq!(balance(&next, "bob").await, 104);
     until("the old event is dropped", async || {
-        let page = account(&next, "ann").events().last(9).await;
+        let page = actor::<Account>(&next, "ann").events().last(9).await;
         page.is_ok_and(|it| it.events.is_empty())
     })
     .await;
@@ -270,13 +165,13 @@ async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_it
 
 #[tokio::test]
 async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res {
-    let (node, ann) = (solo().await?, line("ann", &[]));
+    let (node, ann) = (solo(Account).await?, line("ann", &[]));
     let lines = format!("{ann}bad\n");
     node.import_replacing(lines.as_bytes()).await.unwrap_err();
-    account(&node, "bob").cast(Call::Send("ann".to_owned()))?;
+    actor::<Account>(&node, "bob").cast(Call::Send("ann".to_owned()))?;
     until("the send waits", async || {
-        let waiting = run(&node, "sends").await;
-        waiting.is_ok_and(|it| it.contains("the import of its receiver has not ended"))
+        let waiting = command(&node, "sends").await.unwrap_or_default().concat();
+        waiting.contains("the import of its receiver has not ended")
     })
     .await;
     assert_eq!(balance(&node, "ann").await, 100);
@@ -288,8 +183,8 @@ async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res 
 /// Such a shell resumes each actor that has jobs, but does not ask for the pause.
 #[tokio::test]
 async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() -> Res {
-    let (old, node) = (solo().await?, solo().await?);
-    account(&old, "ann").call(Call::Start).await?;
+    let (old, node) = (solo(Account).await?, solo(Account).await?);
+    actor::<Account>(&old, "ann").call(Call::Start).await?;
     let (mut servers, mut from) = (Vec::new(), None);
     while servers.is_empty() {
         let export = TransferRequest::Export {
@@ -335,12 +230,11 @@ async fn no_actor_is_resumed_before_all_lines_are_durable_or_after_a_cold_start(
     };
     let lines = line("ann", &[overdue("Send", "heir")]) + &line("heir", &[]);
     node.import(lines.as_bytes()).await?;
-    cluster.power_off().await;
-    cluster.power_on().await?;
+    power_cycle(&cluster).await?;
 
     let node = cluster.node(0);
     // The power loss may have taken the resumption back, but no line.
-    run(&node, "resume_imported").await?;
+    command(&node, "resume_imported").await?;
     has_balance(&node, "heir", 101).await;
     let error = ask(&node, &TransferRequest::Sync(since)).await.unwrap_err();
     assert!(error.contains("actors may be missing"), "{error}");

@@ -3,57 +3,29 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
-use serde::{Deserialize, Serialize};
+use statekeeper::Node;
 use statekeeper::config::{Config, Millis, WAITING_BYTES_MIN};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
-use tokio::time::sleep;
 
-use crate::support::WAIT_TIMEOUT;
-
-type Res<T = ()> = Result<T, BoxError>;
+use crate::actors::counter::{Call, Counter, add};
+use crate::actors::{Res, STEADY, cluster};
+use crate::support::{WAIT_TIMEOUT, until};
 
 const KEY: &str = "hot";
-
-struct Counter;
-
-/// Each call is answered with the total, and with a text of this length.
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Add(usize, ReplyTo<(u64, String)>),
-    Read(usize, ReplyTo<(u64, String)>),
-}
-
-impl GenServer for Counter {
-    const NAME: &'static str = "counter";
-    type State = u64;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Res<u64> {
-        Ok(0)
-    }
-
-    async fn handle_call(&self, _: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
-        *total += u64::from(matches!(call, Call::Add(..)));
-        let (Call::Add(len, to) | Call::Read(len, to)) = call;
-        to.reply(&(*total, "x".repeat(len)))
-    }
-}
 
 /// Three nodes that evict nobody on a busy machine. The counter is active on node `owner`.
 async fn start(owner: usize) -> Res<Cluster> {
     let builder = |mut config: Config| {
         config.call_timeout = WAIT_TIMEOUT;
         config.waiting_bytes_max = WAITING_BYTES_MIN;
+        config.timings = STEADY;
         config.timings.suspicion = Millis(30_000);
-        Node::builder(config).never_rebalance().register(Counter)
+        Node::builder(config).never_rebalance()
     };
-    let cluster = Cluster::start(3, builder).await?;
-    let counter = cluster.node(owner).server::<Counter>(KEY);
-    counter.call(|to| Call::Read(0, to)).await?;
+    let cluster = cluster(3, &Counter::default(), builder).await?;
+    add(&cluster.node(owner).server::<Counter>(KEY), 0).await?;
     Ok(cluster)
 }
 
@@ -78,9 +50,9 @@ impl Crowd {
             let counter = cluster.node(n as usize % 2).server::<Counter>(KEY);
             let mut round = 0u64;
             while !crowd.is_over.load(Relaxed) {
-                let (kind, add) = (n / 2 % 4, |to| Call::Add(len, to));
+                let (kind, add) = (n / 2 % 4, |to| Call::AddPadded(1, len, to));
                 let (_, text) = match kind {
-                    0 => counter.call(|to| Call::Read(len, to)).await?,
+                    0 => counter.call(|to| Call::AddPadded(0, len, to)).await?,
                     1 => counter.clone().with_id((n, round)).call(add).await?,
                     _ => counter.call(add).await?,
                 };
@@ -100,18 +72,14 @@ impl Crowd {
         };
         tokio::try_join!(try_join_all((0..callers).map(caller)), action)?;
         let counter = cluster.node(0).server::<Counter>(KEY);
-        let (total, _) = counter.call(|to| Call::Read(0, to)).await?;
-        assert_eq!(total, crowd.adds.load(Relaxed));
+        assert_eq!(add(&counter, 0).await?, crowd.adds.load(Relaxed));
         Ok(())
     }
 
     /// Waits for that many further replies.
     async fn progress(&self, calls: u64) {
-        let (goal, began) = (self.calls.load(Relaxed) + calls, Instant::now());
-        while self.calls.load(Relaxed) < goal {
-            assert!(began.elapsed() < WAIT_TIMEOUT, "the calls stand still");
-            sleep(Duration::from_millis(5)).await;
-        }
+        let goal = self.calls.load(Relaxed) + calls;
+        until("the calls go on", async || self.calls.load(Relaxed) >= goal).await;
     }
 }
 
@@ -152,7 +120,7 @@ async fn an_actor_continues_after_its_replies_have_filled_the_cache() -> Res {
     let cluster = start(0).await?;
     let counter = cluster.node(1).server::<Counter>(KEY);
     for _ in 0..2 {
-        let reads = (0..40).map(|_| counter.call(|to| Call::Read(1 << 20, to)));
+        let reads = (0..40).map(|_| counter.call(|to| Call::AddPadded(0, 1 << 20, to)));
         let replies = try_join_all(reads).await?;
         assert!(replies.iter().all(|(_, text)| text.len() == 1 << 20));
     }

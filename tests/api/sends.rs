@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::{Config, Millis};
 use statekeeper::testing::{Cluster, Simulation};
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, Outcome, ReplyTo, Server,
+    Answer, CallError, Context, GenServer, Node, NodeBuilder, Outcome, ReplyTo, Server,
 };
 use tokio::time::sleep;
 
+use crate::actors::{self, Res, locate, number_of, owner, power_cycle, solo, steady};
 use crate::support::depth::at_depth;
 use crate::support::{WAIT_TIMEOUT, until};
 
@@ -20,8 +21,6 @@ use Step::{
     Delete, Fail, FanOut, Flood, Log, LogTime, Panic, Refuse, SendLate, SendOr, SendTo, Sleep,
     Tell, Timers, Witness,
 };
-
-type Res<T = ()> = Result<T, BoxError>;
 
 /// The limit of an outbox for one receiver.
 const RECEIVER_MAX: i64 = 1_000;
@@ -163,9 +162,13 @@ fn plain(config: Config) -> NodeBuilder {
     Node::builder(config).register(Plain::default())
 }
 
-/// A handle that retries: on a busy machine, live nodes may be evicted too.
+/// Three nodes, for a test without faults.
+async fn three() -> Res<Cluster> {
+    actors::cluster(3, &Plain::default(), steady).await
+}
+
 fn actor<G: GenServer>(cluster: &Cluster, node: usize, key: &str) -> Server<G> {
-    cluster.node(node).server(key).retry_for(WAIT_TIMEOUT)
+    actors::actor(&cluster.node(node), key)
 }
 
 async fn run(actor: &Server<Plain>, steps: impl Into<Vec<Step>>) -> Res {
@@ -186,18 +189,11 @@ async fn list_with<G: GenServer<State = Vec<i64>>>(actor: &Server<G>, last: i64)
     list
 }
 
-/// The number of the node on which an actor is active.
-async fn owner(cluster: &Cluster, key: &str) -> Option<usize> {
-    let found = cluster.node(0).whereis::<Plain>(key).await;
-    let name = found.ok()??.node?;
-    (0..3).find(|node| *cluster.node(*node).name() == name)
-}
-
 #[tokio::test]
 async fn sends_arrive_once_and_in_order_whichever_node_is_killed() -> Res {
-    let cluster = Cluster::start(4, |config| match config.name.starts_with("node3@") {
-        true => Node::builder(config),
-        false => plain(config),
+    let cluster = Cluster::start(4, |config| match number_of(&config.name) {
+        3 => Node::builder(config),
+        _ => plain(config),
     });
     let cluster = cluster.await?;
     let (ann, bob) = (actor(&cluster, 3, "ann"), actor(&cluster, 3, "bob"));
@@ -231,11 +227,10 @@ async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_
     let cluster = cluster.await?;
     let places = async |node, key: &str| -> Res<[usize; 2]> {
         run(&actor(&cluster, node, key), []).await?;
-        let found = cluster.node(node).whereis::<Plain>(key).await?;
+        let found = locate::<Plain>(&cluster.node(node), key).await;
         let found = found.ok_or("it was just called")?;
-        let place = |name| (0..4).find(|node| Some(cluster.node(*node).name()) == name);
-        let places = place(found.node.as_ref()).zip(place(found.keepers.first()));
-        Ok(places.ok_or("it is not active")?.into())
+        let owner = found.node.as_ref().ok_or("it is not active")?;
+        Ok([owner, &found.keepers[0]].map(|name| number_of(name.as_str())))
     };
     let [owner, keeper] = places(0, "ann").await?;
     let other = (0..4).find(|node| ![owner, keeper].contains(node));
@@ -262,11 +257,9 @@ async fn a_send_whose_node_is_lost_while_its_keeper_hangs_has_no_effect_without_
 
 #[tokio::test]
 async fn sends_arrive_once_and_in_order_although_both_actors_are_passivated() -> Res {
-    let cluster = Cluster::start(3, |mut config| {
-        config.idle = Duration::from_millis(100);
-        plain(config)
-    });
-    let cluster = cluster.await?;
+    let idle = Duration::from_millis(100);
+    let builder = move |config| steady(Config { idle, ..config });
+    let cluster = actors::cluster(3, &Plain::default(), builder).await?;
     for node in 0..3 {
         let (ann, bob) = (actor(&cluster, node, "ann"), actor(&cluster, node, "bob"));
         let last = 2 * node as i64 + 1;
@@ -275,8 +268,9 @@ async fn sends_arrive_once_and_in_order_although_both_actors_are_passivated() ->
             list_with::<Plain>(&bob, last).await,
             Vec::from_iter(0..=last)
         );
+        let is_active = async |key| owner::<Plain>(&cluster, key).await.is_some();
         until("both are passivated", async || {
-            owner(&cluster, "ann").await.is_none() && owner(&cluster, "bob").await.is_none()
+            !is_active("ann").await && !is_active("bob").await
         })
         .await;
     }
@@ -285,7 +279,7 @@ async fn sends_arrive_once_and_in_order_although_both_actors_are_passivated() ->
 
 #[tokio::test]
 async fn a_handler_that_refuses_or_fails_sends_nothing() -> Res {
-    let cluster = Cluster::start(3, plain).await?;
+    let cluster = three().await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     for (number, end) in (0..).zip([Refuse, Fail, Panic]) {
         assert!(run(&ann, [send("bob", -1), end]).await.is_err());
@@ -297,7 +291,7 @@ async fn a_handler_that_refuses_or_fails_sends_nothing() -> Res {
 
 #[tokio::test]
 async fn the_sender_gets_its_or_else_call_once_if_the_receiver_refuses_or_fails() -> Res {
-    let cluster = Cluster::start(3, plain).await?;
+    let cluster = three().await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     let or_log = |key: &str, steps, number| SendOr(key.into(), steps, vec![Log(number)]);
     run(&ann, [or_log("broken", vec![Log(-1)], 0)]).await?;
@@ -323,11 +317,11 @@ async fn the_sender_gets_its_or_else_call_once_if_the_receiver_refuses_or_fails(
 async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bounded() -> Res {
     let is_hosted = Arc::new(AtomicBool::new(false));
     let hosts = Arc::clone(&is_hosted);
-    let cluster = Cluster::start(3, move |config| match hosts.load(SeqCst) {
-        true => plain(config).register(Late::default()),
-        false => plain(config),
-    });
-    let cluster = cluster.await?;
+    let builder = move |config| match hosts.load(SeqCst) {
+        true => steady(config).register(Late::default()),
+        false => steady(config),
+    };
+    let cluster = actors::cluster(3, &Plain::default(), builder).await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     let late = |number| SendLate("cy".into(), number);
     run(&ann, Vec::from_iter((0..RECEIVER_MAX).map(late))).await?;
@@ -343,7 +337,7 @@ async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bound
 
     // The sender loses its node, which returns as the first host of the receiver's type.
     is_hosted.store(true, SeqCst);
-    let node = owner(&cluster, "ann").await.unwrap_or(0);
+    let node = owner::<Plain>(&cluster, "ann").await.unwrap_or(0);
     cluster.restart(node).await?;
     let cy = actor::<Late>(&cluster, node, "cy");
     // After a failover they arrive one at a time, so each hundred has a timeout of its own.
@@ -358,7 +352,7 @@ async fn a_receiver_that_nobody_hosts_holds_up_no_others_and_its_sends_are_bound
 
 #[tokio::test]
 async fn a_sender_that_deletes_itself_still_delivers_and_its_or_else_call_creates_it_anew() -> Res {
-    let cluster = Cluster::start(3, plain).await?;
+    let cluster = three().await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     for number in 0..3 {
         run(&ann, [Log(-1), send("bob", number), Delete]).await?;
@@ -375,7 +369,7 @@ async fn a_sender_that_deletes_itself_still_delivers_and_its_or_else_call_create
 
 #[tokio::test]
 async fn a_send_creates_a_deleted_receiver_anew_and_no_earlier_send_is_repeated() -> Res {
-    let cluster = Cluster::start(3, plain).await?;
+    let cluster = three().await?;
     let (ann, bob) = (actor(&cluster, 0, "ann"), actor(&cluster, 1, "bob"));
     run(&ann, [send("bob", 1)]).await?;
     assert_eq!(list_with::<Plain>(&bob, 1).await, [1]);
@@ -391,9 +385,8 @@ async fn a_send_creates_a_deleted_receiver_anew_and_no_earlier_send_is_repeated(
 
 #[tokio::test]
 async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
-    let cluster = Cluster::start(3, plain).await?;
-    let solo = Node::builder("test").register(Plain::default()).solo();
-    let solo = solo.start().await?;
+    let cluster = three().await?;
+    let solo = solo(Plain::default()).await?;
     for ann in [actor(&cluster, 0, "ann"), solo.server("ann")] {
         let again = SendTo("ann".into(), vec![Log(2), send("ann", 4)]);
         run(&ann, [again, send("ann", 3), Log(1)]).await?;
@@ -404,8 +397,7 @@ async fn an_actor_sends_to_itself_also_on_a_solo_node() -> Res {
 
 #[tokio::test]
 async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() -> Res {
-    let solo = Node::builder("test").register(Plain::default()).solo();
-    let solo = solo.start().await?;
+    let solo = solo(Plain::default()).await?;
     let [ann, bob] = ["ann", "bob"].map(|key| solo.server::<Plain>(key));
     let too_many = Vec::from_iter((0..=RECEIVER_MAX).map(|it| send("bob", it)));
     let refused = ann.call(|to| Script(too_many, to)).await;
@@ -426,8 +418,7 @@ async fn a_send_that_can_never_succeed_fails_instead_of_blocking_its_actors() ->
 
 #[tokio::test]
 async fn a_loop_of_sends_waits_while_another_receiver_fills_the_outbox() -> Res {
-    let solo = Node::builder("test").register(Plain::default()).solo();
-    let solo = solo.start().await?;
+    let solo = solo(Plain::default()).await?;
     let ann = solo.server::<Plain>("ann");
     run(&ann, [Flood(8)]).await?;
     list_with(&ann, 1).await;
@@ -436,8 +427,7 @@ async fn a_loop_of_sends_waits_while_another_receiver_fills_the_outbox() -> Res 
 
 #[tokio::test]
 async fn time_advances_along_a_chain_of_sends() -> Res {
-    let solo = Node::builder("test").register(Plain::default()).solo();
-    let solo = solo.start().await?;
+    let solo = solo(Plain::default()).await?;
     let (ann, last) = (solo.server::<Plain>("ann"), vec![LogTime, Log(0)]);
     let first = vec![LogTime, Sleep(20), SendTo("ann".into(), last)];
     run(&ann, [SendTo("ann".into(), first)]).await?;
@@ -468,8 +458,7 @@ async fn after_a_power_loss_each_debit_has_its_credit_and_each_credit_its_debit(
             _ = join_all((0..KEYS.len()).map(pay)) => {}
             _ = list_with(&actors[0], first + 20) => {}
         }
-        cluster.power_off().await;
-        cluster.power_on().await?;
+        power_cycle(&cluster).await?;
 
         let actors = KEYS.map(|key| actor::<Plain>(&cluster, 0, key));
         let ends = (0..KEYS.len()).map(|at| run(&actors[at], [send(KEYS[next(at)], END + round)]));
@@ -511,8 +500,7 @@ async fn no_cast_timer_or_call_of_a_durable_type_has_an_effect_before_its_cause_
         })
         .await;
         let length = seen.load(SeqCst);
-        cluster.power_off().await;
-        cluster.power_on().await?;
+        power_cycle(&cluster).await?;
         let list = actor::<Durable>(&cluster, 1, &key).state().await?;
         let kept = list.unwrap_or_default().len();
         assert!(kept >= length, "{way:?}: {length} seen, and {kept} kept");

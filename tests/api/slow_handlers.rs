@@ -1,133 +1,48 @@
 //! What continues beside a slow handler: committed reads, and the other actors of a leaving node.
 //! Also what operators see of that handler.
 
-use std::io::{self, Write};
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{try_join, try_join_all};
-use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
-use statekeeper::testing::{Cluster, Simulation};
-use statekeeper::{AlarmKind, Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
-use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use statekeeper::testing::Simulation;
+use statekeeper::{AlarmKind, CallError, Node};
 
-use crate::support::{WAIT_TIMEOUT, reexec};
-
-type Res<T = ()> = Result<T, BoxError>;
+use crate::actors::counter::Step::{self, Add, After, AwaitActor, Ballast, Wait};
+use crate::actors::counter::{self, Counter, run, script};
+use crate::actors::own_process::{Log, alone};
+use crate::actors::{Res, cluster, steady};
+use crate::support::{WAIT_TIMEOUT, until};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The slow service.
-struct Bank {
-    /// How many purchases have begun.
-    begun: AtomicUsize,
-    /// A purchase waits for one of these permits.
-    permits: Semaphore,
-}
-
-impl Bank {
-    fn new() -> Arc<Self> {
-        Arc::new(Self {
-            begun: AtomicUsize::new(0),
-            permits: Semaphore::new(0),
-        })
-    }
-
-    async fn is_asked(&self) -> Res {
-        until(|| self.begun.load(SeqCst) > 0).await
-    }
-}
-
-struct Buyer(Arc<Bank>);
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Add(u64, ReplyTo<u64>),
-    /// Adds 100, and waits for the bank.
-    Buy(String, ReplyTo<u64>),
-    /// Sets a timer that buys.
-    BuySoon(ReplyTo<u64>),
-    /// Adds 100, and waits until the actor `signal` exists.
-    AwaitSignal,
-}
-
-fn buy(to: ReplyTo<u64>) -> Call {
-    Call::Buy("secret".to_owned(), to)
-}
-
-impl GenServer for Buyer {
-    const NAME: &'static str = "buyer";
-    type State = u64;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Res<u64> {
-        Ok(0)
-    }
-
-    async fn handle_call(&self, cx: &Context<Self>, call: Call, sum: &mut u64) -> Res<Answer> {
-        match call {
-            Call::Add(n, to) => {
-                *sum += n;
-                to.reply(sum)
-            }
-            Call::Buy(_, to) => {
-                *sum += 100;
-                self.0.begun.fetch_add(1, SeqCst);
-                self.0.permits.acquire().await?.forget();
-                to.reply(sum)
-            }
-            Call::BuySoon(to) => {
-                cx.send_after(Duration::ZERO, buy(ReplyTo::NOBODY))?;
-                to.reply(sum)
-            }
-            Call::AwaitSignal => {
-                *sum += 100;
-                while cx.server::<Self>("signal").state().await?.is_none() {}
-                Ok(Answer::NONE)
-            }
-        }
-    }
-}
-
-async fn until(mut holds: impl FnMut() -> bool) -> Res {
-    let wait = async {
-        while !holds() {
-            sleep(Duration::from_millis(5)).await;
-        }
-    };
-    Ok(timeout(WAIT_TIMEOUT, wait).await?)
-}
-
-async fn three_nodes(bank: &Arc<Bank>) -> Res<Cluster> {
-    let bank = Arc::clone(bank);
-    let builder = move |config| Node::builder(config).register(Buyer(Arc::clone(&bank)));
-    Cluster::start(3, builder).await
+/// Adds 100, and waits at the gate. No log may show the values of the call.
+fn buy() -> Vec<Step> {
+    vec![Ballast("secret".to_owned()), Add(100), Wait]
 }
 
 async fn add(node: &Node, key: &str, n: u64) -> Result<u64, CallError> {
-    node.server::<Buyer>(key).call(|to| Call::Add(n, to)).await
+    counter::add(&node.server::<Counter>(key), n).await
 }
 
 #[tokio::test]
 async fn the_committed_state_is_read_on_each_node_while_a_handler_waits() -> Res {
-    let bank = Bank::new();
-    let cluster = three_nodes(&bank).await?;
-    let ann = |node| cluster.node(node).server::<Buyer>("ann");
+    let counter = Counter::default();
+    let cluster = cluster(3, &counter, steady).await?;
+    let ann = |node| cluster.node(node).server::<Counter>("ann");
     assert_eq!(ann(1).committed_state().await?, None);
-    assert_eq!(cluster.node(0).names::<Buyer>("").count().await?, 0);
+    assert_eq!(cluster.node(0).names::<Counter>("").count().await?, 0);
     add(&cluster.node(0), "ann", 5).await?;
-    ann(0).cast(buy(ReplyTo::NOBODY))?;
-    ann(0).cast(Call::Add(1, ReplyTo::NOBODY))?;
-    bank.is_asked().await?;
+    ann(0).cast(script(buy()))?;
+    ann(0).cast(script([Add(1)]))?;
+    counter.gate.has(1).await;
     for node in 0..3 {
         assert_eq!(ann(node).committed_state().await?, Some(5));
     }
     let in_order = ann(0).timeout(SECOND / 5).state().await;
     assert!(matches!(in_order, Err(CallError::Unknown { .. })));
-    bank.permits.add_permits(1);
+    counter.gate.open();
     assert_eq!(ann(0).state().await?, Some(106));
     for node in 0..3 {
         assert_eq!(ann(node).committed_state().await?, Some(106));
@@ -139,12 +54,12 @@ async fn the_committed_state_is_read_on_each_node_while_a_handler_waits() -> Res
 
 #[test]
 fn a_simulation_reads_the_committed_state_under_faults_and_beside_a_handler() {
-    let simulation = Simulation::new().register(|| Buyer(Bank::new()));
+    let simulation = Simulation::new().register(Counter::default);
     simulation.run(0..20, async |sim| {
-        let ann = || sim.server::<Buyer>("ann").retry_for(60 * SECOND);
+        let ann = || sim.server::<Counter>("ann").retry_for(60 * SECOND);
         let write = async || {
             for _ in 0..20 {
-                let sum = ann().call(|to| Call::Add(1, to)).await?;
+                let sum = counter::add(&ann(), 1).await?;
                 assert!(ann().committed_state().await? >= Some(sum));
             }
             Res::Ok(())
@@ -161,11 +76,11 @@ fn a_simulation_reads_the_committed_state_under_faults_and_beside_a_handler() {
         try_join(write(), read()).await?;
 
         sim.settle().await;
-        ann().cast(Call::AwaitSignal)?;
+        ann().cast(script([Add(100), AwaitActor("signal".into())]))?;
         sim.sleep(SECOND).await;
         assert_eq!(ann().committed_state().await?, Some(20));
-        let signal = sim.server::<Buyer>("signal");
-        signal.call(|to| Call::Add(1, to)).await?;
+        let signal = sim.server::<Counter>("signal");
+        counter::add(&signal, 1).await?;
         assert_eq!(ann().state().await?, Some(120));
         Ok(())
     });
@@ -173,18 +88,16 @@ fn a_simulation_reads_the_committed_state_under_faults_and_beside_a_handler() {
 
 #[tokio::test]
 async fn the_other_actors_of_a_leaving_node_move_while_a_handler_waits() -> Res {
-    let bank = Bank::new();
-    let cluster = three_nodes(&bank).await?;
-    let (leaver, keys) = (
-        cluster.node(0),
-        Vec::from_iter((0..24).map(|n| n.to_string())),
-    );
+    let counter = Counter::default();
+    let cluster = cluster(3, &counter, steady).await?;
+    let leaver = cluster.node(0);
+    let keys = Vec::from_iter((0..24).map(|n| n.to_string()));
     for key in keys.iter().map(String::as_str).chain(["ann"]) {
         add(&leaver, key, 1).await?;
     }
-    let ann = leaver.server::<Buyer>("ann");
-    let purchase = tokio::spawn(async move { ann.call(buy).await });
-    bank.is_asked().await?;
+    let ann = leaver.server::<Counter>("ann");
+    let purchase = tokio::spawn(async move { run(&ann, buy()).await });
+    counter.gate.has(1).await;
     let leave = tokio::spawn({
         let leaver = leaver.clone();
         async move { leaver.leave().await }
@@ -197,86 +110,52 @@ async fn the_other_actors_of_a_leaving_node_move_while_a_handler_waits() -> Res 
         assert_eq!(sums, [sum; 24]);
     }
     for key in &keys {
-        let place = cluster.node(1).whereis::<Buyer>(key).await?;
+        let place = cluster.node(1).whereis::<Counter>(key).await?;
         assert_ne!(place.and_then(|it| it.node).as_ref(), Some(leaver.name()));
     }
-    let ann = cluster.node(1).server::<Buyer>("ann");
+    let ann = cluster.node(1).server::<Counter>("ann");
     assert_eq!(ann.committed_state().await?, Some(1));
 
     // The handler was not aborted, so nothing above has waited for the end of its grace period.
-    bank.permits.add_permits(1);
+    counter.gate.open();
     assert_eq!(purchase.await?, Ok(101));
     leave.await??;
     assert_eq!(ann.state().await?, Some(101));
-    assert_eq!(bank.begun.load(SeqCst), 1);
+    assert_eq!(counter.gate.arrivals(), 1);
     Ok(())
-}
-
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<String>>);
-
-impl Log {
-    fn lines_with(&self, text: &str) -> Vec<String> {
-        let log = self.0.lock().expect("a lock");
-        let lines = log.lines().filter(|line| line.contains(text));
-        lines.map(str::to_owned).collect()
-    }
-}
-
-impl Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        *self.0.lock().expect("a lock") += &String::from_utf8_lossy(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 /// The subscriber is global to its process, so the test re-executes itself.
 #[test]
-fn a_slow_timer_is_listed_raises_the_alarm_and_is_logged_once() -> Res {
-    if reexec::name().is_some() {
-        return tokio::runtime::Runtime::new()?.block_on(slow_timer());
-    }
-    let test = concat!(
-        module_path!(),
-        "::a_slow_timer_is_listed_raises_the_alarm_and_is_logged_once"
-    );
-    let dir = tempfile::tempdir()?;
-    let child = reexec::role(test, "solo", dir.path()).output()?;
-    let (out, err) = (&child.stdout, &child.stderr);
-    let text = String::from_utf8_lossy(out) + String::from_utf8_lossy(err);
-    assert!(text.contains("1 passed"), "{text}");
-    Ok(())
+fn a_slow_timer_is_listed_raises_the_alarm_and_is_logged_once() {
+    alone(async { slow_timer().await.expect("no step fails") });
 }
 
 async fn slow_timer() -> Res {
-    let (log, bank) = (Log::default(), Bank::new());
-    let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());
+    let (log, counter) = (Log::default(), Counter::default());
+    let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.clone()));
     subscriber.with_ansi(false).init();
     let config = Config {
         call_timeout: SECOND,
         ..Config::new("solo")
     };
-    let builder = Node::builder(config).register(Buyer(Arc::clone(&bank)));
+    let builder = Node::builder(config).register(counter.clone());
     let node = builder.solo().start().await?;
-    let (ann, before) = (node.server::<Buyer>("ann"), SystemTime::now() - SECOND);
-    ann.call(Call::BuySoon).await?;
+    let (ann, before) = (node.server::<Counter>("ann"), SystemTime::now() - SECOND);
+    let timer = After(Duration::ZERO, buy());
+    run(&ann.clone().timeout(WAIT_TIMEOUT), [timer]).await?;
 
     let alarm = || {
         let mut alarms = node.alarms().into_iter();
         alarms.find(|it| it.kind == AlarmKind::SlowHandler)
     };
-    until(|| alarm().is_some()).await?;
+    until("the alarm is raised", async || alarm().is_some()).await;
     let [slow] = &node.slow_handlers()[..] else {
         panic!("one handler is slow");
     };
     let line = slow.to_string();
     assert!(
-        line.starts_with("buyer 'ann' is busy with Buy since 2"),
+        line.starts_with("counter 'ann' is busy with Run since 2"),
         "{line}"
     );
     assert!((before..SystemTime::now()).contains(&slow.since));
@@ -289,10 +168,10 @@ async fn slow_timer() -> Res {
     // Meanwhile the timer fires again, and those calls time out too.
     let behind = ann.clone().timeout(3 * SECOND).state().await;
     assert!(matches!(behind, Err(CallError::Unknown { .. })));
-    bank.permits.add_permits(1);
-    until(|| alarm().is_none()).await?;
+    counter.gate.open();
+    until("the alarm ends", async || alarm().is_none()).await;
     assert_eq!(node.slow_handlers(), []);
-    assert_eq!(ann.state().await?, Some(100));
+    assert_eq!(ann.timeout(WAIT_TIMEOUT).state().await?, Some(100));
     assert_eq!(log.lines_with("a call that nobody waits for"), [""; 0]);
     let logged = log.lines_with("a handler is slow");
     assert!(

@@ -4,63 +4,37 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use statekeeper::door::Question;
-use statekeeper::testing::Cluster;
-use statekeeper::transfer::{self, ExportCursor, TransferReply, TransferRequest};
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+use statekeeper::Node;
 use tokio::io::duplex;
 use tokio::time::{sleep, timeout};
+
+use crate::actors::account::{self, Account, Call};
+use crate::actors::exports::{export, page, pages};
+use crate::actors::{Res, cluster, solo, steady};
+use crate::support::WAIT_TIMEOUT;
 
 /// More actors than one request of an import has.
 const ACTORS: u64 = 1_200;
 
-struct Counter;
-
-#[derive(Serialize, Deserialize)]
-struct Add(u64, ReplyTo<u64>);
-
-impl GenServer for Counter {
-    const NAME: &'static str = "counter";
-    type State = u64;
-    type Call = Add;
-
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
-        Ok(0)
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        Add(n, to): Add,
-        total: &mut u64,
-    ) -> Result<Answer, BoxError> {
-        *total += n;
-        to.reply(total)
-    }
+async fn add(node: &Node, key: u64, amount: i64) -> Res<i64> {
+    Ok(account::add(&node.server(&key.to_string()), amount).await?)
 }
 
-async fn add(node: &Node, key: u64, amount: u64) -> Result<u64, BoxError> {
-    let counter = node.server::<Counter>(&key.to_string());
-    Ok(counter.call(|to| Add(amount, to)).await?)
-}
-
-async fn solo(actors: u64) -> Result<Node, BoxError> {
-    let node = Node::builder("solo")
-        .register(Counter)
-        .solo()
-        .start()
-        .await?;
+/// Starts a solo node with that many accounts. Each has one more than its key.
+async fn solo_with(actors: u64) -> Res<Node> {
+    let node = solo(Account).await?;
     for key in 0..actors {
-        add(&node, key, key + 1).await?;
+        add(&node, key, key as i64 + 1).await?;
     }
     Ok(node)
 }
 
+/// A batch of the import can delay the heartbeats on a busy machine. With a short lease, a plain
+/// call could then fail, and a line that is retried could count its actor as existing.
 #[tokio::test]
-async fn an_export_streams_into_another_cluster() -> Result<(), BoxError> {
-    let from = solo(ACTORS).await?;
-    let cluster = Cluster::start(3, |config| Node::builder(config).register(Counter)).await?;
+async fn an_export_streams_into_another_cluster() -> Res {
+    let from = solo_with(ACTORS).await?;
+    let cluster = cluster(3, &Account, steady).await?;
     let (to, (writer, reader)) = (cluster.node(0), duplex(1_000));
     let exported = tokio::spawn(async move { from.export(writer).await });
     let imported = to.import(reader).await?;
@@ -69,15 +43,15 @@ async fn an_export_streams_into_another_cluster() -> Result<(), BoxError> {
         (ACTORS, ACTORS, 0)
     );
     for key in 0..ACTORS {
-        assert_eq!(add(&cluster.node(1), key, 0).await?, key + 1);
+        assert_eq!(add(&cluster.node(1), key, 0).await?, key as i64 + 1);
     }
     assert_eq!(to.export(Vec::new()).await?, ACTORS);
     Ok(())
 }
 
 #[tokio::test]
-async fn an_import_replaces_an_actor_only_if_asked() -> Result<(), BoxError> {
-    let (node, mut lines) = (solo(1).await?, Vec::new());
+async fn an_import_replaces_an_actor_only_if_asked() -> Res {
+    let (node, mut lines) = (solo_with(1).await?, Vec::new());
     node.export(&mut lines).await?;
     add(&node, 0, 10).await?;
     assert_eq!(node.import(&lines[..]).await?.existed, 1);
@@ -88,10 +62,10 @@ async fn an_import_replaces_an_actor_only_if_asked() -> Result<(), BoxError> {
 }
 
 #[tokio::test]
-async fn a_truncated_export_and_a_failed_writer_are_errors() -> Result<(), BoxError> {
-    let (node, mut lines) = (solo(3).await?, Vec::new());
+async fn a_truncated_export_and_a_failed_writer_are_errors() -> Res {
+    let (node, mut lines) = (solo_with(3).await?, Vec::new());
     node.export(&mut lines).await?;
-    let error = solo(0).await?.import(&lines[..lines.len() - 9]).await;
+    let error = solo_with(0).await?.import(&lines[..lines.len() - 9]).await;
     let error = error.expect_err("it is incomplete").to_string();
     for words in ["2 actors were created", "refused line 3", "the last line"] {
         assert!(error.contains(words), "{error}");
@@ -103,128 +77,22 @@ async fn a_truncated_export_and_a_failed_writer_are_errors() -> Result<(), BoxEr
 }
 
 const ACCOUNTS: u64 = 40;
-const OPENING_BALANCE: i64 = 100;
-
-/// The receiver that refuses every payment.
-const CLOSED: u64 = 0;
-
-struct Account;
-
-#[derive(Serialize, Deserialize)]
-enum Payment {
-    Pay(u64, ReplyTo<()>),
-    Receive(i64),
-    Refund(i64),
-    Balance(ReplyTo<i64>),
-}
-
-impl GenServer for Account {
-    const NAME: &'static str = "account";
-    type State = i64;
-    type Call = Payment;
-
-    async fn init(&self, _: &Context<Self>) -> Result<i64, BoxError> {
-        Ok(OPENING_BALANCE)
-    }
-
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Payment,
-        balance: &mut i64,
-    ) -> Result<Answer, BoxError> {
-        match call {
-            Payment::Pay(receiver, to) => {
-                *balance -= 1;
-                cx.send::<Self>(&receiver.to_string(), Payment::Receive(1))?
-                    .or_else(Payment::Refund(1))?;
-                to.reply(&())
-            }
-            Payment::Receive(_) if cx.key() == CLOSED.to_string() => Err("it is closed".into()),
-            Payment::Receive(amount) | Payment::Refund(amount) => {
-                *balance += amount;
-                Ok(Answer::NONE)
-            }
-            Payment::Balance(to) => to.reply(balance),
-        }
-    }
-}
-
-async fn bank() -> Result<Cluster, BoxError> {
-    Cluster::start(3, |config| Node::builder(config).register(Account)).await
-}
-
-async fn solo_bank() -> Result<Node, BoxError> {
-    Ok(Node::builder("solo")
-        .register(Account)
-        .solo()
-        .start()
-        .await?)
-}
-
-async fn balance(node: &Node, key: u64) -> Result<i64, BoxError> {
-    let account = node.server::<Account>(&key.to_string());
-    Ok(account.call(Payment::Balance).await?)
-}
-
-async fn exported(node: &Node) -> Result<String, BoxError> {
-    let mut lines = Vec::new();
-    node.export(&mut lines).await?;
-    Ok(String::from_utf8(lines)?)
-}
 
 /// Waits until no export has this field.
-async fn until_without(node: &Node, field: &str) -> Result<(), BoxError> {
+async fn until_without(node: &Node, field: &str) -> Res {
     let wait = async {
-        while exported(node).await?.contains(&format!("\"{field}\":")) {
+        while export(node).await?.contains(&format!("\"{field}\":")) {
             // Each export pauses the sends.
             sleep(Duration::from_millis(300)).await;
         }
         Ok(())
     };
-    timeout(Duration::from_secs(60), wait).await?
-}
-
-/// Asks for one page, as a shell does.
-async fn page(
-    node: &Node,
-    from: Option<ExportCursor>,
-    knows_sends: bool,
-) -> Result<Option<ExportCursor>, String> {
-    let request = transfer::encode(&TransferRequest::Export {
-        from,
-        allows_incomplete: true,
-        knows_sends,
-        knows_jobs: false,
-        knows_events: false,
-    });
-    let line = format!("{} {request}", transfer::REQUEST_PREFIX);
-    let answer = node
-        .answer(Question::Run {
-            line,
-            person: false,
-        })
-        .await?;
-    match transfer::decode(&answer[0])? {
-        TransferReply::Exported { next, .. } => Ok(next),
-        other => Err(format!("{other:?}")),
-    }
-}
-
-/// Asks for all pages from this one on.
-pub(super) async fn pages(
-    node: &Node,
-    mut from: Option<ExportCursor>,
-    knows_sends: bool,
-) -> Result<(), String> {
-    while let Some(next) = page(node, from, knows_sends).await? {
-        from = Some(next);
-    }
-    Ok(())
+    timeout(WAIT_TIMEOUT, wait).await?
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exports_under_load_restore_with_the_right_sum() -> Result<(), BoxError> {
+async fn exports_under_load_restore_with_the_right_sum() -> Res {
+    let bank = async || cluster(3, &Account, steady).await;
     let (cluster, stops) = (bank().await?, Arc::new(AtomicBool::new(false)));
     let pay = |client: u64| {
         let (node, stops) = (cluster.node(client as usize), Arc::clone(&stops));
@@ -232,8 +100,8 @@ async fn exports_under_load_restore_with_the_right_sum() -> Result<(), BoxError>
             for round in (client..).take_while(|_| !stops.load(Relaxed)) {
                 let from = node.server::<Account>(&(round % ACCOUNTS).to_string());
                 let receiver = (round * 7 + round / ACCOUNTS + client) % ACCOUNTS;
-                // A full outbox refuses the payment.
-                let _ = from.call(|to| Payment::Pay(receiver, to)).await;
+                // A full outbox refuses the payment. Account 0 refuses to receive it.
+                let _ = from.call(|to| Call::Pay(receiver.to_string(), to)).await;
             }
         })
     };
@@ -243,14 +111,14 @@ async fn exports_under_load_restore_with_the_right_sum() -> Result<(), BoxError>
         while exports.len() < 4 {
             // Let some sends through.
             sleep(Duration::from_millis(200)).await;
-            let lines = exported(&cluster.node(exports.len() % 3)).await?;
+            let lines = export(&cluster.node(exports.len() % 3)).await?;
             if lines.contains("\"sends\":") && lines.contains("\"received\":") {
                 exports.push(lines);
             }
         }
-        Ok::<_, BoxError>(())
+        Res::Ok(())
     };
-    timeout(Duration::from_secs(60), export_all).await??;
+    timeout(WAIT_TIMEOUT, export_all).await??;
     stops.store(true, Relaxed);
     for client in clients {
         client.await?;
@@ -263,7 +131,7 @@ async fn exports_under_load_restore_with_the_right_sum() -> Result<(), BoxError>
         until_without(&node, "sends").await?;
         let mut sum = 0;
         for key in 0..ACCOUNTS {
-            sum += balance(&node, key).await? - OPENING_BALANCE;
+            sum += add(&node, key, 0).await?;
         }
         assert_eq!(sum, 0, "{lines}");
     }
@@ -282,13 +150,13 @@ const UNDER_WAY: &str = concat!(
 );
 
 #[tokio::test]
-async fn imported_sends_wait_until_an_import_succeeds() -> Result<(), BoxError> {
-    let node = solo_bank().await?;
+async fn imported_sends_wait_until_an_import_succeeds() -> Res {
+    let node = solo(Account).await?;
     let sender = UNDER_WAY.lines().next().ok_or("no line")?;
     let error = node.import(format!("{sender}\nbad").as_bytes()).await;
     let error = error.expect_err("a line is bad").to_string();
     assert!(error.contains("sends stay paused"), "{error}");
-    let lines = exported(&node).await?;
+    let lines = export(&node).await?;
     assert_eq!(lines.lines().count(), 1, "{lines}");
     assert!(lines.contains(r#""deleted":true"#), "{lines}");
 
@@ -296,14 +164,14 @@ async fn imported_sends_wait_until_an_import_succeeds() -> Result<(), BoxError> 
     assert_eq!((counts.created, counts.existed), (1, 1));
     until_without(&node, "deleted").await?;
     until_without(&node, "received").await?;
-    assert_eq!(balance(&node, 2).await?, 35);
+    assert_eq!(add(&node, 2, 0).await?, 35);
     Ok(())
 }
 
 #[tokio::test]
-async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Result<(), BoxError> {
-    let node = solo_bank().await?;
-    balance(&node, 3).await?;
+async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Res {
+    let node = solo(Account).await?;
+    add(&node, 3, 0).await?;
     // The cursor of a finished export has no pause any more.
     let lapsed = page(&node, None, true).await?;
     pages(&node, lapsed, true).await?;
@@ -312,7 +180,7 @@ async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Result<()
 
     for key in 0..ACCOUNTS {
         let account = node.server::<Account>(&key.to_string());
-        account.call(|to| Payment::Pay(1, to)).await?;
+        account.call(|to| Call::Pay("1".into(), to)).await?;
     }
     let error = pages(&node, lapsed, true).await.expect_err("it has lapsed");
     assert!(error.contains("sends resumed"), "{error}");

@@ -8,22 +8,17 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use statekeeper::config::Timings;
 use statekeeper::testing::Cluster;
-use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server, Version,
-};
+use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo, Server, Version};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-type Res = Result<(), BoxError>;
+use crate::actors::{Res, steady};
+use crate::support::WAIT_TIMEOUT;
 
 /// How many clients a node has. Each adds to its own actor.
 const CLIENTS: usize = 8;
-
-/// The timeout of the test.
-const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The actor type of the first release.
 struct First;
@@ -46,7 +41,7 @@ impl GenServer for First {
     type State = FirstState;
     type Call = FirstCall;
 
-    async fn init(&self, _: &Context<Self>) -> Result<FirstState, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<FirstState> {
         Ok(FirstState::default())
     }
 
@@ -55,7 +50,7 @@ impl GenServer for First {
         _: &Context<Self>,
         FirstCall::Add(n, to): FirstCall,
         state: &mut FirstState,
-    ) -> Result<Answer, BoxError> {
+    ) -> Res<Answer> {
         state.sum += n;
         to.reply(&state.sum)
     }
@@ -84,7 +79,7 @@ impl GenServer for Second {
     type State = SecondState;
     type Call = SecondCall;
 
-    async fn init(&self, _: &Context<Self>) -> Result<SecondState, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<SecondState> {
         Ok(SecondState::default())
     }
 
@@ -93,7 +88,7 @@ impl GenServer for Second {
         cx: &Context<Self>,
         call: SecondCall,
         state: &mut SecondState,
-    ) -> Result<Answer, BoxError> {
+    ) -> Res<Answer> {
         match call {
             SecondCall::Add(n, to) => {
                 state.sum += n;
@@ -138,17 +133,12 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    async fn begin() -> Result<Self, BoxError> {
+    async fn begin() -> Res<Self> {
         let release = Arc::new(AtomicU8::new(1));
         let of_next = Arc::clone(&release);
-        let cluster = Cluster::start(3, move |mut config| {
-            // No call may fail, even if the machine is busy.
-            config.timings = Timings::default();
-            let node = Node::builder(config);
-            match of_next.load(Ordering::SeqCst) {
-                1 => node.register(First),
-                _ => node.register(Second),
-            }
+        let cluster = Cluster::start(3, move |config| match of_next.load(Ordering::SeqCst) {
+            1 => steady(config).register(First),
+            _ => steady(config).register(Second),
         });
         let cluster = cluster.await?;
         let clients = [0, 1, 2].map(|node| Clients::of::<First>(&cluster.node(node)));
@@ -189,7 +179,7 @@ impl Upgrade {
 
 #[tokio::test]
 async fn no_call_fails_while_a_cluster_goes_to_the_next_release_and_back() -> Res {
-    timeout(TEST_TIMEOUT, Box::pin(there_and_back())).await?
+    timeout(WAIT_TIMEOUT, Box::pin(there_and_back())).await?
 }
 
 async fn there_and_back() -> Res {

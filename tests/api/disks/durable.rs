@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use statekeeper::testing::Cluster;
-use statekeeper::{CallError, Node, Outcome};
+use statekeeper::{CallError, Outcome};
 
-use super::{
-    Account, Counter, Res, SERVERS, add, add_to_all, is_node, power_cycle, server, with_disk,
-};
+use super::{Account, SERVERS, add_to_all, with_disk, without_disk};
+use crate::actors::counter::{Counter, add};
+use crate::actors::{Res, actor, locate, number_of, power_cycle};
 
 #[tokio::test]
 async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
-    let counter = |node| server::<Counter>(&cluster.node(node), "visits");
+    let counter = |node| actor::<Counter>(&cluster.node(node), "visits");
     for node in 0..3 {
         assert_eq!(add(&counter(node).sure(), 1).await?, node as u64 + 1);
         power_cycle(&cluster).await?;
@@ -21,7 +21,7 @@ async fn a_durable_call_and_a_durable_deletion_survive_an_immediate_power_loss()
     assert_eq!(add(&counter(0), 0).await?, 3);
     assert!(counter(1).sure().delete().await?);
     power_cycle(&cluster).await?;
-    assert_eq!(cluster.node(2).whereis::<Counter>("visits").await?, None);
+    assert_eq!(locate::<Counter>(&cluster.node(2), "visits").await, None);
     Ok(())
 }
 
@@ -32,12 +32,12 @@ async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res 
     power_cycle(&cluster).await?;
     add_to_all::<Account>(&cluster.node(1), 0, 4).await?;
 
-    assert!(server::<Account>(&cluster.node(1), "1").delete().await?);
+    assert!(actor::<Account>(&cluster.node(1), "1").delete().await?);
     power_cycle(&cluster).await?;
     assert!(cluster.node(2).delete::<Account>("2").await?);
     power_cycle(&cluster).await?;
     for key in ["1", "2"] {
-        assert_eq!(cluster.node(0).whereis::<Account>(key).await?, None);
+        assert_eq!(locate::<Account>(&cluster.node(0), key).await, None);
     }
     Ok(())
 }
@@ -46,7 +46,7 @@ async fn all_replies_of_a_durable_type_survive_an_immediate_power_loss() -> Res 
 async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
-    let one = async |key: u64| add(&server::<Counter>(&node, &key.to_string()).sure(), 1).await;
+    let one = async |key: u64| add(&actor::<Counter>(&node, &key.to_string()).sure(), 1).await;
     let (mut in_a_row, mut together) = (Duration::MAX, Duration::MAX);
     // Alternate the two, so that a busy machine slows both.
     for _ in 0..3 {
@@ -66,15 +66,15 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
 
 #[tokio::test]
 async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it() -> Res {
-    let cluster = Cluster::start(3, |config| match is_node(&config, 2) {
-        true => Node::builder(config).register(Counter).register(Account),
-        false => with_disk(config).register(Account),
+    let cluster = Cluster::start(3, |config| match number_of(&config.name) {
+        2 => without_disk(config).register(Account),
+        _ => with_disk(config).register(Account),
     });
     let cluster = cluster.await?;
     for node in (0..3).map(|node| cluster.node(node)) {
-        let counter = server::<Counter>(&node, "visits");
+        let counter = actor::<Counter>(&node, "visits");
         let by_call = add(&counter.clone().sure(), 1).await;
-        let by_type = add(&server::<Account>(&node, "bob"), 1).await;
+        let by_type = add(&actor::<Account>(&node, "bob"), 1).await;
         for refused in [by_call, by_type] {
             let error = refused.expect_err("a member has no disk");
             assert!(matches!(error, CallError::Failed(_)), "{error:?}");
@@ -82,7 +82,7 @@ async fn a_durable_call_is_not_carried_out_if_a_member_has_no_disk_and_names_it(
             assert_eq!(error.outcome(), Outcome::NotDone);
         }
         assert_eq!(add(&counter, 0).await?, 0);
-        assert_eq!(node.whereis::<Account>("bob").await?, None);
+        assert_eq!(locate::<Account>(&node, "bob").await, None);
     }
     Ok(())
 }

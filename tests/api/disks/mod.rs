@@ -13,35 +13,19 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::future::try_join_all;
-use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
-use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, ReplyTo, Server, Version,
-};
-use tokio::time::sleep;
+use statekeeper::{Answer, CallError, Context, GenServer, Node, NodeBuilder, Version};
 
+use crate::actors::counter::Step::{Add, At, CastTo, Delete};
+use crate::actors::counter::{Call, Counter, add, run};
+use crate::actors::{Res, actor, locate, power_cycle};
 use crate::support::{WAIT_TIMEOUT, until};
-
-type Res<T = ()> = Result<T, BoxError>;
 
 /// How many actors a test needs so that each node owns some, and is a keeper of others.
 const SERVERS: u64 = 30;
 
-#[derive(Serialize, Deserialize)]
-enum Call {
-    Add(u64, ReplyTo<u64>),
-    /// Adds one, and answers with the version of the new state.
-    Change(ReplyTo<Version>),
-    /// Sets a timer, which casts to the actor of that name.
-    Remind(SystemTime, String, ReplyTo<()>),
-    Fire(String),
-    End(ReplyTo<()>),
-    /// Adds one, and casts this call to the next actor, this many more times.
-    Relay(u64, ReplyTo<()>),
-}
-
-/// Defines an actor type that adds numbers, with these constants.
+/// Defines an actor type that is like [`Counter`], but for its name and this constant.
 macro_rules! counter {
     ($type:ident, $name:literal $(, $constant:ident = $value:literal)?) => {
         struct $type;
@@ -57,63 +41,25 @@ macro_rules! counter {
             }
 
             async fn handle_call(&self, cx: &Context<Self>, call: Call, total: &mut u64) -> Res<Answer> {
-                if let Call::Relay(..) = call {
-                    // A whole chain takes longer than a shutdown that does not drain it.
-                    sleep(Duration::from_millis(60)).await;
-                }
-                handle(cx, call, total)
+                Counter::default().handle(cx, call, total).await
             }
         }
     };
 }
 
-counter!(Counter, "counter");
 counter!(Account, "account", SURE = true);
 counter!(Cache, "cache", ON_DISK = false);
 // The same type, in a release that persists it.
 counter!(CacheOnDisk, "cache");
 
-fn handle<G: GenServer<Call = Call>>(cx: &Context<G>, call: Call, total: &mut u64) -> Res<Answer> {
-    match call {
-        Call::Add(number, to) => {
-            *total += number;
-            to.reply(total)
-        }
-        Call::Change(to) => {
-            *total += 1;
-            to.reply(&cx.version())
-        }
-        Call::Remind(time, whom, to) => {
-            cx.timer("reminder").at(time, Call::Fire(whom))?;
-            to.reply(&())
-        }
-        Call::Fire(whom) => {
-            cx.server::<G>(&whom).cast(Call::Add(1, ReplyTo::NOBODY))?;
-            Ok(Answer::NONE)
-        }
-        Call::Relay(left, to) => {
-            *total += 1;
-            if let Some(left) = left.checked_sub(1) {
-                let next = cx.server::<G>(&format!("{}+", cx.key()));
-                next.cast(Call::Relay(left, ReplyTo::NOBODY))?;
-            }
-            to.reply(&())
-        }
-        Call::End(to) => {
-            cx.delete();
-            to.reply(&())
-        }
-    }
+/// A node with counters.
+fn without_disk(config: Config) -> NodeBuilder {
+    Node::builder(config).register(Counter::default())
 }
 
 /// A node with a disk and counters.
 fn with_disk(config: Config) -> NodeBuilder {
-    Node::builder(config).register(Counter).disk()
-}
-
-/// Whether this is the configuration of the node of that number.
-fn is_node(config: &Config, node: usize) -> bool {
-    config.name.starts_with(&format!("node{node}@"))
+    without_disk(config).disk()
 }
 
 /// Starts three nodes. Returns their data directory, too.
@@ -131,18 +77,9 @@ async fn three_with_data(
     Ok((cluster, data))
 }
 
-/// A handle that retries: on a busy machine, live nodes may be evicted too.
-fn server<G: GenServer>(node: &Node, key: &str) -> Server<G> {
-    node.server(key).retry_for(WAIT_TIMEOUT)
-}
-
-async fn add<G: GenServer<Call = Call>>(server: &Server<G>, number: u64) -> Result<u64, CallError> {
-    server.call(|to| Call::Add(number, to)).await
-}
-
 /// Adds `number` to each of the many actors of that type, and checks that each then has `total`.
 async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: u64) -> Res {
-    let one = async |key: u64| add(&server::<G>(node, &key.to_string()), number).await;
+    let one = async |key: u64| add(&actor::<G>(node, &key.to_string()), number).await;
     let totals = try_join_all((0..SERVERS).map(one)).await?;
     assert_eq!(totals, [total; SERVERS as usize], "{}", G::NAME);
     Ok(())
@@ -151,13 +88,8 @@ async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: 
 /// Waits until all changes so far are durable. One durable call achieves that, because each
 /// checkpoint writes all dirty records.
 async fn flush(node: &Node) -> Res {
-    add(&server::<Counter>(node, "flush").sure(), 1).await?;
+    add(&actor::<Counter>(node, "flush").sure(), 1).await?;
     Ok(())
-}
-
-async fn power_cycle(cluster: &Cluster) -> Res {
-    cluster.power_off().await;
-    cluster.power_on().await
 }
 
 /// All files below a directory, sorted. A file that is deleted meanwhile may be missing.
@@ -219,19 +151,19 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
     for seconds in [1, 4, 16, 64] {
         let (node, target) = (cluster.node(0), format!("bell{seconds}"));
         let due = SystemTime::now() + Duration::from_secs(seconds);
-        let clock = server::<Counter>(&node, "clock");
-        let remind = |to| Call::Remind(due, target.clone(), to);
-        clock.sure().call(remind).await?;
+        let clock = actor::<Counter>(&node, "clock");
+        let remind = CastTo(target.clone(), vec![Add(1)]);
+        run(&clock.sure(), [At(due, vec![remind])]).await?;
         cluster.power_off().await;
         let was_in_time = SystemTime::now() < due;
         until("the timer is due", async || SystemTime::now() > due).await;
         cluster.power_on().await?;
 
         // Nobody calls the actor that has the timer.
-        let target = server::<Counter>(&cluster.node(1), &target);
+        let target = actor::<Counter>(&cluster.node(1), &target);
         until("the timer fires", async || add(&target, 0).await != Ok(0)).await;
         if was_in_time {
-            let clock = server::<Counter>(&cluster.node(1), "clock");
+            let clock = actor::<Counter>(&cluster.node(1), "clock");
             assert!(clock.timers().await?.is_empty());
             assert_eq!(add(&target, 0).await?, 1);
             return Ok(());
@@ -243,7 +175,7 @@ async fn a_timer_that_was_due_while_the_power_was_off_fires_once() -> Res {
 #[tokio::test]
 async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
-    let order = |node, id: u64| server::<Counter>(&cluster.node(node), "shop").with_id(id);
+    let order = |node, id: u64| actor::<Counter>(&cluster.node(node), "shop").with_id(id);
     assert_eq!(add(&order(0, 1), 5).await?, 5);
     assert_eq!(add(&order(0, 2).sure(), 5).await?, 10);
     power_cycle(&cluster).await?;
@@ -261,17 +193,17 @@ async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_
     cluster.kill(2).await;
     cluster.ready().await?;
     for key in 0..SERVERS {
-        let server = server::<Counter>(&node, &key.to_string());
+        let server = actor::<Counter>(&node, &key.to_string());
         match key % 2 {
             0 => assert!(server.delete().await?),
-            _ => server.call(Call::End).await?,
+            _ => _ = run(&server, [Delete]).await?,
         }
     }
     flush(&node).await?;
     for _ in 0..2 {
         power_cycle(&cluster).await?;
         for key in 0..SERVERS {
-            let found = cluster.node(2).whereis::<Counter>(&key.to_string()).await?;
+            let found = locate::<Counter>(&cluster.node(2), &key.to_string()).await;
             assert_eq!(found, None, "actor {key}");
         }
     }
@@ -285,7 +217,7 @@ async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let mut last = Version::default();
     for round in 0..3 {
-        let counter = server::<Counter>(&cluster.node(round), "counter");
+        let counter = actor::<Counter>(&cluster.node(round), "counter");
         for counter in [counter.clone().sure(), counter.clone(), counter] {
             let version = counter.call(Call::Change).await?;
             assert!(version > last, "{version:?} after {last:?}");
@@ -298,7 +230,7 @@ async fn versions_grow_also_past_those_that_a_power_loss_rolled_back() -> Res {
 
 #[tokio::test]
 async fn nodes_without_a_disk_write_no_store_and_begin_empty() -> Res {
-    let (cluster, data) = three_with_data(|config| Node::builder(config).register(Counter)).await?;
+    let (cluster, data) = three_with_data(without_disk).await?;
     add_to_all::<Counter>(&cluster.node(0), 1, 1).await?;
     assert_eq!(cluster.node(0).disks(), []);
     power_cycle(&cluster).await?;

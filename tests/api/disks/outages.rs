@@ -5,6 +5,7 @@ use statekeeper::Outcome;
 use statekeeper::config::OnPossibleLoss;
 
 use super::*;
+use crate::actors::retried;
 
 #[tokio::test]
 async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomplete() -> Res {
@@ -22,7 +23,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
 
     let (mut served, mut begun_anew) = (0, 0);
     for key in (0..SERVERS).map(|it| it.to_string()) {
-        begun_anew += 1 - add(&server::<Cache>(&node, &key), 0).await?;
+        begun_anew += 1 - add(&actor::<Cache>(&node, &key), 0).await?;
         let (counter, mut answer) = (node.server::<Counter>(&key), Err(CallError::Lost));
         // A busy machine may cost the node its lease for a moment.
         until("the node decides", async || {
@@ -48,7 +49,8 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
         Some(Err(CallError::PossibleLoss(missing.to_vec())))
     );
     assert_eq!(names.len() as u64, served);
-    assert_eq!(node.names::<Cache>("").count().await?, SERVERS);
+    let caches = node.names::<Cache>("");
+    assert_eq!(retried(async || caches.count().await).await, SERVERS);
     let unsafe_now = node.wait_safe(Duration::ZERO).await.expect_err("keys wait");
     assert!(
         unsafe_now.to_string().contains(missing[0].as_str()),

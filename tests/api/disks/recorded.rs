@@ -11,10 +11,11 @@
 //! one torn tail. The cluster also has records that were removed because they moved to another
 //! node.
 //!
-//! The release that raises the format records a further set beside the others, and commits it:
+//! The release that raises the format records a further set beside the others, and commits it.
+//! Without the variable, this test records only into a temporary directory:
 //!
 //! ```text
-//!   cargo test --test all api::disks::recorded::record -- --ignored
+//!   RECORD_STORES=1 cargo test --test all newly_recorded_stores_open -- --ignored
 //! ```
 
 use std::fs::{self, DirBuilder, OpenOptions};
@@ -28,8 +29,9 @@ use statekeeper::testing::Cluster;
 use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server};
 use tempfile::tempdir;
 
-use super::{Res, files_in, records_in, server, solo, three_with_data, until};
-use crate::support::WAIT_TIMEOUT;
+use super::{files_in, records_in, solo, three_with_data};
+use crate::actors::{Res, actor, locate, stop_all};
+use crate::support::{WAIT_TIMEOUT, until};
 
 const PLAYERS: u64 = 12;
 
@@ -92,7 +94,7 @@ async fn start_solo(data: &Path) -> Res<Node> {
 }
 
 fn player(node: &Node, number: u64) -> Server<Player> {
-    server(node, &format!("player{number}"))
+    actor(node, &format!("player{number}"))
 }
 
 fn fixtures_dir() -> PathBuf {
@@ -151,10 +153,10 @@ async fn check(node: &Node) -> Res {
         };
         assert_eq!(player(node, number).call(Call::Show).await?, expected);
     }
-    let deleted = node.whereis::<Player>(&format!("player{DELETED}")).await?;
+    let deleted = locate::<Player>(node, &format!("player{DELETED}")).await;
     assert_eq!(deleted, None);
 
-    let sleeper = server::<Player>(node, "sleeper");
+    let sleeper = actor::<Player>(node, "sleeper");
     until("the timer fires", async || {
         sleeper.call(Call::Show).await == Ok(state(1, &["soon"]))
     })
@@ -165,20 +167,37 @@ async fn check(node: &Node) -> Res {
     Ok(())
 }
 
+/// Opens a copy of the recorded stores of a cluster, and checks it.
+async fn open_cluster(set: PathBuf) -> Res {
+    let cluster = Cluster::start(3, move |config| {
+        bring(&set, &config);
+        builder(config)
+    });
+    let cluster = cluster.await?;
+    assert_eq!(cluster.node(0).view().possible_loss, []);
+    check(&cluster.node(0)).await?;
+    // Now the stores have files of this release beside the old ones.
+    stop_all(&cluster).await?;
+    cluster.power_on().await?;
+    check(&cluster.node(1)).await
+}
+
+/// Opens a copy of the recorded store of a solo node, and checks it.
+async fn open_solo(set: &Path) -> Res {
+    let data = tempdir()?;
+    copy(set, data.path())?;
+    for _ in 0..2 {
+        let node = start_solo(data.path()).await?;
+        check(&node).await?;
+        node.leave().await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn the_recorded_stores_of_a_cluster_open_in_each_format() -> Res {
     for set in recorded("cluster")? {
-        let cluster = Cluster::start(3, move |config| {
-            bring(&set, &config);
-            builder(config)
-        });
-        let cluster = cluster.await?;
-        assert_eq!(cluster.node(0).view().possible_loss, []);
-        check(&cluster.node(0)).await?;
-        // Now the stores have files of this release beside the old ones.
-        stop_all(&cluster).await?;
-        cluster.power_on().await?;
-        check(&cluster.node(1)).await?;
+        open_cluster(set).await?;
     }
     Ok(())
 }
@@ -186,13 +205,7 @@ async fn the_recorded_stores_of_a_cluster_open_in_each_format() -> Res {
 #[tokio::test]
 async fn the_recorded_store_of_a_solo_node_opens_in_each_format() -> Res {
     for set in recorded("solo")? {
-        let data = tempdir()?;
-        copy(&set, data.path())?;
-        for _ in 0..2 {
-            let node = start_solo(data.path()).await?;
-            check(&node).await?;
-            node.leave().await?;
-        }
+        open_solo(&set).await?;
     }
     Ok(())
 }
@@ -213,8 +226,14 @@ async fn the_format_of_this_release_is_recorded() -> Res {
 }
 
 #[tokio::test]
-#[ignore = "writes into tests/stores"]
-async fn record() -> Res {
+#[ignore = "slow"]
+async fn newly_recorded_stores_open() -> Res {
+    let is_kept = std::env::var_os("RECORD_STORES").is_some();
+    // A set that is kept must have its timer. Any other may have lost it to a busy machine.
+    let check_timer = |due| {
+        let is_in_time = SystemTime::now() < due;
+        assert!(is_in_time || !is_kept, "the timer has fired; record again");
+    };
     let alone = tempdir()?;
     let node = start_solo(alone.path()).await?;
     first_run(&node).await?;
@@ -222,7 +241,7 @@ async fn record() -> Res {
     let node = start_solo(alone.path()).await?;
     let due = second_run(&node).await?;
     node.leave().await?;
-    assert!(SystemTime::now() < due, "the timer has fired; record again");
+    check_timer(due);
     tear(&alone.path().join("solo.disk"))?;
 
     let (cluster, data) = three_with_data(builder).await?;
@@ -239,13 +258,18 @@ async fn record() -> Res {
     cluster.power_on().await?;
     let due = second_run(&cluster.node(0)).await?;
     stop_all(&cluster).await?;
-    assert!(SystemTime::now() < due, "the timer has fired; record again");
+    check_timer(due);
     tear(&data.join("node0.disk"))?;
 
-    let set = fixtures_dir().join(format_of(&data)?);
-    assert!(!set.exists(), "a recorded format never changes");
-    copy(alone.path(), &set.join("solo"))?;
-    copy(&data, &set.join("cluster"))
+    open_solo(alone.path()).await?;
+    open_cluster(data.clone()).await?;
+    if is_kept {
+        let set = fixtures_dir().join(format_of(&data)?);
+        assert!(!set.exists(), "a recorded format never changes");
+        copy(alone.path(), &set.join("solo"))?;
+        copy(&data, &set.join("cluster"))?;
+    }
+    Ok(())
 }
 
 async fn first_run(node: &Node) -> Res {
@@ -266,17 +290,9 @@ async fn second_run(node: &Node) -> Res<SystemTime> {
     let soon = SystemTime::now() + Duration::from_secs(10);
     for (time, item) in [(soon, "soon"), (UNIX_EPOCH + FAR, "far")] {
         let give = |to| Call::GiveAt(time, item.to_owned(), to);
-        server::<Player>(node, "sleeper").call(give).await?;
+        actor::<Player>(node, "sleeper").call(give).await?;
     }
     Ok(soon)
-}
-
-async fn stop_all(cluster: &Cluster) -> Res {
-    cluster.node(0).stop_all().await?;
-    for node in 0..3 {
-        cluster.node(node).stopped().await;
-    }
-    Ok(())
 }
 
 /// Truncates the last frame, which is empty and marks the clean close.

@@ -12,11 +12,10 @@ use statekeeper::{
     Answer, CallError, Context, DiskError, GenServer, Node, ReplyTo, VALUE_BYTES_MAX,
 };
 
-use super::{
-    Counter, Res, add, add_to_all, flush, power_cycle, records_in, server, three_with_data, until,
-    with_disk,
-};
-use crate::support::WAIT_TIMEOUT;
+use super::{add_to_all, flush, records_in, three_with_data, with_disk};
+use crate::actors::counter::{Counter, add};
+use crate::actors::{Res, actor, power_cycle};
+use crate::support::{WAIT_TIMEOUT, until};
 
 /// The smallest value that `disk_max` accepts.
 const LIMIT: u64 = 1 << 20;
@@ -57,12 +56,12 @@ fn noise(seed: u64, len: usize) -> Bytes {
 }
 
 async fn put(node: &Node, key: &str, bytes: &Bytes) -> Result<(), CallError> {
-    let shelf = server::<Shelf>(node, key);
+    let shelf = actor::<Shelf>(node, key);
     shelf.call(|to| Call::Put(bytes.clone(), to)).await
 }
 
 async fn get(node: &Node, key: &str) -> Result<Bytes, CallError> {
-    server::<Shelf>(node, key).call(Call::Get).await
+    actor::<Shelf>(node, key).call(Call::Get).await
 }
 
 fn bytes_in(store_dir: &Path) -> u64 {
@@ -104,7 +103,10 @@ async fn the_files_stay_below_their_limit_under_many_changes_and_nothing_is_lost
         flush(&node).await?;
         for node in 0..3 {
             let bytes = bytes_in(&data.join(format!("node{node}.disk")));
-            assert!(bytes <= LIMIT, "{bytes} bytes in round {round}");
+            assert!(
+                (1..=LIMIT).contains(&bytes),
+                "{bytes} bytes in round {round}"
+            );
         }
     }
     power_cycle(&cluster).await?;
@@ -134,7 +136,7 @@ async fn at_the_limit_answers_go_on_and_the_node_says_so_and_restarts_fix_it() -
     let stop = node.stop_all().await;
     assert_eq!(stop, Err(DiskError::GivenUp(node.view().members)));
 
-    assert!(server::<Shelf>(&node, "large").delete().await?);
+    assert!(actor::<Shelf>(&node, "large").delete().await?);
     for restarted in 0..2 {
         cluster.kill(restarted).await;
         cluster.restart(restarted).await?;

@@ -10,12 +10,13 @@ use statekeeper::{CallError, Node, StartError};
 use tempfile::tempdir;
 use tokio::runtime::Runtime;
 
-use super::{
-    Counter, Res, SERVERS, add, add_to_all, flush, records_in, server, three_with_data, with_disk,
-};
+use super::{SERVERS, add_to_all, flush, records_in, three_with_data, with_disk, without_disk};
+use crate::actors::counter::{Counter, add};
+use crate::actors::own_process::this_test;
+use crate::actors::{Res, actor};
 use crate::support::advice::{advised, follow, shell};
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::{WAIT_TIMEOUT, reexec, wait_until};
+use crate::support::{WAIT_TIMEOUT, reexec, until, wait_until};
 
 pub(super) fn config(name: &str, data: &Path) -> Config {
     Config {
@@ -42,6 +43,7 @@ async fn refused(name: &str, data: &Path) -> String {
         files.map(|file| (fs::read(&file).ok(), file)).collect()
     };
     let before = records();
+    assert!(!before.is_empty());
     let error = start(name, data).await.expect_err("the node is refused");
     assert!(records() == before, "{error}");
     error.to_string()
@@ -71,12 +73,15 @@ async fn a_solo_node_answers_nothing_after_its_final_checkpoint() -> Res {
         })
     };
     let clients = Vec::from_iter((0..SERVERS).map(busy));
+    let first = node.server::<Counter>("0");
+    let is_answered = async || first.state().await.is_ok_and(|total| total > Some(1));
+    until("a client has an answer", is_answered).await;
     flush(&node).await?;
     node.leave().await?;
     let answered = try_join_all(clients).await?;
     let node = start("solo", data.path()).await?;
     for (key, answered) in answered.into_iter().enumerate() {
-        let total = add(&server::<Counter>(&node, &key.to_string()), 0).await?;
+        let total = add(&actor::<Counter>(&node, &key.to_string()), 0).await?;
         assert!(total >= answered, "{key} has {total} of {answered}");
     }
     Ok(())
@@ -96,8 +101,7 @@ fn a_solo_node_that_is_killed_keeps_its_durable_replies() -> Res {
         });
     }
     let sandbox = Sandbox::new();
-    let test = "a_solo_node_that_is_killed_keeps_its_durable_replies";
-    let process = reexec::start(&sandbox, &format!("{}::{test}", module_path!()), "solo");
+    let process = reexec::start(&sandbox, &this_test(), "solo");
     wait_until(ANSWERED, || sandbox.log("solo").contains(ANSWERED));
     drop(process);
     Runtime::new()?.block_on(run("solo", &sandbox.path("run"), 2))
@@ -106,9 +110,9 @@ fn a_solo_node_that_is_killed_keeps_its_durable_replies() -> Res {
 #[tokio::test]
 async fn a_solo_node_without_a_disk_has_no_files_and_no_durable_replies() -> Res {
     let data = tempdir()?;
-    let node = Node::builder(config("solo", data.path())).register(Counter);
+    let node = without_disk(config("solo", data.path()));
     let node = node.solo().start().await?;
-    let durable = add(&server::<Counter>(&node, "0").sure(), 1).await;
+    let durable = add(&actor::<Counter>(&node, "0").sure(), 1).await;
     assert!(matches!(durable, Err(CallError::Failed(why)) if why.contains("no disk on solo@")));
     add_to_all::<Counter>(&node, 1, 1).await?;
     node.leave().await?;

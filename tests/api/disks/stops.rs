@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, try_join_all};
 use statekeeper::testing::Cluster;
-use statekeeper::{DiskError, Node, Stopped};
+use statekeeper::{DiskError, Stopped};
 
-use super::{
-    Call, Counter, Res, add, add_to_all, is_node, power_cycle, records_in, server, three_with_data,
-    until, with_disk,
-};
-use crate::support::WAIT_TIMEOUT;
+use super::{add_to_all, records_in, three_with_data, with_disk, without_disk};
+use crate::actors::counter::Step::{Add, CastTo, Sleep};
+use crate::actors::counter::{Counter, add, run};
+use crate::actors::{Res, actor, number_of, power_cycle};
+use crate::support::{WAIT_TIMEOUT, until};
 
 #[tokio::test]
 async fn stop_all_ends_each_node_and_loses_nothing() -> Res {
@@ -43,9 +43,9 @@ async fn stores_that_are_removed_while_their_nodes_run_are_written_again() -> Re
 
 #[tokio::test]
 async fn stop_all_stops_nobody_if_a_member_has_no_disk_and_names_it() -> Res {
-    let cluster = Cluster::start(3, |config| match is_node(&config, 2) {
-        true => Node::builder(config).register(Counter),
-        false => with_disk(config),
+    let cluster = Cluster::start(3, |config| match number_of(&config.name) {
+        2 => without_disk(config),
+        _ => with_disk(config),
     });
     let cluster = cluster.await?;
     let without = vec![cluster.node(2).name().clone()];
@@ -68,19 +68,25 @@ async fn nodes_that_all_leave_at_once_lose_nothing() -> Res {
 
 #[tokio::test]
 async fn a_chain_of_casts_arrives_before_all_nodes_stop() -> Res {
-    const CASTS: u64 = 16;
+    const CASTS: usize = 16;
     let cluster = Cluster::start(3, with_disk).await?;
     // On a busy machine a shutdown may take so long that the drain times out.
     for first in ["a", "b", "c", "d", "e"] {
-        let server = server::<Counter>(&cluster.node(0), first);
-        server.call(|to| Call::Relay(CASTS, to)).await?;
+        let key = |link: usize| first.to_owned() + &"+".repeat(link);
+        // A whole chain takes longer than a shutdown that does not drain it.
+        let pause = Duration::from_millis(60);
+        let mut steps = vec![Sleep(pause), Add(1)];
+        for link in (1..=CASTS).rev() {
+            steps = vec![Sleep(pause), Add(1), CastTo(key(link), steps)];
+        }
+        run(&actor::<Counter>(&cluster.node(0), first), steps).await?;
         let began = Instant::now();
         try_join_all((0..3).map(async |node| cluster.node(node).leave().await)).await?;
         let was_in_time = began.elapsed() < Duration::from_secs(3);
         cluster.power_on().await?;
         if was_in_time {
-            let last = first.to_owned() + &"+".repeat(CASTS as usize);
-            assert_eq!(add(&cluster.node(1).server::<Counter>(&last), 0).await?, 1);
+            let last = actor::<Counter>(&cluster.node(1), &key(CASTS));
+            assert_eq!(add(&last, 0).await?, 1);
             return Ok(());
         }
     }
@@ -142,7 +148,7 @@ async fn wait_safe_says_for_whom_a_node_waits() -> Res {
 
 #[tokio::test]
 async fn without_disks_wait_safe_waits_for_the_memories_alone() -> Res {
-    let cluster = Cluster::start(2, |config| Node::builder(config).register(Counter)).await?;
+    let cluster = Cluster::start(2, without_disk).await?;
     Ok(cluster.node(0).wait_safe(WAIT_TIMEOUT).await?)
 }
 
@@ -167,8 +173,7 @@ async fn after_wait_safe_a_power_loss_takes_no_earlier_change() -> Res {
         cluster.node(0).wait_safe(WAIT_TIMEOUT).await?;
         add_to_all::<Counter>(&cluster.node(0), 1, total).await?;
         cluster.node(1).wait_safe(WAIT_TIMEOUT).await?;
-        cluster.power_off().await;
-        cluster.power_on().await?;
+        power_cycle(&cluster).await?;
     }
     add_to_all::<Counter>(&cluster.node(0), 0, 3).await
 }

@@ -10,10 +10,12 @@ use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, NodeBuilder};
 
 use super::{
-    Account, Cache, CacheOnDisk, Counter, Res, SERVERS, add, add_to_all, flush, is_node,
-    power_cycle, records_in, server, three_with_data, until, with_disk,
+    Account, Cache, CacheOnDisk, SERVERS, add_to_all, flush, records_in, three_with_data, with_disk,
 };
+use crate::actors::counter::{Counter, add};
+use crate::actors::{Res, actor, number_of, power_cycle, stop_all};
 use crate::support::sandbox::Sandbox;
+use crate::support::until;
 
 /// A key that a search in the files can find.
 const SECRET: &str = "a name that no disk has";
@@ -34,10 +36,7 @@ impl Release {
 
     /// Stops all nodes, and starts the next release or the first one.
     async fn switch(&self, cluster: &Cluster, is_next: bool) -> Res {
-        cluster.node(0).stop_all().await?;
-        for node in 1..3 {
-            cluster.node(node).stopped().await;
-        }
+        stop_all(cluster).await?;
         self.0.store(is_next, SeqCst);
         cluster.power_on().await
     }
@@ -55,7 +54,7 @@ fn has_secret(data: &Path) -> bool {
 async fn only_the_counters_come_back(cluster: &Cluster, data: &Path) -> Res {
     let node = cluster.node(0);
     add_to_all::<Cache>(&node, 1, 1).await?;
-    add(&server::<Cache>(&node, SECRET), 1).await?;
+    add(&actor::<Cache>(&node, SECRET), 1).await?;
     add_to_all::<Counter>(&node, 1, 1).await?;
     flush(&node).await?;
     assert!(!has_secret(data));
@@ -72,9 +71,9 @@ async fn a_type_that_stays_off_the_disk_does_not_come_back() -> Res {
 
 #[tokio::test]
 async fn a_frontend_does_not_write_the_backups_of_a_type_that_stays_off_the_disk() -> Res {
-    let (cluster, data) = three_with_data(|config| match is_node(&config, 0) {
-        true => with_disk(config).register(Cache),
-        false => Node::builder(config).disk(),
+    let (cluster, data) = three_with_data(|config| match number_of(&config.name) {
+        0 => with_disk(config).register(Cache),
+        _ => Node::builder(config).disk(),
     })
     .await?;
     only_the_counters_come_back(&cluster, &data).await
@@ -98,7 +97,7 @@ async fn a_type_that_the_next_release_takes_off_the_disk_does_not_come_back() ->
         })
         .await?;
     add_to_all::<CacheOnDisk>(&cluster.node(0), 1, 1).await?;
-    add(&server::<CacheOnDisk>(&cluster.node(0), SECRET).sure(), 1).await?;
+    add(&actor::<CacheOnDisk>(&cluster.node(0), SECRET).sure(), 1).await?;
     assert!(has_secret(&data));
 
     release.switch(&cluster, true).await?;

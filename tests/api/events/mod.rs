@@ -11,16 +11,17 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
-use statekeeper::testing::{self, Cluster, Simulation};
+use statekeeper::testing::{self, Simulation};
 use statekeeper::{
-    Answer, BoxError, CallError, Context, EVENT_BYTES_MAX, Event, EventPage, GenServer, History,
-    HistoryError, Node, NodeBuilder, Position, ReplyTo, Retention, Server,
+    Answer, CallError, Context, EVENT_BYTES_MAX, Event, EventPage, GenServer, History,
+    HistoryError, Node, Position, ReplyTo, Retention, Server,
 };
 
+use crate::actors::exports::export;
+use crate::actors::{self, Res, actor};
 use crate::support::depth::at_depth;
 use crate::support::{WAIT_TIMEOUT, until};
 
-type Res<T = ()> = Result<T, BoxError>;
 type Lines = BoxStream<'static, Result<Event<Line>, HistoryError>>;
 
 /// The values of `Room::KIND`.
@@ -31,7 +32,7 @@ const LATER_RELEASE: u8 = 3;
 const OFF_DISK: u8 = 4;
 
 /// An actor whose state is the number of its events. All kinds have one name.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Room<const KIND: u8 = ALL>;
 
 /// An event: its number, as the state has counted it, and a text.
@@ -96,13 +97,12 @@ impl<const KIND: u8> GenServer for Room<KIND> {
 }
 
 async fn solo<const KIND: u8>() -> Res<(Node, Server<Room<KIND>>)> {
-    let node = Node::builder("solo").register(Room::<KIND>).solo();
-    let node = node.start().await?;
+    let node = actors::solo(Room::<KIND>).await?;
     Ok((node.clone(), room(&node)))
 }
 
 fn room<const KIND: u8>(node: &Node) -> Server<Room<KIND>> {
-    node.server("kitchen").retry_for(WAIT_TIMEOUT)
+    actor(node, "kitchen")
 }
 
 /// Emits this many events of about 100 bytes, in calls of at most 250. Returns the last number.
@@ -142,12 +142,6 @@ async fn next_error(lines: &mut Lines) -> Res<HistoryError> {
     let next = tokio::time::timeout(WAIT_TIMEOUT, lines.next()).await?;
     let next = next.ok_or("the stream has ended")?;
     Ok(next.err().ok_or("the stream has an event")?)
-}
-
-async fn export(node: &Node) -> Res<String> {
-    let mut lines = Vec::new();
-    node.export(&mut lines).await?;
-    Ok(String::from_utf8(lines)?)
 }
 
 /// Waits until no send is under way, and the number of pages is in this range.

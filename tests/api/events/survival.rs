@@ -1,20 +1,13 @@
 //! Events through kills, rolling restarts, partitions, power losses and full memory.
 
-use super::*;
+use statekeeper::config::Config;
 
-async fn cluster<const KIND: u8>(
-    nodes: usize,
-    options: fn(NodeBuilder) -> NodeBuilder,
-) -> Res<Cluster> {
-    Cluster::start(nodes, move |it| {
-        options(Node::builder(it).register(Room::<KIND>))
-    })
-    .await
-}
+use super::*;
+use crate::actors::{STEADY, cluster, power_cycle, steady, stop_all};
 
 #[tokio::test]
 async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_restart() -> Res {
-    let cluster = cluster::<ALL>(4, |it| it).await?;
+    let cluster = cluster(4, &Room::<ALL>, Node::builder).await?;
     say(&room::<ALL>(&cluster.node(0)), 1).await?;
     let room = room::<ALL>(&cluster.node(3));
     let mut readers = [(); 20].map(|()| room.events().stream(Position::START));
@@ -61,7 +54,7 @@ async fn readers_get_each_event_once_through_kills_a_partition_and_a_rolling_res
 
 #[tokio::test]
 async fn the_readers_of_a_node_share_each_fetch() -> Res {
-    let cluster = cluster::<ALL>(3, |it| it).await?;
+    let cluster = cluster(3, &Room::<ALL>, Node::builder).await?;
     let (owner, node) = (room::<ALL>(&cluster.node(0)), cluster.node(1));
     say(&owner, 1).await?;
     let mut readers = [(); 500].map(|()| room::<ALL>(&node).events().stream(Position::START));
@@ -79,7 +72,7 @@ async fn the_readers_of_a_node_share_each_fetch() -> Res {
 
 #[tokio::test]
 async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> Res {
-    let cluster = cluster::<ALL>(3, NodeBuilder::disk).await?;
+    let cluster = cluster(3, &Room::<ALL>, |it| Node::builder(it).disk()).await?;
     let room = || room::<ALL>(&cluster.node(0));
     let mut has_diverged = false;
     // The last events must be lost, which the disks may prevent by chance.
@@ -88,8 +81,7 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
         let durable = room().sure().events().last(0).await?.end;
         say(&room(), 1).await?;
         let seen = room().events().last(1).await?;
-        cluster.power_off().await;
-        cluster.power_on().await?;
+        power_cycle(&cluster).await?;
         has_diverged = room().state().await? == Some(durable.number());
         let last = say(&room(), 5).await?;
         expect(&mut room().events().stream(Position::START), 1..=last).await?;
@@ -109,7 +101,9 @@ async fn a_power_loss_keeps_what_a_durable_reader_saw_and_tells_the_others() -> 
 
 #[tokio::test]
 async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
-    let cluster = cluster::<ALL>(3, |it| it.memory_max(64 << 20)).await?;
+    let timings = STEADY;
+    let limited = move |config| Node::builder(Config { timings, ..config }).memory_max(64 << 20);
+    let cluster = cluster(3, &Room::<ALL>, limited).await?;
     let (node, mut last) = (cluster.node(0), 0);
     let has_refused = |node| cluster.node(node).vitals().writes_refused > 0;
     until("the memory is full", async || {
@@ -125,7 +119,7 @@ async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
     })
     .await;
     assert_has(&room::<ALL>(&node).events().last(1).await?, last..=last);
-    let absent = node.server::<Room>("hall").retry_for(WAIT_TIMEOUT);
+    let absent = actor::<Room>(&node, "hall");
     assert_eq!(absent.events().last(1).await?.end, Position::START);
     room::<ALL>(&node).delete().await?;
     until("the memory is free", async || {
@@ -137,13 +131,10 @@ async fn a_history_that_has_filled_the_memory_can_be_read_and_deleted() -> Res {
 
 #[tokio::test]
 async fn the_events_of_a_type_that_stays_off_the_disk_do_so_too() -> Res {
-    let cluster = cluster::<OFF_DISK>(3, NodeBuilder::disk).await?;
+    let cluster = cluster(3, &Room::<OFF_DISK>, |it| steady(it).disk()).await?;
     say(&room::<OFF_DISK>(&cluster.node(0)), 500).await?;
     has_pages(&cluster.node(0), 7..=7).await;
-    cluster.node(0).stop_all().await?;
-    for node in 0..3 {
-        cluster.node(node).stopped().await;
-    }
+    stop_all(&cluster).await?;
     cluster.power_on().await?;
     assert!(!export(&cluster.node(0)).await?.contains("history"));
     Ok(())

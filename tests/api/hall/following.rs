@@ -7,13 +7,8 @@ use super::*;
 
 #[tokio::test]
 async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> Res {
-    let cluster = Hall::default().cluster().await?;
-    let hall = |node| {
-        cluster
-            .node(node)
-            .server::<Hall>("new")
-            .retry_for(WAIT_TIMEOUT)
-    };
+    let cluster = Hall::default().cluster(Node::builder).await?;
+    let hall = |node| actor::<Hall>(&cluster.node(node), "new");
     let mut counts = hall(2).with_id("ignored").follow(Call::Taken);
     assert_eq!(counts.try_next().await?, Some(Err(Refusal::Empty)));
     let mut far = opera(&cluster.node(2)).follow(Call::Taken);
@@ -36,12 +31,12 @@ async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> 
 #[tokio::test]
 async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
     let hall = Hall::default();
-    let cluster = hall.cluster().await?;
+    let cluster = hall.cluster(steady).await?;
     let node = cluster.node(0);
     let mut idle = node.server::<Hall>("quiet").follow(Call::Taken);
     idle.try_next().await?;
     let busy = tokio::spawn(opera(&node).timeout(HOUR).follow(Call::Stall).count());
-    until(|| !hall.runs().is_empty()).await;
+    hall.gate.has(1).await;
     let mut leave = Box::pin(node.leave());
     assert!((&mut leave).now_or_never().is_none());
     assert_eq!(timeout(WAIT_TIMEOUT, busy).await??, 0);
@@ -51,13 +46,13 @@ async fn streams_end_when_a_leave_begins_also_in_the_middle_of_a_call() -> Res {
         "it waits for the handler"
     );
     assert_eq!(opera(&node).follow(Call::Show).count().await, 0);
-    hall.is_open.store(true, SeqCst);
+    hall.gate.open();
     Ok(())
 }
 
 #[tokio::test]
 async fn an_error_that_will_not_pass_is_the_last_item() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let all = async |key| {
         node.server::<Hall>(key)
             .follow(Call::Fail)

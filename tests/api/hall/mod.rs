@@ -9,19 +9,20 @@ mod time;
 mod traces;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
+use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
+use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo, Server};
 use tokio::time::{sleep, timeout};
 
-use crate::support::WAIT_TIMEOUT;
-
-type Res = Result<(), BoxError>;
+use crate::actors::counter::{Counter, add};
+use crate::actors::gate::Gate;
+use crate::actors::{Res, actor, cluster, solo, steady};
+use crate::support::{WAIT_TIMEOUT, until};
 
 const MOMENT: Duration = Duration::from_millis(20);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -31,8 +32,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 struct Hall {
     /// The time that each run of `Stall`, `Round` and `Ask` saw.
     runs: Arc<Mutex<Vec<SystemTime>>>,
-    /// Whether `Stall` may proceed.
-    is_open: Arc<AtomicBool>,
+    gate: Arc<Gate>,
 }
 
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ enum Call {
     Round,
     /// Calls an actor type that no node hosts.
     Ask,
-    /// Waits until the hall is open, and adds a note.
+    /// Waits until the gate is open, and adds a note.
     Stall(ReplyTo<SystemTime>),
     Fail(ReplyTo<()>),
 }
@@ -80,16 +80,11 @@ impl GenServer for Hall {
     type State = Seats;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<Seats, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<Seats> {
         Ok(Seats::default())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        seats: &mut Seats,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, seats: &mut Seats) -> Res<Answer> {
         let note = |seats: &mut Seats, text: &str| {
             seats.notes.push((text.to_owned(), cx.now()));
             Ok(Answer::NONE)
@@ -136,11 +131,11 @@ impl GenServer for Hall {
                 _ => note(seats, "round"),
             },
             Call::Ask => {
-                cx.server::<Unhosted>("nobody").call(|to| to).await?;
+                add(&cx.server::<Counter>("nobody"), 0).await?;
                 Ok(Answer::NONE)
             }
             Call::Stall(to) => {
-                until(|| self.is_open.load(SeqCst)).await;
+                self.gate.pass().await;
                 note(seats, "stalled").and_then(|_| to.reply(&cx.now()))
             }
             Call::Fail(_) => Err("as asked".into()),
@@ -148,43 +143,10 @@ impl GenServer for Hall {
     }
 }
 
-struct Unhosted;
-
-impl GenServer for Unhosted {
-    const NAME: &'static str = "unhosted";
-    type State = ();
-    type Call = ReplyTo<()>;
-
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
-        Ok(())
-    }
-
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        to: ReplyTo<()>,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
-        to.reply(&())
-    }
-}
-
 impl Hall {
-    async fn solo(&self) -> Result<Node, BoxError> {
-        Ok(Node::builder("theatre")
-            .register(self.clone())
-            .solo()
-            .start()
-            .await?)
-    }
-
     /// Starts three nodes. The first one owns the opera.
-    async fn cluster(&self) -> Result<Cluster, BoxError> {
-        let hall = self.clone();
-        let cluster = Cluster::start(3, move |config| {
-            Node::builder(config).register(hall.clone())
-        })
-        .await?;
+    async fn cluster(&self, builder: fn(Config) -> NodeBuilder) -> Res<Cluster> {
+        let cluster = cluster(3, self, builder).await?;
         opera(&cluster.node(0)).call(Call::Show).await?;
         Ok(cluster)
     }
@@ -195,7 +157,7 @@ impl Hall {
 }
 
 fn opera(node: &Node) -> Server<Hall> {
-    node.server("opera").retry_for(WAIT_TIMEOUT)
+    actor(node, "opera")
 }
 
 async fn take(hall: &Server<Hall>, seats: &[u32]) -> Result<usize, Refusal> {
@@ -204,7 +166,7 @@ async fn take(hall: &Server<Hall>, seats: &[u32]) -> Result<usize, Refusal> {
 }
 
 /// Waits until the hall has that many notes.
-async fn notes(hall: &Server<Hall>, count: usize) -> Result<Vec<(String, SystemTime)>, BoxError> {
+async fn notes(hall: &Server<Hall>, count: usize) -> Res<Vec<(String, SystemTime)>> {
     let mut states = hall.follow(Call::Show);
     let enough = async {
         while let Some(Seats { notes, .. }) = states.try_next().await? {
@@ -217,15 +179,6 @@ async fn notes(hall: &Server<Hall>, count: usize) -> Result<Vec<(String, SystemT
     timeout(WAIT_TIMEOUT, enough).await?
 }
 
-async fn timer_names(hall: &Server<Hall>) -> Result<Vec<String>, BoxError> {
+async fn timer_names(hall: &Server<Hall>) -> Res<Vec<String>> {
     Ok(hall.timers().await?.into_iter().map(|it| it.name).collect())
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    let holds = async {
-        while !condition() {
-            sleep(MOMENT).await;
-        }
-    };
-    timeout(WAIT_TIMEOUT, holds).await.expect("it happens");
 }

@@ -5,63 +5,41 @@ use futures_util::stream;
 use statekeeper::CallError;
 
 use super::*;
+use crate::actors::retried;
 use crate::support::depth::at_depth;
 
 async fn create(node: &Node, prefix: &str, count: u64) -> Result<Vec<String>, CallError> {
     let names: Vec<String> = (0..count).map(|n| format!("{prefix}{n:05}")).collect();
-    let create = async |name: &String| {
-        node.server::<Hall>(name)
-            .retry_for(WAIT_TIMEOUT)
-            .call(Call::Show)
-            .await
-            .map(drop)
-    };
+    let create = async |name: &String| actor::<Hall>(node, name).call(Call::Show).await.map(drop);
     stream::iter(names.iter().map(Ok))
         .try_for_each_concurrent(100, create)
         .await?;
     Ok(names)
 }
 
-/// Retries while the error is temporary.
-async fn known<T>(ask: impl AsyncFn() -> Result<T, CallError>) -> Result<T, BoxError> {
-    let answer = async {
-        loop {
-            match ask().await {
-                Err(error) if error.is_temporary() => sleep(MOMENT).await,
-                known => return known,
-            }
-        }
-    };
-    Ok(timeout(WAIT_TIMEOUT, answer).await??)
-}
-
 #[tokio::test]
 async fn pages_go_on_through_any_node_and_across_a_loss() -> Res {
-    let cluster = Hall::default().cluster().await?;
+    let cluster = Hall::default().cluster(Node::builder).await?;
     let mut wanted = create(&cluster.node(0), "änn:", 36).await?;
     create(&cluster.node(1), "änne:", 10).await?;
-    cluster
-        .node(2)
-        .server::<Hall>(&wanted.remove(3))
-        .retry_for(WAIT_TIMEOUT)
-        .delete()
-        .await?;
+    let deleted = actor::<Hall>(&cluster.node(2), &wanted.remove(3));
+    deleted.delete().await?;
     let names = |node| cluster.node(node).names::<Hall>("änn:");
-    let mut all = known(async || names(0).page("", 10).await).await?;
+    let mut all = retried(async || names(0).page("", 10).await).await;
     cluster.kill(0).await;
     for (node, len) in [(1, 10), (2, 10), (1, 5), (2, 0)] {
-        let page = known(async || names(node).page(&all[all.len() - 1], 10).await).await?;
+        let page = retried(async || names(node).page(&all[all.len() - 1], 10).await).await;
         assert_eq!(page.len(), len);
         all.extend(page);
     }
     assert_eq!(all, wanted);
-    assert_eq!(known(async || names(1).count().await).await?, 35);
+    assert_eq!(retried(async || names(1).count().await).await, 35);
     Ok(())
 }
 
 #[tokio::test]
 async fn many_names_are_counted_and_listed_once_each() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     // From the depth `merge` on, a shard has several ranges.
     let count = at_depth(500, 20_000, 90_000);
     let wanted = create(&node, "a", count).await?;
@@ -72,16 +50,16 @@ async fn many_names_are_counted_and_listed_once_each() -> Res {
     let mut all: Vec<String> = names.stream().try_collect().await?;
     all.sort();
     assert_eq!(all, wanted);
-    assert_eq!(node.names::<Unhosted>("").count().await?, 0);
+    assert_eq!(node.names::<Counter>("").count().await?, 0);
     assert!(matches!(names.page("\n", 1).await, Err(CallError::Key(_))));
     Ok(())
 }
 
 #[tokio::test]
 async fn many_clients_count_at_once() -> Res {
-    let cluster = Hall::default().cluster().await?;
+    let cluster = Hall::default().cluster(steady).await?;
     let names = cluster.node(1).names::<Hall>("");
-    let counts = known(async || try_join_all((0..50).map(|_| names.count())).await).await?;
+    let counts = retried(async || try_join_all((0..50).map(|_| names.count())).await).await;
     assert_eq!(counts, [1; 50]);
     Ok(())
 }

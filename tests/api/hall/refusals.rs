@@ -6,7 +6,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let hall = opera(&node);
     assert_eq!(take(&hall, &[1]).await, Ok(1));
     assert_eq!(take(&hall, &[2, 1]).await, Err(Refusal::Taken(1)));
@@ -19,7 +19,7 @@ async fn a_refusal_takes_back_state_timers_and_casts() -> Res {
 
 #[tokio::test]
 async fn a_refused_first_call_creates_no_actor() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     for n in 0..20 {
         let hall = node.server::<Hall>(&format!("guess {n}"));
         assert_eq!(hall.call(Call::Taken).await?, Err(Refusal::Empty));
@@ -35,7 +35,7 @@ async fn a_refused_first_call_creates_no_actor() -> Res {
 
 #[tokio::test]
 async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> Res {
-    let cluster = Hall::default().cluster().await?;
+    let cluster = Hall::default().cluster(Node::builder).await?;
     let ask = async |node| {
         opera(&cluster.node(node))
             .with_id("asked")
@@ -59,7 +59,7 @@ async fn a_retry_hears_the_same_refusal_and_never_that_it_was_carried_out() -> R
 
 #[tokio::test]
 async fn a_refusal_that_the_client_cannot_read_was_not_carried_out() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let older = |_: ReplyTo<Result<usize, bool>>| Call::Taken(ReplyTo::NOBODY);
     let error = opera(&node).call(older).await.expect_err("it is no flag");
     assert_eq!(error.outcome(), Outcome::NotDone);

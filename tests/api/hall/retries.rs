@@ -7,14 +7,14 @@ use super::*;
 #[tokio::test]
 async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
     let hall = Hall::default();
-    let node = hall.solo().await?;
+    let node = solo(hall.clone()).await?;
     let short_timeout = opera(&node).timeout(MOMENT);
     let open_late = async {
-        until(|| !hall.runs().is_empty()).await;
+        hall.gate.has(1).await;
         // Once a later call has timed out, the first attempt has, too.
         let plain = node.server::<Hall>("opera").timeout(10 * MOMENT);
         assert!(plain.call(Call::Show).await.is_err());
-        hall.is_open.store(true, SeqCst);
+        hall.gate.open();
     };
     tokio::join!(short_timeout.call(Call::Stall), open_late).0?;
     short_timeout.call(Call::Stall).await?;
@@ -25,7 +25,7 @@ async fn all_tries_of_a_call_count_once_and_each_call_counts() -> Res {
 #[tokio::test]
 async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
     let hall = Hall::default();
-    let node = hall.solo().await?;
+    let node = solo(hall.clone()).await?;
     let brief = opera(&node).timeout(HOUR).retry_for(MOMENT);
     let error = timeout(WAIT_TIMEOUT, brief.call(Call::Stall))
         .await?
@@ -34,7 +34,7 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
         (error.outcome(), error.http_status()),
         (Outcome::Unknown, 504)
     );
-    hall.is_open.store(true, SeqCst);
+    hall.gate.open();
 
     let long_retry = opera(&node).retry_for(HOUR);
     let error = timeout(WAIT_TIMEOUT, long_retry.call(Call::Fail))
@@ -60,19 +60,15 @@ async fn when_the_tries_end_the_error_tells_the_outcome_of_all() -> Res {
 
 #[tokio::test]
 async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
-    let cluster = Hall::default().cluster().await?;
+    let cluster = Hall::default().cluster(Node::builder).await?;
     let node = cluster.node(1);
     cluster.cut(1, 0);
     cluster.cut(1, 2);
-    let refused = async || {
-        while !matches!(
-            node.server::<Hall>("opera").call(Call::Show).await,
-            Err(CallError::Suspended(_))
-        ) {
-            sleep(MOMENT).await;
-        }
-    };
-    timeout(WAIT_TIMEOUT, refused()).await?;
+    let plain = node.server::<Hall>("opera");
+    until("the node refuses calls", async || {
+        matches!(plain.call(Call::Show).await, Err(CallError::Suspended(_)))
+    })
+    .await;
     let hall = opera(&node);
     let (taken, ()) = tokio::join!(take(&hall, &[1]), async { cluster.heal() });
     assert_eq!(taken, Ok(1));
@@ -82,11 +78,11 @@ async fn a_call_waits_until_its_node_has_a_majority_again() -> Res {
 #[tokio::test]
 async fn a_try_that_was_dropped_may_have_counted() -> Res {
     let hall = Hall::default();
-    let node = hall.solo().await?;
+    let node = solo(hall.clone()).await?;
     let order = node.server::<Hall>("opera").with_id(7);
     tokio::select! {
         _ = order.call(Call::Stall) => unreachable!("it stalls"),
-        () = until(|| !hall.runs().is_empty()) => hall.is_open.store(true, SeqCst),
+        () = hall.gate.has(1) => hall.gate.open(),
     }
     node.leave().await?;
     assert_eq!(order.call(Call::Stall).await, Err(CallError::Lost));

@@ -1,10 +1,10 @@
 //! The time that a handler sees, and named timers.
 
-use statekeeper::door::Question;
 use statekeeper::{CallError, Outcome, TIMERS_MAX};
 
 use super::When::*;
 use super::*;
+use crate::actors::exports::command;
 
 async fn set<N: ToString>(
     hall: &Server<Hall>,
@@ -19,14 +19,14 @@ async fn set<N: ToString>(
 #[tokio::test]
 async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
     let hall = Hall::default();
-    let cluster = hall.cluster().await?;
+    let cluster = hall.cluster(Node::builder).await?;
     let (server, before) = (opera(&cluster.node(1)), SystemTime::now());
     let lose = async {
-        until(|| !hall.runs().is_empty()).await;
+        hall.gate.has(1).await;
         sleep(MOMENT).await;
         cluster.kill(0).await;
-        until(|| hall.runs().len() > 1).await;
-        hall.is_open.store(true, SeqCst);
+        hall.gate.has(2).await;
+        hall.gate.open();
     };
     let now = tokio::join!(server.call(Call::Stall), lose).0?;
     assert!(hall.runs().iter().all(|run| *run == now));
@@ -36,7 +36,7 @@ async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
 
 #[tokio::test]
 async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let hall = opera(&node);
     let begin = set(
         &hall,
@@ -72,7 +72,7 @@ async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res
 #[tokio::test]
 async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -> Res {
     let hall = Hall::default();
-    let cluster = hall.cluster().await?;
+    let cluster = hall.cluster(Node::builder).await?;
     let (server, period) = (opera(&cluster.node(1)), 7 * MOMENT);
     let begin = set(&server, [("rounds", Every(period))]).await?;
     notes(&server, 1).await?;
@@ -92,17 +92,17 @@ async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -
 #[tokio::test]
 async fn a_timer_that_waits_for_another_server_holds_up_no_other_timer() -> Res {
     let hall = Hall::default();
-    let node = hall.solo().await?;
+    let node = solo(hall.clone()).await?;
     set(&opera(&node), [("a", Asking), ("b", After(MOMENT))]).await?;
     notes(&opera(&node), 1).await?;
-    until(|| hall.runs().len() > 1).await;
+    until("it fires again", async || hall.runs().len() > 1).await;
     assert_eq!(hall.runs()[0], hall.runs()[1]);
     Ok(())
 }
 
 #[tokio::test]
 async fn a_timer_that_cannot_be_set_fails_its_call_and_changes_nothing() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let hall = opera(&node);
     set(&hall, (0..TIMERS_MAX).map(|n| (n, After(HOUR)))).await?;
     let before = hall.timers().await?;
@@ -129,18 +129,12 @@ async fn a_timer_that_cannot_be_set_fails_its_call_and_changes_nothing() -> Res 
 
 #[tokio::test]
 async fn an_operator_lists_the_timers() -> Res {
-    let node = Hall::default().solo().await?;
+    let node = solo(Hall::default()).await?;
     let far = SystemTime::UNIX_EPOCH + Duration::from_secs(4_102_444_800);
     set(&opera(&node), [("closing", At(far)), ("bell", FullHours)]).await?;
-    let run = |line: &str| {
-        node.answer(Question::Run {
-            line: line.to_owned(),
-            person: false,
-        })
-    };
-    let lines = run("timers hall opera").await?;
+    let lines = command(&node, "timers hall opera").await?;
     assert!(lines[0].ends_with(":00:00Z bell, every 3600s"), "{lines:?}");
     assert_eq!(lines[1..], ["2100-01-01T00:00:00Z closing"]);
-    assert!(run("timers hall other").await.is_err());
+    assert!(command(&node, "timers hall other").await.is_err());
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Distributed tracing: a caller's spans reach each handler, on any node. The subscriber is global
 //! to its process, so the test re-executes itself.
 
-use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -10,17 +9,18 @@ use opentelemetry::trace::SpanId;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, Span, SpanData, SpanProcessor};
 use serde::{Deserialize, Serialize};
-use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{Answer, CallError, Context, GenServer, Node, ReplyTo};
 use tracing::{Instrument, info, info_span};
 
-use super::{Res, until};
-use crate::support::{WAIT_TIMEOUT, reexec};
+use crate::actors::own_process::{Log, alone};
+use crate::actors::{Res, actor, cluster};
+use crate::support::{lock, until};
 
 #[allow(unreachable_pub, reason = "users copy it into a module of their own")]
 #[path = "../../../examples/recipes/traces.rs"]
 mod recipe;
 
+#[derive(Clone)]
 struct Desk;
 
 #[derive(Serialize, Deserialize)]
@@ -37,17 +37,12 @@ impl GenServer for Desk {
     type State = ();
     type Call = Call;
 
-    async fn init(&self, cx: &Context<Self>) -> Result<(), BoxError> {
+    async fn init(&self, cx: &Context<Self>) -> Res {
         info!("{} begins", cx.key());
         Ok(())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, (): &mut ()) -> Res<Answer> {
         let say = |text: &str| Call::Say(text.to_owned(), ReplyTo::NOBODY);
         match call {
             Call::Buy(to) => {
@@ -71,26 +66,15 @@ impl GenServer for Desk {
 /// The log, and the spans that OpenTelemetry would export.
 #[derive(Clone, Default, Debug)]
 struct Seen {
-    log: Arc<Mutex<String>>,
+    log: Log,
     spans: Arc<Mutex<Vec<SpanData>>>,
-}
-
-impl Write for Seen {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        *self.log.lock().expect("a lock") += &String::from_utf8_lossy(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
 
 impl SpanProcessor for Seen {
     fn on_start(&self, _: &mut Span, _: &TraceContext) {}
 
     fn on_end(&self, span: SpanData) {
-        self.spans.lock().expect("a lock").push(span);
+        lock(&self.spans).push(span);
     }
 
     fn force_flush(&self) -> OTelSdkResult {
@@ -105,19 +89,10 @@ impl SpanProcessor for Seen {
 impl Seen {
     /// The spans of the first line of the log that has this text.
     async fn spans_of(&self, text: &str) -> String {
-        let find = || {
-            let log = self.log.lock().expect("a lock");
-            log.lines()
-                .find(|line| line.contains(text))
-                .map(str::to_owned)
-        };
-        until(|| find().is_some()).await;
-        let line = find().expect("it is there");
-        line.split(": ")
-            .next()
-            .unwrap_or_default()
-            .trim()
-            .to_owned()
+        until(text, async || !self.log.lines_with(text).is_empty()).await;
+        let line = self.log.lines_with(text).remove(0);
+        let spans = line.split(": ").next().unwrap_or_default();
+        spans.trim().to_owned()
     }
 
     /// The exported span in which this text was logged.
@@ -135,22 +110,15 @@ impl Seen {
     }
 
     async fn span(&self, is_it: impl Fn(&SpanData) -> bool) -> SpanData {
-        let find = || {
-            self.spans
-                .lock()
-                .expect("a lock")
-                .iter()
-                .find(|it| is_it(it))
-                .cloned()
-        };
-        until(|| find().is_some()).await;
+        let find = || lock(&self.spans).iter().find(|it| is_it(it)).cloned();
+        until("the span has ended", async || find().is_some()).await;
         find().expect("it is there")
     }
 }
 
 /// Makes an actor log a text, in the span of the request with that id.
 async fn say(node: &Node, key: &str, id: u32, text: &str) -> Result<(), CallError> {
-    let desk = node.server::<Desk>(key).retry_for(WAIT_TIMEOUT);
+    let desk = actor::<Desk>(node, key);
     let call = desk.call(|to| Call::Say(text.to_owned(), to));
     call.instrument(info_span!("request", id)).await
 }
@@ -165,14 +133,14 @@ async fn run_traced() -> Res {
     let provider = SdkTracerProvider::builder()
         .with_span_processor(seen.clone())
         .build();
-    let log = tracing_subscriber::fmt().with_writer(Mutex::new(seen.clone()));
+    let log = tracing_subscriber::fmt().with_writer(Mutex::new(seen.log.clone()));
     let log = log
         .with_ansi(false)
         .without_time()
         .with_level(false)
         .finish();
     tracing::subscriber::set_global_default(recipe::with_traces(log, &provider))?;
-    let cluster = Cluster::start(3, |config| Node::builder(config).register(Desk)).await?;
+    let cluster = cluster(3, &Desk, Node::builder).await?;
     let at_opera =
         |name: &str, id: u32| span("opera", name, &format!(" caller=request{{id={id}}}"));
 
@@ -190,10 +158,7 @@ async fn run_traced() -> Res {
 
     // One request through three nodes is one trace. A timer begins a trace of its own.
     say(&cluster.node(2), "purse", 4, "opened").await?;
-    let opera = cluster
-        .node(1)
-        .server::<Desk>("opera")
-        .retry_for(WAIT_TIMEOUT);
+    let opera = actor::<Desk>(&cluster.node(1), "opera");
     opera
         .call(Call::Buy)
         .instrument(info_span!("request", id = 5))
@@ -230,22 +195,6 @@ async fn run_traced() -> Res {
 }
 
 #[test]
-fn one_request_is_followed_through_all_nodes() -> Res {
-    let test = concat!(
-        module_path!(),
-        "::one_request_is_followed_through_all_nodes"
-    );
-    reexec::in_roles(
-        |_| run_traced(),
-        || {
-            let dir = tempfile::tempdir()?;
-            let ran = reexec::role(test, "traced", dir.path()).output()?;
-            assert!(
-                ran.status.success(),
-                "{}",
-                String::from_utf8_lossy(&ran.stderr)
-            );
-            Ok(())
-        },
-    )
+fn one_request_is_followed_through_all_nodes() {
+    alone(async { Box::pin(run_traced()).await.expect("no step fails") });
 }

@@ -12,14 +12,13 @@ use serde::{Deserialize, Serialize};
 use statekeeper::config::{Config, Millis};
 use statekeeper::testing::{self, Cluster, Simulation};
 use statekeeper::{
-    Answer, BoxError, Context, GenServer, JOBS_MAX, Job, JobContext, JobFailure, JobType, Node,
-    NodeBuilder, ReplyTo, Server,
+    Answer, Context, GenServer, JOBS_MAX, Job, JobContext, JobFailure, JobType, Node, NodeBuilder,
+    ReplyTo, Server,
 };
 
+use crate::actors::{self, Res};
 use crate::support::depth::at_depth;
-use crate::support::{WAIT_TIMEOUT, until};
-
-type Res<T = ()> = Result<T, BoxError>;
+use crate::support::until;
 
 /// An actor that logs what its jobs tell it. With `HAS_JOBS` false, it is a release without them.
 #[derive(Clone, Default)]
@@ -214,13 +213,9 @@ impl Outside {
     }
 }
 
-async fn cluster(
-    options: impl Fn(Config) -> NodeBuilder + Send + Sync + 'static,
-) -> Res<(Cluster, Arc<Outside>)> {
+async fn cluster(builder: fn(Config) -> NodeBuilder) -> Res<(Cluster, Arc<Outside>)> {
     let worker: Worker = Worker::default();
-    let outside = Arc::clone(&worker.0);
-    let cluster = Cluster::start(3, move |config| options(config).register(worker.clone()));
-    Ok((cluster.await?, outside))
+    Ok((actors::cluster(3, &worker, builder).await?, worker.0))
 }
 
 async fn solo(builder: NodeBuilder) -> Res<(Node, Arc<Outside>)> {
@@ -230,7 +225,7 @@ async fn solo(builder: NodeBuilder) -> Res<(Node, Arc<Outside>)> {
 }
 
 fn actor(node: &Node, key: &str) -> Server<Worker> {
-    node.server(key).retry_for(WAIT_TIMEOUT)
+    actors::actor(node, key)
 }
 
 fn wait(line: &str) -> Work {

@@ -1,11 +1,29 @@
 //! Jobs through kills, shutdowns, partitions, upgrades, imports and moves.
 
 use super::*;
+use crate::actors::exports::{export, pages};
+use crate::actors::{steady, stop_all};
+
+/// Starts three nodes, and a job that waits until the test lets it end.
+async fn with_job(builder: fn(Config) -> NodeBuilder) -> Res<(Cluster, Arc<Outside>)> {
+    let (cluster, outside) = cluster(builder).await?;
+    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    Ok((cluster, outside))
+}
+
+/// Lets the job end. It must end once, and its attempts must have one id and growing numbers.
+async fn finish(cluster: &Cluster, outside: &Outside) -> Res {
+    outside.is_open.store(true, SeqCst);
+    assert_eq!(lines_at_end(&nodes(cluster), "ann").await?, ["done"]);
+    let attempts = outside.attempts();
+    let is_one_job = attempts.is_sorted_by(|a, b| a.0 == b.0 && a.1 < b.1);
+    assert!(is_one_job, "{attempts:?}");
+    Ok(())
+}
 
 #[tokio::test]
 async fn a_job_starts_again_without_a_call_after_a_kill_and_after_each_graceful_stop() -> Res {
-    let (cluster, outside) = cluster(Node::builder).await?;
-    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    let (cluster, outside) = with_job(steady).await?;
     for (begun, is_graceful) in (1..).zip([false, true, true, false, true]) {
         outside.has(begun, 1).await;
         let node = runner(&cluster)?;
@@ -16,20 +34,12 @@ async fn a_job_starts_again_without_a_call_after_a_kill_and_after_each_graceful_
         cluster.ready().await?;
     }
     outside.has(6, 1).await;
-    outside.is_open.store(true, SeqCst);
-    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
-    let attempts = outside.attempts();
-    assert!(
-        attempts.is_sorted_by(|a, b| a.0 == b.0 && a.1 < b.1),
-        "{attempts:?}"
-    );
-    Ok(())
+    finish(&cluster, &outside).await
 }
 
 #[tokio::test]
 async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Res {
-    let (cluster, outside) = cluster(Node::builder).await?;
-    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    let (cluster, outside) = with_job(steady).await?;
     for begun in 1..=3 {
         outside.has(begun, 1).await;
         cluster.restart(runner(&cluster)?).await?;
@@ -45,13 +55,12 @@ async fn an_innocent_job_that_loses_three_nodes_is_reported_to_its_actor() -> Re
 
 #[tokio::test]
 async fn a_node_without_a_lease_stops_its_jobs() -> Res {
-    let (cluster, outside) = cluster(|mut config| {
+    let (cluster, outside) = with_job(|mut config| {
         // The partitioned node must not be evicted, so that nothing else stops its job.
         config.timings.suspicion = Millis(60_000);
         Node::builder(config)
     })
     .await?;
-    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
     outside.has(1, 1).await;
     let node = runner(&cluster)?;
     for other in (0..3).filter(|it| *it != node) {
@@ -68,38 +77,26 @@ async fn a_node_without_a_lease_stops_its_jobs() -> Res {
 /// The power fails as soon as the job has had an effect outside the nodes.
 #[tokio::test]
 async fn a_job_that_has_begun_survives_a_power_loss_and_full_shutdowns() -> Res {
-    let (cluster, outside) = cluster(|config| Node::builder(config).disk()).await?;
-    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    let (cluster, outside) = with_job(|config| Node::builder(config).disk()).await?;
     for begun in 1..=3 {
         outside.has(begun, 1).await;
         match begun {
             1 => cluster.power_off().await,
             _ => {
                 cluster.ready().await?;
-                cluster.node(0).stop_all().await?;
-                for node in nodes(&cluster) {
-                    node.stopped().await;
-                }
+                stop_all(&cluster).await?;
             }
         }
         cluster.power_on().await?;
     }
     outside.has(4, 1).await;
-    outside.is_open.store(true, SeqCst);
-    assert_eq!(lines_at_end(&nodes(&cluster), "ann").await?, ["done"]);
-    let attempts = outside.attempts();
-    assert!(
-        attempts.is_sorted_by(|a, b| a.0 == b.0 && a.1 < b.1),
-        "{attempts:?}"
-    );
-    Ok(())
+    finish(&cluster, &outside).await
 }
 
 /// The job's node stops last, so it has no keeper to record the release of its attempt.
 #[tokio::test]
 async fn nodes_that_stop_one_after_the_other_do_not_count_as_lost() -> Res {
-    let (cluster, outside) = cluster(|config| Node::builder(config).disk()).await?;
-    start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
+    let (cluster, outside) = with_job(|config| Node::builder(config).disk()).await?;
     for begun in 1..=2 {
         outside.has(begun, 1).await;
         cluster.ready().await?;
@@ -119,8 +116,8 @@ async fn a_job_waits_for_a_release_that_has_its_type() -> Res {
     let (worker, has_jobs): (Worker, _) = (Worker::default(), Arc::new(AtomicBool::new(true)));
     let (outside, deployed) = (Arc::clone(&worker.0), Arc::clone(&has_jobs));
     let cluster = Cluster::start(3, move |config| match deployed.load(SeqCst) {
-        true => Node::builder(config).register(worker.clone()),
-        false => Node::builder(config).register(Worker::<false>::default()),
+        true => steady(config).register(worker.clone()),
+        false => steady(config).register(Worker::<false>::default()),
     });
     let cluster = cluster.await?;
     start(&actor(&cluster.node(0), "ann"), wait("done")).await?;
@@ -153,22 +150,21 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
     let (node, outside) = solo(Node::builder("old")).await?;
     start(&actor(&node, "ann"), wait("done")).await?;
     outside.has(1, 1).await;
-    let mut lines = Vec::new();
-    node.export(&mut lines).await?;
+    let lines = export(&node).await?;
 
     let (restored, there) = solo(Node::builder("new")).await?;
     there.is_open.store(true, SeqCst);
-    let other = String::from_utf8(lines.clone())?.replace(r#""type":"work""#, r#""type":"rest""#);
+    let other = lines.replace(r#""type":"work""#, r#""type":"rest""#);
     let error = restored
         .import(other.as_bytes())
         .await
         .unwrap_err()
         .to_string();
     assert!(error.contains("has no job type 'rest'"), "{error}");
-    let old_shell = super::super::transfer::pages(&node, None, true).await;
+    let old_shell = pages(&node, None, true).await;
     assert!(old_shell.is_err_and(|it| it.contains("actors have jobs")));
 
-    let invalid = [&lines[..], b"{}\n"].concat();
+    let invalid = [lines.as_bytes(), b"{}\n"].concat();
     let error = restored.import(&invalid[..]).await.unwrap_err().to_string();
     assert!(error.contains("jobs and sends stay paused"), "{error}");
     until("the job waits for the import", async || {
@@ -176,7 +172,7 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
         jobs.any(|it| it.to_string().contains("its import has not ended"))
     })
     .await;
-    restored.import(&lines[..]).await?;
+    restored.import(lines.as_bytes()).await?;
     assert_eq!(lines_at_end(&[restored], "ann").await?, ["done"]);
     assert_eq!(there.attempts(), [(outside.attempts()[0].0.clone(), 2)]);
     Ok(())
@@ -185,7 +181,7 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
 #[tokio::test]
 async fn the_rebalancer_moves_actors_with_jobs_only_if_it_must() -> Res {
     for (with_jobs, must_move) in [(10, false), (60, true)] {
-        let (cluster, outside) = cluster(Node::builder).await?;
+        let (cluster, outside) = cluster(steady).await?;
         let keys = Vec::from_iter((0..60).map(|it: usize| it.to_string()));
         for (number, key) in keys.iter().enumerate() {
             match number < with_jobs {

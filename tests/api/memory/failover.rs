@@ -3,7 +3,6 @@
 use statekeeper::Status;
 
 use super::*;
-use crate::support::slow::skip_at_quick_depth;
 
 /// Fills three nodes, kills one of them, and adds the node `added`. The cluster knows four names,
 /// and the last one is absent at first.
@@ -82,29 +81,29 @@ async fn survive(builder: fn(Config) -> NodeBuilder, added: usize) -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_survivors_keep_what_fits_answer_all_reads_and_catch_up_when_the_node_returns() -> Res {
-    skip_at_quick_depth!();
     survive(limited, 2).await
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_survivors_catch_up_when_a_node_with_another_name_is_added() -> Res {
-    skip_at_quick_depth!();
     survive(limited, 3).await
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_survivors_catch_up_with_disks_too() -> Res {
-    skip_at_quick_depth!();
     survive(|config| limited(config).disk(), 3).await
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cluster_that_reserves_is_fully_replicated_after_a_loss() -> Res {
-    skip_at_quick_depth!();
-    let builder = |config: Config| match config.name.starts_with("node0") {
-        true => limited(config).reserve_for_failover(),
-        false => limited(config),
+    let builder = |config: Config| match number_of(&config.name) {
+        0 => limited(config).reserve_for_failover(),
+        _ => limited(config),
     };
     let cluster = Cluster::start(3, builder).await?;
     let (stored, _) = fill(&nodes(&cluster, &[0, 1, 2])).await;

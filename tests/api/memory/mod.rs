@@ -8,72 +8,21 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
-use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::testing::Cluster;
-use statekeeper::{
-    AlarmKind, Answer, BoxError, CallError, Context, GenServer, Node, NodeBuilder, Outcome,
-    ReplyTo, Server,
-};
+use statekeeper::{AlarmKind, CallError, Node, NodeBuilder, Outcome, Server};
 use tokio::time::sleep;
 
-use crate::support::slow::skip_at_quick_depth;
+use crate::actors::text::{Call, Text};
+use crate::actors::{Res, STEADY, number_of};
 use crate::support::{WAIT_TIMEOUT, until};
-
-type Res<T = ()> = Result<T, BoxError>;
 
 const BUDGET: u64 = 64 << 20;
 /// The size of a state.
 const BYTES: usize = 200_000;
 
-struct Text;
-
-#[derive(Serialize, Deserialize)]
-enum Call {
-    /// Replaces the text by that many copies of this letter.
-    Set(char, usize, ReplyTo<()>),
-    /// Answers with the first letter and the length.
-    Read(ReplyTo<(Option<char>, usize)>),
-    /// Answers with that many letters of the text.
-    Quote(usize, ReplyTo<String>),
-    /// Doubles the text in a moment.
-    DoubleLater(ReplyTo<()>),
-    Double,
-}
-
-impl GenServer for Text {
-    const NAME: &'static str = "text";
-    type State = String;
-    type Call = Call;
-
-    async fn init(&self, _: &Context<Self>) -> Res<String> {
-        Ok(String::new())
-    }
-
-    async fn handle_call(&self, cx: &Context<Self>, call: Call, text: &mut String) -> Res<Answer> {
-        match call {
-            Call::Set(letter, bytes, to) => {
-                *text = letter.to_string().repeat(bytes);
-                to.reply(&())
-            }
-            Call::Read(to) => Ok(to.reply(&(text.chars().next(), text.len()))?.unchanged()),
-            Call::Quote(bytes, to) => Ok(to.reply(&text[..bytes].to_owned())?.unchanged()),
-            Call::DoubleLater(to) => {
-                // Make room for the timer in the state.
-                text.truncate(BYTES - 1_000);
-                cx.timer("double")
-                    .after(Duration::from_millis(10), Call::Double)?;
-                to.reply(&())
-            }
-            Call::Double => {
-                *text = text.repeat(2);
-                Ok(Answer::NONE)
-            }
-        }
-    }
-}
-
-fn limited(config: Config) -> NodeBuilder {
+fn limited(mut config: Config) -> NodeBuilder {
+    config.timings = STEADY;
     Node::builder(config).register(Text).memory_max(BUDGET)
 }
 
@@ -98,11 +47,8 @@ async fn set(text: &Server<Text>, letter: char, bytes: usize) -> Result<(), Call
 }
 
 async fn read(text: &Server<Text>) -> Res<(Option<char>, usize)> {
-    Ok(text
-        .clone()
-        .retry_for(WAIT_TIMEOUT)
-        .call(Call::Read)
-        .await?)
+    let text = text.clone().retry_for(WAIT_TIMEOUT);
+    Ok(text.call(Call::Measure).await?)
 }
 
 fn has_alarm(node: &Node, kind: AlarmKind) -> bool {
@@ -209,8 +155,8 @@ async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
-    skip_at_quick_depth!();
     let cluster = Cluster::start(3, limited).await?;
     let nodes = nodes(&cluster, &[0, 1, 2]);
     let (stored, _) = fill(&nodes).await;
@@ -234,7 +180,7 @@ async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
 #[tokio::test]
 async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_for_room() -> Res {
     let sized = |config: Config| {
-        let is_small = config.name.starts_with("node1");
+        let is_small = number_of(&config.name) == 1;
         limited(config).memory_max(if is_small { BUDGET } else { 16 * BUDGET })
     };
     let cluster = Cluster::start(2, sized).await?;
@@ -250,7 +196,9 @@ async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_f
         (&CallError::Full, Outcome::NotDone)
     );
 
-    first.call(Call::DoubleLater).await?;
+    // The shorter text makes room for the timer.
+    let double_later = |to| Call::DoubleLater(BYTES - 1_000, to);
+    first.call(double_later).await?;
     let before = owner.vitals().writes_refused;
     until("the timer is refused twice", async || {
         owner.vitals().writes_refused >= before + 2
@@ -272,6 +220,7 @@ async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_f
 
     // After this restart, all remaining data comes from the keeper.
     cluster.restart(0).await?;
+    assert!(!refused.is_empty());
     for number in refused {
         assert_eq!(text(&keeper, number).state().await?, None);
     }
@@ -303,9 +252,9 @@ async fn a_budget_too_small_for_any_node_is_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_loses_nothing()
 -> Res {
-    skip_at_quick_depth!();
     let budget = Arc::new(AtomicU64::new(4 * BUDGET));
     let of_nodes = Arc::clone(&budget);
     let builder = move |config| limited(config).disk().memory_max(of_nodes.load(Relaxed));
@@ -369,15 +318,10 @@ async fn a_cold_start_without_the_memory_for_its_records_says_what_it_needs_and_
 
 #[tokio::test]
 async fn alarms_rise_before_the_limits_of_a_state_of_actors_and_of_the_disk() -> Res {
-    let builder = |config: Config| {
-        let config = Config {
-            actors_max: 400,
-            ..config
-        };
-        Node::builder(config)
-            .register(Text)
-            .disk()
-            .disk_max(4 << 20)
+    let builder = |mut config: Config| {
+        (config.actors_max, config.timings) = (400, STEADY);
+        let builder = Node::builder(config).register(Text);
+        builder.disk().disk_max(4 << 20)
     };
     let cluster = Cluster::start(2, builder).await?;
     let (node, keeper) = (cluster.node(0), cluster.node(1));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{Sim, Simulation};
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo};
+use statekeeper::{Answer, Context, GenServer, ReplyTo};
 
 use super::{HOUR, MINUTE, Res, fails_with};
 
@@ -32,16 +32,11 @@ impl GenServer for Session {
     type State = u64;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<u64> {
         Ok(0)
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        visits: &mut u64,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, visits: &mut u64) -> Res<Answer> {
         match call {
             Call::Visit(to) => {
                 assert!(!cx.timer("another").is_due());

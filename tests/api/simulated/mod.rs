@@ -10,9 +10,8 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use crate::actors::Res;
 use crate::support::depth::at_depth;
-
-type Res = Result<(), statekeeper::BoxError>;
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);

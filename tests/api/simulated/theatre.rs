@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::{Sim, Simulation};
-use statekeeper::{Answer, BoxError, Context, GenServer, ReplyTo, Server};
+use statekeeper::{Answer, Context, GenServer, ReplyTo, Server};
 
-use super::{HOUR, MINUTE};
+use super::{HOUR, MINUTE, Res};
 
 pub(super) fn theatre() -> Simulation {
     Simulation::new().register(|| Hall).register(|| Purse)
@@ -34,16 +34,11 @@ impl GenServer for Purse {
     type State = u64;
     type Call = Money;
 
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<u64> {
         Ok(0)
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Money,
-        paid: &mut u64,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, _: &Context<Self>, call: Money, paid: &mut u64) -> Res<Answer> {
         match call {
             Money::Charge(price, to) => {
                 *paid += price;
@@ -92,16 +87,11 @@ impl GenServer for Hall {
     type State = u64;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<u64> {
         Ok(0)
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        call: Call,
-        count: &mut u64,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, call: Call, count: &mut u64) -> Res<Answer> {
         let (purse, charge) = (cx.server::<Purse>("ann"), |to| Money::Charge(25, to));
         match call {
             Call::Buy(order, by, to) => {

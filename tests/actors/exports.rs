@@ -1,0 +1,56 @@
+//! Exports, and the requests that a shell makes for an export or an import.
+
+use statekeeper::Node;
+use statekeeper::door::Question;
+use statekeeper::transfer::{self, ExportCursor, TransferReply, TransferRequest};
+
+use super::Res;
+
+/// The lines of an export.
+pub(crate) async fn export(node: &Node) -> Res<String> {
+    let mut lines = Vec::new();
+    node.export(&mut lines).await?;
+    Ok(String::from_utf8(lines)?)
+}
+
+/// Executes a line of the admin shell.
+pub(crate) async fn command(node: &Node, line: &str) -> Result<Vec<String>, String> {
+    let (line, person) = (line.to_owned(), false);
+    node.answer(Question::Run { line, person }).await
+}
+
+pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<TransferReply, String> {
+    let line = format!("{} {}", transfer::REQUEST_PREFIX, transfer::encode(request));
+    transfer::decode(&command(node, &line).await?.concat())
+}
+
+/// Asks for one page, as a shell does that knows neither jobs nor events.
+pub(crate) async fn page(
+    node: &Node,
+    from: Option<ExportCursor>,
+    knows_sends: bool,
+) -> Result<Option<ExportCursor>, String> {
+    let request = TransferRequest::Export {
+        from,
+        allows_incomplete: true,
+        knows_sends,
+        knows_jobs: false,
+        knows_events: false,
+    };
+    match ask(node, &request).await? {
+        TransferReply::Exported { next, .. } => Ok(next),
+        other => Err(format!("{other:?}")),
+    }
+}
+
+/// Asks for all pages from this one on.
+pub(crate) async fn pages(
+    node: &Node,
+    mut from: Option<ExportCursor>,
+    knows_sends: bool,
+) -> Result<(), String> {
+    while let Some(next) = page(node, from, knows_sends).await? {
+        from = Some(next);
+    }
+    Ok(())
+}
