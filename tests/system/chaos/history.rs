@@ -110,7 +110,8 @@ fn judge_player(player: &str, mut calls: Vec<&Call>, losses: &[Loss]) -> Option<
     let (stuck, _) = places
         .by_ref()
         .filter(|(_, call)| matches!(call.outcome, Outcome::Total(_)))
-        .nth(contradiction.stuck)?;
+        .nth(contradiction.stuck)
+        .expect("the checker is stuck at an answered call");
     let total = contradiction.total;
     let mut text = format!(
         "player {player}: no order of its {} calls explains the one marked with >>\n\

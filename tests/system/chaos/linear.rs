@@ -188,9 +188,9 @@ impl<'a> Search<'a> {
                 return Ok(());
             }
             // Prune if a remaining call needs a total that cannot recur.
-            let stuck = match self.events.get(at) {
-                _ if let Some(i) = self.passed_over() => i,
-                Some(Event::Call(i)) => {
+            let stuck = match (self.passed_over(), self.events.get(at)) {
+                (Some(i), _) => i,
+                (None, Some(Event::Call(i))) => {
                     let options = self.options(*i);
                     at = if self.advance(*i, options) {
                         self.next[end]
@@ -200,8 +200,8 @@ impl<'a> Search<'a> {
                     continue;
                 }
                 // The call had to take effect before it returned.
-                Some(Event::Return(i)) => *i,
-                None => best.stuck,
+                (None, Some(Event::Return(i))) => *i,
+                (None, None) => best.stuck,
             };
             if self.order.len() > best.ordered || self.order.is_empty() && best.ordered == 0 {
                 best.ordered = self.order.len();

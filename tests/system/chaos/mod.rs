@@ -117,7 +117,7 @@ fn runs(length: Duration, run_seconds: u64, only: Option<&str>) {
             return;
         };
         say(&format!("\n{report}"));
-        assert!(report.findings.is_empty(), "{}", report.findings[0]);
+        report.assert_passed();
     }
 }
 
@@ -183,7 +183,7 @@ mod planted {
             Fault::Shatter,
         ];
         if let Some(report) = report_or_skip(setup.run()) {
-            assert!(report.findings.is_empty(), "{report}");
+            report.assert_passed();
         }
     }
 

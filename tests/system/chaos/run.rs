@@ -7,11 +7,9 @@
 //!              └────────┴──────────────────▲
 //! ```
 
-use std::fmt;
-use std::fs;
 use std::path::PathBuf;
-use std::thread;
 use std::time::Duration;
+use std::{fmt, fs, mem, thread};
 
 use super::clients::{Clients, WrongReply};
 use super::faults::Fault;
@@ -32,7 +30,7 @@ pub(crate) struct Setup {
     pub(crate) seed: u64,
     pub(crate) plan: Plan,
     pub(crate) clients: usize,
-    /// No new fault begins after this time.
+    /// No fault but the first begins after this time.
     pub(crate) length: Duration,
     /// The faults to choose from.
     pub(crate) faults: Vec<Fault>,
@@ -124,7 +122,9 @@ impl Setup {
         pause_between_faults(rng);
         // All kinds in a random order, then again.
         let mut due: Vec<Fault> = Vec::new();
-        while fleet.now() < self.length {
+        // A slow start must not leave a run without any fault.
+        let mut is_first = true;
+        while mem::take(&mut is_first) || fleet.now() < self.length {
             if due.is_empty() {
                 due.clone_from(&self.faults);
             }
@@ -203,6 +203,16 @@ fn judge(calls: &[Call], losses: &[Loss], wrong: &[WrongReply]) -> Option<String
 }
 
 impl Report {
+    /// Checks that the run has no finding, and that its checks had something to look at.
+    #[track_caller]
+    pub(crate) fn assert_passed(&self) {
+        assert!(self.findings.is_empty(), "{self}");
+        let is_rewarded = |it: &Call| it.id.is_some() && matches!(it.outcome, Outcome::Total(_));
+        assert!(self.calls.iter().any(is_rewarded), "no reward: {self}");
+        let (seen, placed) = self.observations;
+        assert!(seen > 0 && placed > 0, "no observation: {self}");
+    }
+
     /// Saves the logs of the nodes and the history.
     fn keep(&mut self, fleet: &Fleet) {
         let name = format!("{}-{}", self.setup.name, self.setup.seed);

@@ -131,7 +131,9 @@ fn the_binary_knows_every_option_and_variable_of_the_files() {
         assert_eq!(ended.code, Some(0), "{command:?}: {}", ended.stderr);
         help.push_str(&ended.stdout);
     }
-    for variable in files::variables() {
+    let variables = files::variables();
+    assert!(!variables.is_empty(), "the files name variables");
+    for variable in variables {
         assert!(help.contains(&format!("[env: {variable}]")), "{variable}");
     }
 }

@@ -47,7 +47,7 @@ fn the_dashboard_shows_each_metric_and_label_of_a_node_and_no_other() {
 fn metrics_of_a_node() -> String {
     let cluster = Cluster::start_in(Sandbox::lenient(), 2, with_http);
     assert_eq!(cluster.node("a").reward("player1", 1), "1");
-    cluster.node("a").lines("wait_safe");
+    assert_eq!(cluster.node("a").ask("wait_safe"), "ok");
     wait_for("the node has measured its state", || {
         let response = Request::new("GET /metrics").send(http_addr(&cluster.sandbox, "a"));
         let metrics = response.and_then(|mut it| it.text()).expect("the metrics");

@@ -19,6 +19,12 @@ fn is_alive(pid: Pid) -> bool {
     is_running(pid.as_raw().unsigned_abs())
 }
 
+/// Whether one of these nodes has heard from a guardian.
+fn has_death_notice(cluster: &Cluster, names: [&str; 2]) -> bool {
+    let logs = names.map(|name| cluster.sandbox.log(name));
+    logs.iter().any(|log| log.contains("says its guardian"))
+}
+
 /// Nodes whose lease is longer than the call timeout.
 fn start_with_long_lease(count: u8) -> Cluster {
     Cluster::start_with(Sandbox::new(), count, with_long_lease)
@@ -39,8 +45,7 @@ fn after_a_witnessed_death_nobody_waits_for_the_lease() {
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
     // The guardian notifies one node at a time. The first may notify the second before the guardian
     // does.
-    let hears = |name| cluster.sandbox.log(name).contains("says its guardian");
-    assert!(hears("b") || hears("c"));
+    assert!(has_death_notice(&cluster, ["b", "c"]));
     cluster.restart(&a);
     cluster.wait_serving();
     assert_eq!(cluster.node("a").reward(&player, 1), "3");
@@ -89,7 +94,7 @@ fn where_the_guardian_is_lost_as_well_the_lease_runs_out() {
     signal::kill(guardian, Signal::SIGKILL).expect("a guardian to kill");
     cluster.kill9("a");
     assert_eq!(cluster.node("c").reward(&player, 1), "2");
-    assert!(!cluster.sandbox.log("b").contains("says its guardian"));
+    assert!(!has_death_notice(&cluster, ["b", "c"]));
 }
 
 #[test]
@@ -125,7 +130,7 @@ fn a_guardian_says_nothing_of_a_node_that_leaves_or_is_frozen() {
     assert_eq!(leaver.ask_to_exit("leave"), "left");
     wait_until("the guardian ends with its node", || !is_alive(guardian));
     cluster.wait_serving();
-    assert!(!cluster.sandbox.log("a").contains("says its guardian"));
+    assert!(!has_death_notice(&cluster, ["a", "b"]));
 }
 
 #[test]
@@ -147,5 +152,7 @@ fn a_program_can_be_its_own_guardian_inside_a_runtime() {
     let mut guardian = reexec::again(&reexec::this_test());
     guardian.env(GUARDS, "1").stdin(Stdio::null());
     let ended = guardian.output().expect("it runs");
-    assert!(ended.status.success(), "{ended:?}");
+    // The harness also succeeds if it finds no test.
+    let has_run = String::from_utf8_lossy(&ended.stdout).contains(" 1 passed");
+    assert!(ended.status.success() && has_run, "{ended:?}");
 }

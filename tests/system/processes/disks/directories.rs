@@ -105,7 +105,9 @@ fn the_store_of_another_cluster_brings_nothing_though_its_epoch_is_greater() {
     assert_eq!(stage.cluster.node("b").view().cluster, ours.cluster);
     stage.check("b");
     let kept: Vec<Vec<u8>> = files(&stage.store_dir("a")).into_values().collect();
-    for (path, bytes) in files(&other.store_dir("a").join("records")) {
+    let records = files(&other.store_dir("a").join("records"));
+    assert!(!records.is_empty());
+    for (path, bytes) in records {
         assert!(
             kept.contains(&bytes),
             "{path:?} of the other cluster is gone"

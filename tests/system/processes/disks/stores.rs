@@ -18,6 +18,7 @@ fn a_joiner_with_a_full_disk_keeps_its_store_until_the_new_one_has_everything() 
     );
     copy(&records, &aside);
     let old = files(&records);
+    assert!(!old.is_empty());
     stage.break_disk("a", "full");
     stage.start(&["a"]);
     let line = stage.wait_logged("a", "the disk of this node accepts no writes");

@@ -90,4 +90,6 @@ fn a_node_whose_file_is_gone_starts_all_the_same_and_outlives_its_reader() {
     drop(input);
     let status = node.wait_for_end();
     assert!(status.code().is_some(), "no signal ended it: {status}");
+    // The shell also ends with a code if it cannot start the node.
+    assert!(sandbox.record("a").is_file());
 }

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
@@ -216,6 +216,45 @@ fn only_services_start_a_stale_program() {
         assert_eq!(ended.stdout, format!("started {arguments}\n"), "{case}");
         assert_eq!(starter.builds(), usize::from(!is_service), "{case}");
         assert_eq!(ended.stderr.contains("is stale"), is_service, "{case}");
+    }
+}
+
+#[test]
+fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
+    let starter = Starter::new(&Arc::new(Sandbox::lenient()), "");
+    starter.replace_program("started");
+    let files = [
+        ("src/lib.rs", true),
+        ("crates/protocol/src/lib.rs", true),
+        ("Cargo.toml", true),
+        ("Cargo.lock", true),
+        ("crates/protocol/tests/main.rs", false),
+    ];
+    let project = starter.sandbox.path("project");
+    let date = |file: &str, time| {
+        let path = project.join(file);
+        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
+        let file = File::create(path).expect("a file");
+        file.set_modified(time).expect("its date");
+    };
+    let (now, hour) = (SystemTime::now(), Duration::from_secs(3_600));
+    for (file, _) in files {
+        assert!(
+            start_sh().with_file_name(file).is_file(),
+            "{file} has moved"
+        );
+        date(file, now);
+    }
+    install(start_sh(), &project.join("start.sh"));
+    date_build(&starter.target, now + hour);
+    for (file, is_source) in files {
+        date(file, now + 2 * hour);
+        let mut command = starter.command(project.join("start.sh"));
+        command.args(["a", "--no-shell"]);
+        let ended = run(command, "");
+        ended.assert_stdout(0, "started a --no-shell\n");
+        assert_eq!(ended.stderr.contains("is stale"), is_source, "{file}");
+        date(file, now);
     }
 }
 
@@ -546,8 +585,7 @@ fn the_shell_of_a_cluster_goes_on_when_one_of_its_nodes_is_killed() {
     assert_eq!(ask("quit"), "left");
     let status = child.wait_for_end();
     assert!(status.success(), "{status}");
-    assert!(
-        !sandbox.processes().iter().any(|pid| is_running(*pid)),
-        "no process is left"
-    );
+    let processes = sandbox.processes();
+    assert!(!processes.is_empty(), "the nodes have left their records");
+    assert!(!processes.into_iter().any(is_running), "no process is left");
 }
