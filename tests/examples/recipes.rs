@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use statekeeper::testing::{Cluster, Sim, Simulation};
-use statekeeper::{BoxError, CallError, GenServer, Node, ReplyTo};
+use statekeeper::{CallError, GenServer, Node, ReplyTo};
 use tempfile::TempDir;
 
+use crate::actors::{Res, number_of};
 use crate::support::WAIT_TIMEOUT;
 use crate::support::depth::at_depth;
 
@@ -78,11 +79,11 @@ const BACKENDS: usize = 3;
 const FRONT: usize = BACKENDS;
 
 /// Starts the nodes. The returned directory holds their shared table.
-async fn start() -> Result<(Cluster, TempDir), BoxError> {
+async fn start() -> Res<(Cluster, TempDir)> {
     let dir = tempfile::tempdir()?;
     let table = dir.path().to_path_buf();
     let cluster = Cluster::start(BACKENDS + 1, move |config| {
-        let is_front = config.name.starts_with(&format!("node{FRONT}@"));
+        let is_front = number_of(&config.name) == FRONT;
         let builder = Node::builder(config);
         match is_front {
             true => builder,
@@ -156,7 +157,7 @@ async fn pay_each_other(node: &Node, accounts: usize, goes_on: impl Fn(u64) -> b
 }
 
 #[tokio::test]
-async fn whichever_node_is_killed_the_recipes_hold() -> Result<(), BoxError> {
+async fn whichever_node_is_killed_the_recipes_hold() -> Res {
     let (cluster, dir) = start().await?;
     let node = &cluster.node(FRONT);
     let (seen, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -205,8 +206,7 @@ async fn whichever_node_is_killed_the_recipes_hold() -> Result<(), BoxError> {
 }
 
 #[tokio::test]
-async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end()
--> Result<(), BoxError> {
+async fn two_accounts_that_pay_each_other_at_the_same_time_both_come_to_an_end() -> Res {
     let (cluster, _dir) = start().await?;
     pay_each_other(&cluster.node(FRONT), 2, |number| {
         number < at_depth(50, 300, 300)
@@ -219,7 +219,7 @@ const NAMES: [&str; 3] = ["ann", "bob", "cy"];
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Runs a test under simulated faults. No run may end early, as it would with a quarantined call.
-fn simulate(test: impl AsyncFn(Sim) -> Result<(), BoxError>) {
+fn simulate(test: impl AsyncFn(Sim) -> Res) {
     let (seeds, mut ended) = (at_depth(20, 60, 1_000), 0);
     let simulation = Simulation::new().register(|| Account).register(|| Trader);
     simulation.run(0..seeds, async |sim| {
@@ -267,7 +267,7 @@ async fn bid(sim: &Sim, [buyer, seller, first_owner]: [&str; 3], price: u64) -> 
 }
 
 /// The gold and the items of each trader, once all sends have arrived.
-async fn bags(sim: &Sim) -> Result<Vec<(u64, Vec<String>)>, BoxError> {
+async fn bags(sim: &Sim) -> Res<Vec<(u64, Vec<String>)>> {
     sim.settle().await;
     let mut bags = Vec::new();
     for name in NAMES {

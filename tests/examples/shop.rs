@@ -8,10 +8,13 @@ mod store;
 
 use std::time::Duration;
 
+use statekeeper::Server;
 use statekeeper::testing::Cluster;
-use statekeeper::{BoxError, Node, Server};
 use store::{Call, STORE, Store};
 use tokio::time::{sleep, timeout};
+
+use crate::actors::{Res, number_of, owner, steady};
+use crate::support::WAIT_TIMEOUT;
 
 const BACKENDS: [usize; 2] = [0, 1];
 const FRONTENDS: [usize; 2] = [2, 3];
@@ -20,26 +23,19 @@ const CUSTOMERS: u64 = 20;
 const WANTED: u64 = 20;
 const IN_STOCK: u64 = 500;
 
-/// The timeout of the test.
-const TEST_TIMEOUT: Duration = Duration::from_secs(120);
-
 #[tokio::test]
-async fn each_order_buys_once_while_a_backend_is_killed() -> Result<(), BoxError> {
+async fn each_order_buys_once_while_a_backend_is_killed() -> Res {
     let cluster = Cluster::start(4, |config| {
-        let mut backends = BACKENDS.iter().map(|node| format!("node{node}@"));
-        let is_backend = backends.any(|name| config.name.starts_with(&name));
-        let node = Node::builder(config);
-        if is_backend {
-            node.register(Store)
-        } else {
-            node
+        match BACKENDS.contains(&number_of(&config.name)) {
+            true => steady(config).register(Store),
+            false => steady(config),
         }
     });
     let cluster = cluster.await?;
-    timeout(TEST_TIMEOUT, buy_all(&cluster)).await?
+    timeout(WAIT_TIMEOUT, buy_all(&cluster)).await?
 }
 
-async fn buy_all(cluster: &Cluster) -> Result<(), BoxError> {
+async fn buy_all(cluster: &Cluster) -> Res {
     let store = |node| cluster.node(node).server::<Store>(STORE);
     let customers = FRONTENDS.iter().flat_map(|frontend| {
         let customers = (0..CUSTOMERS).map(|_| tokio::spawn(buy(store(*frontend))));
@@ -48,21 +44,20 @@ async fn buy_all(cluster: &Cluster) -> Result<(), BoxError> {
     let customers: Vec<_> = customers.collect();
     // Wait until some customers have bought, and others have not.
     while sold(&store(BACKENDS[0])).await? <= IN_STOCK / 10 {}
-    let at = cluster.node(FRONTENDS[0]).whereis::<Store>(STORE).await?;
-    let at = at.and_then(|at| at.node).ok_or("the store is nowhere")?;
-    let is_active = |node: &usize| *cluster.node(*node).name() == at;
-    let (active, others): (Vec<usize>, Vec<usize>) = BACKENDS.iter().partition(|it| is_active(it));
-    cluster.kill(active[0]).await;
+    let active = owner::<Store>(cluster, STORE).await;
+    let active = active.ok_or("the store is nowhere")?;
+    let standby = BACKENDS[1 - active];
+    cluster.kill(active).await;
     let mut bought = 0;
     for customer in customers {
         bought += customer.await?;
     }
     assert_eq!(bought, IN_STOCK);
-    assert_eq!(sold(&store(others[0])).await?, IN_STOCK);
+    assert_eq!(sold(&store(standby)).await?, IN_STOCK);
     Ok(())
 }
 
-async fn sold(store: &Server<Store>) -> Result<u64, BoxError> {
+async fn sold(store: &Server<Store>) -> Res<u64> {
     let items = store.call(Call::All).await?;
     Ok(IN_STOCK - u64::from(items[&1].left))
 }

@@ -2,14 +2,13 @@
 
 use std::thread;
 
-use statekeeper::Node;
 use statekeeper::erlang::Erlang;
 use statekeeper::testing::Cluster;
 
 use super::{Call, Cart, Scene, with_shell};
+use crate::actors::steady;
 use crate::support::erlang::{Epmd, has};
 use crate::support::sandbox::run;
-use crate::support::slow::skip_at_quick_depth;
 
 #[test]
 fn erlang_terms_become_the_calls_of_an_actor_and_its_replies_become_erlang_terms() {
@@ -99,7 +98,7 @@ fn a_call_with_an_id_counts_once_whether_it_comes_from_erlang_or_rust() {
 fn the_casts_and_calls_of_one_process_keep_their_order_through_any_node() {
     let Some(epmd) = Epmd::start() else { return };
     let scene = Scene::open(epmd.port);
-    let cluster = Cluster::start(3, |config| Node::builder(config).register(Cart));
+    let cluster = Cluster::start(3, |config| steady(config).register(Cart));
     let cluster = scene.runtime.block_on(cluster).expect("a cluster");
     let listener = Erlang::new(&cluster.node(0))
         .expose::<Cart>()
@@ -142,8 +141,8 @@ fn a_slow_call_holds_up_only_its_own_sender_and_a_late_answer_reaches_no_mailbox
 }
 
 #[test]
+#[ignore = "slow"]
 fn several_shells_with_many_callers_get_an_exact_total() {
-    skip_at_quick_depth!();
     let callers = "Me = self(), Callers = [spawn(fun() -> [Call({a, {add_item, a, 1}}) || _ <- lists:seq(1, 100)], Me ! self() end)
         || _ <- lists:seq(1, 8)], length([receive C -> C end || C <- Callers])";
     with_shell(|epmd, scene, shell| {

@@ -4,7 +4,6 @@ use futures_util::FutureExt;
 
 use super::{Cart, Scene, with_shell};
 use crate::support::erlang::Epmd;
-use crate::support::slow::skip_at_quick_depth;
 use crate::support::wait_until;
 
 #[test]
@@ -60,8 +59,8 @@ fn a_spawned_function_is_a_process_that_links_and_monitors_see_end() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ticks_keep_a_connection_that_is_idle_and_one_under_backpressure() {
-    skip_at_quick_depth!();
     let Some(epmd) = Epmd::start() else { return };
     let scene = Scene::open(epmd.port);
     let options = ["-kernel", "net_ticktime", "8"];

@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::erlang::{Door, Erlang, Exception, Term};
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{Answer, Context, GenServer, Node, ReplyTo};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
+use crate::actors::Res;
 use crate::support::erlang::{Epmd, Shell, write_cookie};
 use crate::support::sandbox::Sandbox;
 
@@ -46,16 +47,11 @@ impl GenServer for Cart {
     type State = State;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<State, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<State> {
         Ok(State::default())
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        state: &mut State,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, _: &Context<Self>, call: Call, state: &mut State) -> Res<Answer> {
         match call {
             Call::AddItem(item, count, to) => {
                 let total = state.items.entry(item).or_default();

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use statekeeper::Node;
 
 use super::{Api, Three, metric, problem, solo, start_solo};
+use crate::actors::steady;
 use crate::support::http::Request;
 use crate::support::wait_until;
 
@@ -24,7 +25,7 @@ fn reply(api: &Api, request: &Request) -> (Value, bool) {
 
 #[test]
 fn a_reused_key_is_noticed_on_any_node_and_after_a_failover() {
-    let three = Three::start(|it| it);
+    let three = Three::start(steady);
     let [a, b, c] = &three.apis;
     assert_eq!(reply(a, &keyed("x", r#"{"Add": [5]}"#)), (json!(5), false));
     let check = |api: &Api| {

@@ -1,13 +1,13 @@
 //! The history of an actor over HTTP: pages, streams that resume, and the dashboard.
 
 use serde_json::{Value, json};
-use statekeeper::{Answer, BoxError, Context, GenServer, History, Node, ReplyTo, Retention};
+use statekeeper::{Answer, Context, GenServer, History, Node, ReplyTo, Retention};
 use tokio::runtime::Runtime;
 
 use super::{Api, MOUNT, Three, described, problem, start_solo};
+use crate::actors::{Res, steady};
 use crate::support::browser::Browser;
 use crate::support::http::{Request, Response, TOKEN};
-use crate::support::process::Res;
 
 /// Emits the numbers of a call, and keeps five events.
 struct Feed;
@@ -22,7 +22,7 @@ impl GenServer for Feed {
     type State = ();
     type Call = (Vec<u64>, ReplyTo<()>);
 
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res {
         Ok(())
     }
 
@@ -31,7 +31,7 @@ impl GenServer for Feed {
         cx: &Context<Self>,
         (numbers, to): Self::Call,
         (): &mut (),
-    ) -> Result<Answer, BoxError> {
+    ) -> Res<Answer> {
         numbers.iter().try_for_each(|it| cx.emit(it).map(drop))?;
         to.reply(&())
     }
@@ -148,7 +148,7 @@ fn a_stream_reports_dropped_events_and_a_deletion_and_goes_on() {
 fn a_stream_resumes_on_another_node_after_its_last_id() {
     let Three {
         cluster, runtime, ..
-    } = &Three::start(|it| it.register(Feed));
+    } = &Three::start(|it| steady(it).register(Feed));
     let [a, b, c] = [0, 1, 2].map(|node| open(runtime, &cluster.node(node)));
     emit(&a, &[1, 2]);
     let (mut first, mut idle) = (
@@ -167,7 +167,7 @@ fn a_stream_resumes_on_another_node_after_its_last_id() {
 }
 
 #[test]
-fn the_dashboard_shows_the_latest_events_of_the_selected_actor() -> Res<()> {
+fn the_dashboard_shows_the_latest_events_of_the_selected_actor() -> Res {
     if !Browser::is_there("events on the dashboard") {
         return Ok(());
     }

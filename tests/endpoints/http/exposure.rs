@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use statekeeper::erlang::{self, Term};
 use statekeeper::http::Token;
-use statekeeper::{Answer, BoxError, CallFilter, Context, GenServer, Node, ReplyTo};
+use statekeeper::{Answer, CallFilter, Context, GenServer, Node, ReplyTo};
 
 use super::{Account, Api, Call, problem, solo, start_solo};
+use crate::actors::Res;
 use crate::support::http::{Request, write_token};
 
 struct Purse;
@@ -26,7 +27,7 @@ impl GenServer for Purse {
     type State = u64;
     type Call = PurseCall;
 
-    async fn init(&self, _: &Context<Self>) -> Result<u64, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<u64> {
         Ok(0)
     }
 
@@ -35,7 +36,7 @@ impl GenServer for Purse {
         _: &Context<Self>,
         (PurseCall::Earn(amount, to) | PurseCall::Settle(amount, to)): PurseCall,
         gold: &mut u64,
-    ) -> Result<Answer, BoxError> {
+    ) -> Res<Answer> {
         *gold += amount;
         to.reply(gold)
     }

@@ -21,17 +21,20 @@ use axum::Router;
 use axum::routing::get;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use statekeeper::config::Config;
 use statekeeper::http::{Http, Token};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, NodeBuilder, ReplyTo};
+use statekeeper::{Answer, Context, GenServer, Node, NodeBuilder, ReplyTo};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
+use crate::actors::{Res, cluster};
 use crate::support::http::{Request, Response, sample, write_token};
 
 /// Where the application has mounted the HTTP API.
 const MOUNT: &str = "/admin/keeper";
 
+#[derive(Clone)]
 struct Account;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -58,16 +61,11 @@ impl GenServer for Account {
     type State = State;
     type Call = Call;
 
-    async fn init(&self, _: &Context<Self>) -> Result<State, BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res<State> {
         Ok(State::default())
     }
 
-    async fn handle_call(
-        &self,
-        _: &Context<Self>,
-        call: Call,
-        state: &mut State,
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, _: &Context<Self>, call: Call, state: &mut State) -> Res<Answer> {
         match call {
             Call::Add(amount, to) => {
                 state.total += amount;
@@ -185,12 +183,10 @@ struct Three {
 }
 
 impl Three {
-    fn start(options: fn(NodeBuilder) -> NodeBuilder) -> Self {
+    fn start(builder: fn(Config) -> NodeBuilder) -> Self {
         let runtime = Runtime::new().expect("a runtime");
-        let builder = move |config| options(Node::builder(config).register(Account));
-        let cluster = runtime
-            .block_on(Cluster::start(3, builder))
-            .expect("a cluster");
+        let cluster = runtime.block_on(cluster(3, &Account, builder));
+        let cluster = cluster.expect("a cluster");
         let apis = [0, 1, 2].map(|node| Api::open(&runtime, &cluster.node(node), |it| it));
         Self {
             apis,

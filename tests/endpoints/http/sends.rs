@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo};
+use statekeeper::{Answer, Context, GenServer, Node, ReplyTo};
 use tokio::runtime::Runtime;
 
 use super::{Account, Api, Call, metric, start_solo};
+use crate::actors::{Res, steady};
 use crate::support::{wait_for, wait_until};
 
 struct Till;
@@ -28,16 +29,11 @@ impl GenServer for Till {
     type State = ();
     type Call = Order;
 
-    async fn init(&self, _: &Context<Self>) -> Result<(), BoxError> {
+    async fn init(&self, _: &Context<Self>) -> Res {
         Ok(())
     }
 
-    async fn handle_call(
-        &self,
-        cx: &Context<Self>,
-        order: Order,
-        (): &mut (),
-    ) -> Result<Answer, BoxError> {
+    async fn handle_call(&self, cx: &Context<Self>, order: Order, (): &mut ()) -> Res<Answer> {
         match order {
             Order::Pay(to) => {
                 cx.send::<Account>("ann", Call::Note(2000, 1))?;
@@ -66,7 +62,7 @@ fn sends_to_an_unhosted_type_are_listed_until_a_node_hosts_it() {
     let is_deployed = Arc::new(AtomicBool::new(false));
     let hosts_accounts = Arc::clone(&is_deployed);
     let cluster = Cluster::start(3, move |config| {
-        let builder = Node::builder(config).register(Till);
+        let builder = steady(config).register(Till);
         match hosts_accounts.load(Relaxed) {
             true => builder.register(Account),
             false => builder,

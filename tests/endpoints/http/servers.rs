@@ -7,6 +7,7 @@ use statekeeper::Node;
 use statekeeper::config::Config;
 
 use super::{Api, Three, problem, solo, start_solo};
+use crate::actors::steady;
 use crate::support::http::{Request, Response};
 use crate::support::{wait_for, wait_until};
 
@@ -129,7 +130,7 @@ fn an_unknown_outcome_is_told_as_such() {
 
 #[test]
 fn a_key_makes_a_request_count_once_on_whichever_node() {
-    let three = Three::start(|it| it);
+    let three = Three::start(steady);
     let keyed = |line: &str, key: &str| Request::new(line).header("idempotency-key", key);
     let add = |key: &str| keyed("POST /servers/account/a", key).json(r#"{"Add": [5]}"#);
     for (api, key) in three.apis.iter().zip(["one", "\"one\"", "one"]) {
@@ -153,7 +154,7 @@ fn a_key_makes_a_request_count_once_on_whichever_node() {
 
 #[test]
 fn lists_continue_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
-    let three = Three::start(|it| it);
+    let three = Three::start(steady);
     let [a, b, c] = &three.apis;
     for (api, key) in [(a, "x1"), (b, "x2"), (a, "x3"), (c, "y")] {
         let add = Request::new(&format!("POST /servers/account/{key}")).json(r#"{"Add": [0]}"#);
@@ -181,7 +182,7 @@ fn lists_continue_page_by_page_on_any_node_and_places_name_owner_and_keepers() {
 
 #[test]
 fn a_stream_has_each_new_state_whichever_node_is_lost_and_ends_when_its_own_leaves() {
-    let three = Three::start(|it| it);
+    let three = Three::start(steady);
     let [a, b, c] = &three.apis;
     let add = |api, key| {
         let add = Request::new("POST /servers/account/a").json(r#"{"Add": [5]}"#);

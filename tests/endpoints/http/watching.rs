@@ -77,6 +77,7 @@ fn metrics_are_served_at_the_rate_limit_and_count_the_refusals() {
     let statuses = Vec::from_iter((0..20).map(|_| api.call("a", r#"{"Add": 1}"#).0));
     api.send(&Request::new("GET /cluster").without("authorization"));
     let refused = statuses.iter().filter(|it| **it == 429).count();
+    assert!(refused > 0, "{statuses:?}");
     for (status, count) in [(429, refused), (401, 1)].repeat(5) {
         let name = format!("statekeeper_http_responses_total{{status=\"{status}\"}}");
         assert_eq!(metric(&api, &name), Some(count as f64));
@@ -196,7 +197,7 @@ fn a_node_without_a_majority_lives_is_not_ready_and_has_an_alarm_until_it_is_bac
         apis: [a, b, _],
         cluster,
         runtime: _runtime,
-    } = &Three::start(|it| it.disk());
+    } = &Three::start(|it| Node::builder(it).disk());
     wait_until("all tell their vitals", || {
         let (_, overview) = a.ask("GET /cluster");
         (0..3).all(|node| overview["nodes"][node]["vitals"]["disk_bytes"].is_u64())

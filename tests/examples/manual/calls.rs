@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use statekeeper::testing::Cluster;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo};
 
+use crate::actors::steady;
+
 struct Shop;
 
 #[derive(Serialize, Deserialize)]
@@ -170,7 +172,7 @@ async fn a_timer_removes_a_line() -> Result<(), BoxError> {
 
 #[tokio::test]
 async fn an_actor_moves_to_its_caller_on_request() -> Result<(), BoxError> {
-    let cluster = Cluster::start(2, |config| Node::builder(config).register(Room)).await?;
+    let cluster = Cluster::start(2, |config| steady(config).register(Room)).await?;
     let (first, second) = (cluster.node(0), cluster.node(1));
     let say = |to| Call::Say("hello".into(), to);
     first.server::<Room>("hall").call(say).await?;
