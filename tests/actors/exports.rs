@@ -24,18 +24,18 @@ pub(crate) async fn ask(node: &Node, request: &TransferRequest) -> Result<Transf
     transfer::decode(&command(node, &line).await?.concat())
 }
 
-/// Asks for one page, as a shell does that knows neither jobs nor events.
+/// Asks for one page, as a shell does. One that is not `is_current` knows no events.
 pub(crate) async fn page(
     node: &Node,
     from: Option<ExportCursor>,
-    knows_sends: bool,
+    is_current: bool,
 ) -> Result<Option<ExportCursor>, String> {
     let request = TransferRequest::Export {
         from,
         allows_incomplete: true,
-        knows_sends,
-        knows_jobs: false,
-        knows_events: false,
+        knows_sends: true,
+        knows_jobs: true,
+        knows_events: is_current,
     };
     match ask(node, &request).await? {
         TransferReply::Exported { next, .. } => Ok(next),
@@ -47,9 +47,9 @@ pub(crate) async fn page(
 pub(crate) async fn pages(
     node: &Node,
     mut from: Option<ExportCursor>,
-    knows_sends: bool,
+    is_current: bool,
 ) -> Result<(), String> {
-    while let Some(next) = page(node, from, knows_sends).await? {
+    while let Some(next) = page(node, from, is_current).await? {
         from = Some(next);
     }
     Ok(())

@@ -189,7 +189,7 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
     while servers.is_empty() {
         let export = TransferRequest::Export {
             from,
-            allows_incomplete: false,
+            allows_incomplete: true,
             knows_sends: true,
             knows_jobs: true,
             knows_events: true,

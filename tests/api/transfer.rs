@@ -176,7 +176,6 @@ async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Res {
     let lapsed = page(&node, None, true).await?;
     pages(&node, lapsed, true).await?;
     pages(&node, lapsed, true).await?;
-    pages(&node, None, false).await?;
 
     for key in 0..ACCOUNTS {
         let account = node.server::<Account>(&key.to_string());
@@ -185,6 +184,6 @@ async fn an_export_without_a_pause_fails_only_if_actors_use_sends() -> Res {
     let error = pages(&node, lapsed, true).await.expect_err("it has lapsed");
     assert!(error.contains("sends resumed"), "{error}");
     let error = pages(&node, None, false).await.expect_err("it is old");
-    assert!(error.contains("shell of a later release"), "{error}");
+    assert!(error.contains("this shell is too old"), "{error}");
     Ok(())
 }

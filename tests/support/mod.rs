@@ -32,8 +32,6 @@ pub(crate) mod sandbox;
 pub(crate) mod shell;
 #[path = "../../crates/protocol/tests/support/skipped.rs"]
 pub(crate) mod skipped;
-#[allow(unused_imports, unused_macros, reason = "the benches use none of it")]
-pub(crate) mod slow;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;

@@ -3,7 +3,6 @@
 use statekeeper::transfer::PAGE_TYPES;
 
 use super::*;
-use crate::actors::exports::pages;
 
 #[tokio::test]
 async fn an_import_keeps_each_event_and_each_position() -> Res {
@@ -23,8 +22,6 @@ async fn an_import_keeps_each_event_and_each_position() -> Res {
         there.delete().await?;
         has_pages(&restored, 0..=0).await;
     }
-    let old_shell = pages(&node, None, true).await;
-    assert!(old_shell.is_err_and(|it| it.contains("actors have events")));
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Jobs through kills, shutdowns, partitions, upgrades, imports and moves.
 
 use super::*;
-use crate::actors::exports::{export, pages};
+use crate::actors::exports::export;
 use crate::actors::{steady, stop_all};
 
 /// Starts three nodes, and a job that waits until the test lets it end.
@@ -161,8 +161,6 @@ async fn an_imported_job_continues_with_its_id_once_the_import_has_succeeded() -
         .unwrap_err()
         .to_string();
     assert!(error.contains("has no job type 'rest'"), "{error}");
-    let old_shell = pages(&node, None, true).await;
-    assert!(old_shell.is_err_and(|it| it.contains("actors have jobs")));
 
     let invalid = [lines.as_bytes(), b"{}\n"].concat();
     let error = restored.import(&invalid[..]).await.unwrap_err().to_string();

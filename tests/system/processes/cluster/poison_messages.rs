@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all, join3};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{
     AlarmKind, Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure,
@@ -126,6 +126,35 @@ impl GenServer for Sum {
     }
 }
 
+/// An actor whose state cannot be deserialized without the end of the process.
+#[derive(Serialize)]
+struct Fragile;
+
+impl<'de> Deserialize<'de> for Fragile {
+    fn deserialize<D: Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        std::process::abort()
+    }
+}
+
+impl GenServer for Fragile {
+    const NAME: &'static str = "fragile";
+    type State = Self;
+    type Call = ();
+
+    async fn init(&self, _: &Context<Self>) -> Result<Self, BoxError> {
+        Ok(Self)
+    }
+
+    async fn handle_call(
+        &self,
+        _: &Context<Self>,
+        (): (),
+        _: &mut Self,
+    ) -> Result<Answer, BoxError> {
+        Ok(Answer::NONE)
+    }
+}
+
 #[expect(unconditional_recursion, reason = "that is what ends the process")]
 fn endless(depth: u64) -> u64 {
     black_box(endless(black_box(depth) + 1)) + 1
@@ -145,7 +174,7 @@ fn run_scenario(deaths: usize, clients: impl AsyncFn(&Node)) {
         let builder = Node::builder(config);
         let builder = match &*name {
             FRONT => builder,
-            _ => builder.register(Sum),
+            _ => builder.register(Sum).register(Fragile),
         };
         let node = builder.start().await.expect("the node starts");
         if name == FRONT {
@@ -174,10 +203,11 @@ fn drive(deaths: usize) {
             .filter(|line| line.contains("statekeeper::crash"));
         let reports = [
             "crashed: each of these processes ended while it had the call",
+            "crashed: each of these processes ended while it had this request",
             "three nodes were lost while they ran it",
         ];
         crashes.any(|line| {
-            line.contains("sum ")
+            (line.contains("sum ") || line.contains("fragile "))
                 && line.contains("deadly")
                 && reports.iter().any(|it| line.contains(it))
         })
@@ -422,5 +452,14 @@ fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
             server.state().await == Ok(Some(100))
         })
         .await;
+    });
+}
+
+#[test]
+fn an_imported_state_that_aborts_ends_three_nodes_and_is_refused() {
+    run_scenario(DEATHS, async |node| {
+        let line = b"{\"type\":\"fragile\",\"key\":\"deadly\",\"state\":null}\n";
+        let error = node.import(&line[..]).await.expect_err("it is poison");
+        assert!(error.to_string().contains("refused line 1"), "{error}");
     });
 }

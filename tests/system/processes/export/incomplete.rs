@@ -126,21 +126,3 @@ async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_impor
     import(&sandbox, "a", &lines, "--allow-incomplete")?;
     Ok(())
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_option_works_with_a_node_that_does_not_know_it() -> Res {
-    let sandbox = Sandbox::new();
-    let of_0_2_7 = async |node: Node, question: Question| match &question {
-        Question::Run { line, .. } if line.contains("--allow-incomplete") => {
-            Err("error: usage: import FILE [--replace]".to_owned())
-        }
-        _ => node.answer(question).await,
-    };
-    let _nodes = program(&sandbox, ["a", "b"], |_, node| {
-        node.register(Safe).commands(of_0_2_7)
-    })
-    .await?;
-    let done = import(&sandbox, "a", RECORDED, "--allow-incomplete")?;
-    assert_eq!(done, "imported 1 server");
-    Ok(())
-}

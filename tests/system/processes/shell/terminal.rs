@@ -317,3 +317,18 @@ fn the_shell_names_the_file_that_makes_a_crash_happen_again() {
     let replayed = cluster.sandbox.run(&["replay", &file], "");
     assert!(replayed.stderr.contains("0 + a"), "{replayed:?}");
 }
+
+#[test]
+fn a_log_line_appears_above_the_line_that_is_being_edited() {
+    let cluster = Cluster::lenient(2);
+    let mut terminal = Terminal::start(&cluster.sandbox, "t", &["--connect", "a", "--log", "info"]);
+    terminal.prompt(1);
+    terminal.keys("reward_player ann 4");
+    terminal.expect("ann 4");
+    cluster.kill9("b");
+    terminal.expect("b@");
+    terminal.prompt(1);
+    terminal.expect("reward_player ann 4");
+    terminal.line("2");
+    terminal.expect("\r\n42\r\n");
+}
