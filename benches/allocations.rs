@@ -7,6 +7,8 @@
 
 #[path = "cluster/drive.rs"]
 mod drive;
+#[allow(dead_code, reason = "the other benches use more of it")]
+mod harness;
 #[path = "cluster/naive.rs"]
 mod naive;
 #[path = "cluster/node.rs"]
@@ -19,8 +21,6 @@ mod profile;
 mod redis;
 #[path = "cluster/report.rs"]
 mod report;
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
 #[path = "cluster/system.rs"]
 mod system;
 
@@ -42,5 +42,5 @@ mod allocations {
 }
 
 fn main() -> ExitCode {
-    support::main(drive::run_role, drive::drive)
+    harness::main(drive::run_role, drive::drive)
 }

@@ -1,7 +1,7 @@
 //! Measures the cost of durability: CPU time per reward, memory, and a cold start from a million
 //! records.
 //!
-//! It compares pairs of clusters, without disks and with them: see `support/pairs.rs`. The stores
+//! It compares pairs of clusters, without disks and with them: see `harness/pairs.rs`. The stores
 //! are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that
@@ -15,17 +15,17 @@
 //! ```
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use support::Res;
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
-use support::pairs::{self, CATCH_UP, NODES, filled};
+use harness::Res;
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
+use harness::pairs::{self, CATCH_UP, NODES, filled};
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -35,7 +35,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const PLAYERS_AT_START: usize = 1_500_000;
 
 fn main() -> ExitCode {
-    support::main(support::node::run_role, drive)
+    harness::main(harness::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {

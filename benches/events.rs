@@ -12,20 +12,20 @@
 //! ```
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
+use harness::process::lines;
+use harness::{Res, verdict, vitals};
 use statekeeper::{
     Answer, BoxError, Context, GenServer, History, Node, Position, ReplyTo, Retention, Server,
 };
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
-use support::process::lines;
-use support::{Res, verdict, vitals};
 use tokio::task::JoinSet;
 
 /// The allocator of the binary.
@@ -72,7 +72,7 @@ impl GenServer for Log {
 }
 
 fn main() -> ExitCode {
-    support::main(run_role, drive)
+    harness::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -178,7 +178,7 @@ fn follow_through_a_kill(fleet: &mut Fleet, readers: usize) -> Res<()> {
     Ok(())
 }
 
-/// Runs a node. It answers the commands of `support/vitals.rs`, and these:
+/// Runs a node. It answers the commands of `harness/vitals.rs`, and these:
 ///
 /// ```text
 ///   emit KEY N  ->  emitted

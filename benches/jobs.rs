@@ -16,23 +16,23 @@
 //! ```
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
+use harness::player::name;
+use harness::process::lines;
+use harness::{Res, verdict, vitals};
 use serde::{Deserialize, Serialize};
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
     ReplyTo, Server,
 };
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
-use support::player::name;
-use support::process::lines;
-use support::{Res, verdict, vitals};
 use tokio::task::{JoinHandle, JoinSet};
 
 /// The allocator of the binary.
@@ -149,7 +149,7 @@ struct Measured {
 }
 
 fn main() -> ExitCode {
-    support::main(run_role, drive)
+    harness::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -223,7 +223,7 @@ fn add(fleet: &mut Fleet, host: &str) -> Res<()> {
     fleet.join()
 }
 
-/// Runs the node of that name. It answers the commands of `support/vitals.rs`, and these:
+/// Runs the node of that name. It answers the commands of `harness/vitals.rs`, and these:
 ///
 /// ```text
 ///   begin PLAN  ->  begun, when the actors exist, and their jobs have started

@@ -5,18 +5,18 @@
 //! `cargo bench --bench large [-- --seconds N]`
 
 #[allow(dead_code, reason = "other benches use more of it")]
-mod support;
+mod harness;
 
 use std::collections::HashMap;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use harness::load::{Give, Sample, closed_loop, order};
+use harness::options::Options;
+use harness::process::{Process, lines, wire_bytes};
+use harness::{Res, node};
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server, Status};
-use support::load::{Give, Sample, closed_loop, order};
-use support::options::Options;
-use support::process::{Process, lines, wire_bytes};
-use support::{Res, node};
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -88,7 +88,7 @@ impl GenServer for Map {
 }
 
 fn main() -> ExitCode {
-    support::main(run_role, measure)
+    harness::main(run_role, measure)
 }
 
 fn measure() -> Res<()> {

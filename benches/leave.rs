@@ -7,14 +7,14 @@
 //! `cargo bench --bench leave [-- --players 50000,200000] [--json]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use support::Res;
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
+use harness::Res;
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -23,7 +23,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const NODES: usize = 3;
 
 fn main() -> ExitCode {
-    support::main(support::node::run_role, drive)
+    harness::main(harness::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {

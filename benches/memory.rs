@@ -33,7 +33,7 @@
 //! `cargo bench --bench memory [-- --players N] [--rest N] [--awake N] [--json]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::any::Any;
 use std::process::ExitCode;
@@ -41,13 +41,13 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
+use harness::player::Plain;
+use harness::process::{Process, lines};
+use harness::{Res, this};
 use ractor::message::{BoxedMessage, SerializedMessage};
 use ractor::{Actor, SupervisionEvent};
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
-use support::player::Plain;
-use support::process::{Process, lines};
-use support::{Res, this};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// The allocator of the binary.
@@ -80,13 +80,13 @@ const COMPONENTS: [&str; 8] = [
 ];
 
 fn main() -> ExitCode {
-    support::main(run_role, drive)
+    harness::main(run_role, drive)
 }
 
 async fn run_role(role: String) -> Res<()> {
     match role.split(' ').collect::<Vec<_>>()[..] {
         ["part", number] => component(number.parse()?).await,
-        _ => support::node::run_role(role).await,
+        _ => harness::node::run_role(role).await,
     }
 }
 

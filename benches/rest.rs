@@ -4,22 +4,22 @@
 //! `cargo bench --bench rest [-- --nodes 3,10,20,50] [--seconds N] [--json]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::Res;
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
+use harness::Res;
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
 
 /// The allocator of the binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    support::main(support::node::run_role, drive)
+    harness::main(harness::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {

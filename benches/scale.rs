@@ -47,19 +47,19 @@
 //! that a million of them fit into one machine.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
+use harness::Res;
+use harness::fleet::{Fleet, Mark, Mode};
+use harness::options::Options;
+use harness::plot::{self, Chart, Line};
+use harness::timeline::Window;
 use serde::Serialize;
-use support::Res;
-use support::fleet::{Fleet, Mark, Mode};
-use support::options::Options;
-use support::plot::{self, Chart, Line};
-use support::timeline::Window;
 
 /// The allocator of the binary, which suits many small states and messages.
 #[global_allocator]
@@ -69,7 +69,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const AFTERMATH: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    support::main(support::node::run_role, drive)
+    harness::main(harness::node::run_role, drive)
 }
 
 /// What is measured, and how.

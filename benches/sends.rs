@@ -20,7 +20,7 @@
 //! ```
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use harness::fleet::{Fleet, Mode};
+use harness::load::{self, Give, PLAYERS as ACCOUNTS, closed_loop};
+use harness::options::Options;
+use harness::pairs::NODES;
+use harness::player::name;
+use harness::process::lines;
+use harness::{Res, verdict, vitals};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
-use support::fleet::{Fleet, Mode};
-use support::load::{self, Give, PLAYERS as ACCOUNTS, closed_loop};
-use support::options::Options;
-use support::pairs::NODES;
-use support::player::name;
-use support::process::lines;
-use support::{Res, verdict, vitals};
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -126,7 +126,7 @@ struct Measured {
 }
 
 fn main() -> ExitCode {
-    support::main(run_role, drive)
+    harness::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -225,7 +225,7 @@ fn report(rounds: &[Vec<Measured>]) {
     }
 }
 
-/// Runs the node of that name. It answers the commands of `support/vitals.rs`, and these:
+/// Runs the node of that name. It answers the commands of `harness/vitals.rs`, and these:
 ///
 /// ```text
 ///   sum FIRST                                ->  the sum of every third account from FIRST

@@ -10,7 +10,7 @@
 //! the bench.
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::fs::File;
 use std::path::Path;
@@ -18,12 +18,12 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::Res;
+use harness::fleet::{Fleet, Mark, Mode};
+use harness::options::Options;
+use harness::process::KillOnDrop;
 use rexpect::reader::Options as Reading;
 use rexpect::session::spawn_with_options;
-use support::Res;
-use support::fleet::{Fleet, Mark, Mode};
-use support::options::Options;
-use support::process::KillOnDrop;
 
 /// The allocator of the binary, which suits many small states and messages.
 #[global_allocator]
@@ -36,7 +36,7 @@ const NODES: usize = 3;
 const AROUND: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
-    support::main(support::node::run_role, drive)
+    harness::main(harness::node::run_role, drive)
 }
 
 fn drive() -> Res<()> {

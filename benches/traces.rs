@@ -5,16 +5,16 @@
 //! `cargo bench --bench traces [-- --repeat N]`
 
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
+use harness::Res;
+use harness::options::Options;
+use harness::player::{Call, Player};
+use harness::process::{Process, lines};
 use statekeeper::{CallLayer, Node};
-use support::Res;
-use support::options::Options;
-use support::player::{Call, Player};
-use support::process::{Process, lines};
 use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
 
@@ -26,7 +26,7 @@ const SUBSCRIBERS: [&str; 3] = ["no subscriber", "a log", "a log and CallLayer"]
 const CALLS: u32 = 100_000;
 
 fn main() -> ExitCode {
-    support::main(run_role, drive)
+    harness::main(run_role, drive)
 }
 
 fn drive() -> Res<()> {
@@ -35,7 +35,7 @@ fn drive() -> Res<()> {
     let mut times_ns = SUBSCRIBERS.map(|_| Vec::<u64>::new());
     for _ in 0..repeat.max(1) {
         for (subscriber, times_ns) in SUBSCRIBERS.iter().zip(&mut times_ns) {
-            let mut node = Process::start(support::node(subscriber, dir.path(), None)?)?;
+            let mut node = Process::start(harness::node(subscriber, dir.path(), None)?)?;
             times_ns.push(node.ask("measure")?.parse()?);
         }
     }

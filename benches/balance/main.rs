@@ -22,10 +22,10 @@
 //! `never_rebalance`. `--pause` is the time before each restart, and `--away` the time for which n0
 //! is away. A watch ends when the goal has held for `--hold`, or is missed after `--seconds`.
 
-mod node;
 #[allow(dead_code, reason = "the other benches use more of it")]
-#[path = "../support/mod.rs"]
-mod support;
+#[path = "../harness/mod.rs"]
+mod harness;
+mod node;
 mod watch;
 
 use std::ops::Range;
@@ -33,11 +33,11 @@ use std::process::ExitCode;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
+use harness::fleet::{Fleet, Mode};
+use harness::options::Options;
+use harness::process::Process;
+use harness::{Res, verdict};
 use node::{Settings, Tally};
-use support::fleet::{Fleet, Mode};
-use support::options::Options;
-use support::process::Process;
-use support::{Res, verdict};
 use tempfile::TempDir;
 use watch::{Goal, Span, watch};
 
@@ -48,7 +48,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const NODES: usize = 3;
 
 fn main() -> ExitCode {
-    support::main(node::run_role, drive)
+    harness::main(node::run_role, drive)
 }
 
 #[derive(Clone, Copy)]

@@ -22,9 +22,9 @@ use statekeeper::{
 };
 use tokio::task::JoinSet;
 
-use crate::support::player::name;
-use crate::support::process::lines;
-use crate::support::{Res, vitals};
+use crate::harness::player::name;
+use crate::harness::process::lines;
+use crate::harness::{Res, vitals};
 
 /// A client's backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -3,9 +3,9 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use crate::harness::fleet::Fleet;
+use crate::harness::{Res, verdict};
 use crate::node::Tally;
-use crate::support::fleet::Fleet;
-use crate::support::{Res, verdict};
 
 const TARGET: Duration = Duration::from_secs(60);
 const SHARE_TOLERANCE: f64 = 0.2;

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+use crate::harness::fleet::{Fleet, Mode};
+use crate::harness::timeline::now_us;
+use crate::harness::{Res, memory};
 use crate::node::{Progress, Reads, Settings};
-use crate::support::fleet::{Fleet, Mode};
-use crate::support::timeline::now_us;
-use crate::support::{Res, memory};
 
 pub(crate) const NODES: usize = 3;
 /// The clients of each node have their own range of keys, of this length.

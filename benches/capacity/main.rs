@@ -19,21 +19,21 @@
 //! `--sizing` checks the sizing formula instead: see `sizing.rs`.
 
 mod cluster;
+#[allow(dead_code, reason = "the other benches use more of it")]
+#[path = "../harness/mod.rs"]
+mod harness;
 mod node;
 mod sizing;
-#[allow(dead_code, reason = "the other benches use more of it")]
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use cluster::{Cluster, KEYS_PER_NODE, NODES};
+use harness::options::Options;
+use harness::{Res, verdict};
 use node::MIB;
 use node::Settings;
-use support::options::Options;
-use support::{Res, verdict};
 
 /// The allocator of the binary.
 #[global_allocator]
@@ -50,7 +50,7 @@ const STALL: Duration = Duration::from_secs(5);
 const STALL_WITH_NEW_NODE: Duration = Duration::from_secs(20);
 
 fn main() -> ExitCode {
-    support::main(node::run_role, drive)
+    harness::main(node::run_role, drive)
 }
 
 struct Row {

@@ -27,10 +27,10 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::support::player::name;
-use crate::support::process::lines;
-use crate::support::timeline::now_us;
-use crate::support::{Res, vitals};
+use crate::harness::player::name;
+use crate::harness::process::lines;
+use crate::harness::timeline::now_us;
+use crate::harness::{Res, vitals};
 
 pub(crate) const MIB: u64 = 1 << 20;
 /// The alarm that should come before the first refusal.

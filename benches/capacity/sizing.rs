@@ -12,8 +12,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, NODES};
+use crate::harness::{Res, memory, verdict};
 use crate::node::{MIB, Settings, mib};
-use crate::support::{Res, memory, verdict};
 
 const BASE_BYTES: u64 = 20 * MIB;
 const BUFFERS: u64 = 12;

@@ -4,11 +4,11 @@ use std::path::Path as File;
 use std::process::Command;
 use std::time::Duration;
 
+use crate::harness::options::Options;
+use crate::harness::plot::{self, Chart};
+use crate::harness::{Res, is_installed};
 use crate::path::Path;
 use crate::report::Report;
-use crate::support::options::Options;
-use crate::support::plot::{self, Chart};
-use crate::support::{Res, is_installed};
 use crate::system::System;
 use crate::{naive, node, redis};
 

@@ -46,15 +46,15 @@
 
 mod allocations;
 mod drive;
+#[path = "../harness/mod.rs"]
+#[allow(dead_code, reason = "the other benches use more of it")]
+mod harness;
 mod naive;
 mod node;
 mod path;
 mod profile;
 mod redis;
 mod report;
-#[path = "../support/mod.rs"]
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
 mod system;
 
 use std::process::ExitCode;
@@ -64,5 +64,5 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    support::main(drive::run_role, drive::drive)
+    harness::main(drive::run_role, drive::drive)
 }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, pg};
 use ractor_cluster::{IncomingEncryptionMode, NodeServer, RactorClusterMessage, client_connect};
 
-use crate::support::Res;
-use crate::support::load::{Give, PLAYERS, closed_loop, order};
-use crate::support::player::Reward;
-use crate::support::process::lines;
+use crate::harness::Res;
+use crate::harness::load::{Give, PLAYERS, closed_loop, order};
+use crate::harness::player::Reward;
+use crate::harness::process::lines;
 
 /// The number of keepers on the other node. Each player uses one of them.
 const KEEPERS: usize = 16;

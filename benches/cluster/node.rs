@@ -10,11 +10,11 @@ use smol_str::SmolStr;
 use statekeeper::config::Config;
 use statekeeper::{GenServer, Node};
 
+use crate::harness::Res;
+use crate::harness::load::{Give, PLAYERS, closed_loop, order};
+use crate::harness::player::{Call, Guest, Plain, Player, Reward, name};
+use crate::harness::process::lines;
 use crate::profile::Profiles;
-use crate::support::Res;
-use crate::support::load::{Give, PLAYERS, closed_loop, order};
-use crate::support::player::{Call, Guest, Plain, Player, Reward, name};
-use crate::support::process::lines;
 
 /// How many nodes a cluster has.
 pub(crate) const NODES: usize = 3;

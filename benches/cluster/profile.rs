@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use statekeeper::{Answer, BoxError, Context, GenServer};
 
-use crate::support::player::Call;
+use crate::harness::player::Call;
 
 pub(crate) struct Profiles;
 

@@ -12,10 +12,10 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
-use crate::support::Res;
-use crate::support::load::{Give, PLAYERS, closed_loop, order};
-use crate::support::player::name;
-use crate::support::process::{KillOnDrop, lines};
+use crate::harness::Res;
+use crate::harness::load::{Give, PLAYERS, closed_loop, order};
+use crate::harness::player::name;
+use crate::harness::process::{KillOnDrop, lines};
 
 pub(crate) const PROGRAM: &str = "redis-server";
 /// The most increments for one `WAIT`.

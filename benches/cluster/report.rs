@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use crate::harness::plot::Line;
 use crate::path::Path;
-use crate::support::plot::Line;
 use crate::system::Figures;
 
 /// A row of a table.

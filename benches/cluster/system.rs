@@ -4,13 +4,13 @@ use std::path::{Path as File, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use crate::harness::Res;
+use crate::harness::load::Sample;
+use crate::harness::process::{KillOnDrop, Process, free_port, wire_bytes};
+use crate::harness::{node, this};
 use crate::node::NODES;
 use crate::path::Path;
 use crate::redis;
-use crate::support::Res;
-use crate::support::load::Sample;
-use crate::support::process::{KillOnDrop, Process, free_port, wire_bytes};
-use crate::support::{node, this};
 
 /// One measurement, and its costs.
 #[derive(Clone, Copy, Debug)]

@@ -16,32 +16,32 @@
 //!
 //! `cargo bench --bench web [-- --seconds N] [--repeat N] [--connections N,N] [--plot FILE.svg]`
 
-mod servers;
-#[path = "../support/mod.rs"]
+#[path = "../harness/mod.rs"]
 #[allow(dead_code, reason = "the other benches use more of it")]
-mod support;
+mod harness;
+mod servers;
 mod wrk;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
+use harness::Res;
+use harness::options::Options;
+use harness::plot::{self, Chart};
 use servers::System;
-use support::Res;
-use support::options::Options;
-use support::plot::{self, Chart};
 
 /// The rates of the rounds, by system, whether the clients are spread, and connections.
 type Rates = BTreeMap<(System, bool), BTreeMap<usize, Vec<f64>>>;
 
 fn main() -> ExitCode {
-    support::main(async |_| Err("this bench has no roles".into()), drive)
+    harness::main(async |_| Err("this bench has no roles".into()), drive)
 }
 
 fn drive() -> Res<()> {
     let options = Options::parse(&["--seconds", "--repeat", "--connections", "--plot"], &[])?;
     let seconds = options.value("--seconds", 3)?;
     let connections = options.list("--connections", &[1, 64, 256])?;
-    if !support::is_installed("wrk") {
+    if !harness::is_installed("wrk") {
         return Ok(());
     }
     let systems = Vec::from_iter(System::ALL.into_iter().filter(|it| it.is_available()));

@@ -254,7 +254,7 @@ fn imports_have_no_cycle() {
         ("benches/balance", "main"),
         ("benches/capacity", "main"),
         ("benches/cluster", "main"),
-        ("benches/support", "main"),
+        ("benches/harness", "main"),
     ] {
         let mut left = uses(&root().join(dir), main);
         assert!(left.len() > 2, "there are modules");

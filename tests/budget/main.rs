@@ -17,10 +17,10 @@
 
 #[path = "../../crates/protocol/tests/support/depth.rs"]
 mod depth;
-mod node;
-#[path = "../../benches/support/mod.rs"]
+#[path = "../../benches/harness/mod.rs"]
 #[allow(dead_code, reason = "the benches use more of it")]
-mod support;
+mod harness;
+mod node;
 
 use std::alloc::System;
 use std::process::ExitCode;
@@ -28,10 +28,10 @@ use std::thread;
 use std::time::Duration;
 
 use depth::at_depth;
+use harness::process::{Process, wire_bytes};
+use harness::timeline::now_us;
+use harness::{Res, this};
 use stats_alloc::StatsAlloc;
-use support::process::{Process, wire_bytes};
-use support::timeline::now_us;
-use support::{Res, this};
 
 #[global_allocator]
 static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
@@ -68,7 +68,7 @@ const LISTEN: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    support::main(run_role, judge)
+    harness::main(run_role, judge)
 }
 
 async fn run_role(role: String) -> Res<()> {

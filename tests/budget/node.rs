@@ -16,9 +16,9 @@ use statekeeper::protocol::types::Millis;
 use statekeeper::{Node, Status, ViewInfo};
 
 use crate::ALLOCATOR;
-use crate::support::Res;
-use crate::support::player::{Call, Player, name};
-use crate::support::process::lines;
+use crate::harness::Res;
+use crate::harness::player::{Call, Player, name};
+use crate::harness::process::lines;
 
 const PLAYERS: u64 = 1_000;
 
