@@ -176,17 +176,10 @@ fn build_counter() -> Res<PathBuf> {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("benches/web/counter/Cargo.toml");
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("counter");
     let mut cargo = Command::new(env!("CARGO"));
-    cargo
-        .args([
-            "build",
-            "--quiet",
-            "--release",
-            "--locked",
-            "--manifest-path",
-        ])
-        .arg(manifest);
+    cargo.args(["build", "--quiet", "--release", "--locked", "--examples"]);
+    cargo.arg("--manifest-path").arg(manifest);
     match cargo.arg("--target-dir").arg(&target).status()?.success() {
-        true => Ok(target.join("release/counter")),
+        true => Ok(target.join("release/examples/counter")),
         false => Err("the service for Restate does not build".into()),
     }
 }
