@@ -1,46 +1,20 @@
-//! Measures allocations per reward: the systems of the bench `cluster`, with a counting allocator.
+//! Measures allocations per reward: the systems of the benchmark `cluster`, with a counting
+//! allocator. Counting costs time, so the rates are not those of the product.
 //!
-//! Counting costs time, since all threads contend for the same counters. So the rates are not those
-//! of the product.
+//! It has the options of `cluster`. It builds this program again, unless the variable is set:
 //!
-//! `cargo bench --bench allocations [-- --json] [--seconds N] [--repeat N] [--in-flight N,N]`
+//! `STATEKEEPER_BENCH_COUNTS=1 cargo bench -- allocations [OPTIONS]`
 
-#[path = "cluster/drive.rs"]
-mod drive;
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-#[path = "cluster/naive.rs"]
-mod naive;
-#[path = "cluster/node.rs"]
-mod node;
-#[path = "cluster/path.rs"]
-mod path;
-#[path = "cluster/profile.rs"]
-mod profile;
-#[path = "cluster/redis.rs"]
-mod redis;
-#[path = "cluster/report.rs"]
-mod report;
-#[path = "cluster/system.rs"]
-mod system;
+use crate::harness::{Res, options};
+use crate::{allocator, cluster};
 
-use std::process::ExitCode;
-
-mod allocations {
-    use std::alloc::System;
-
-    use stats_alloc::StatsAlloc;
-
-    #[global_allocator]
-    static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
-
-    /// The number of allocations so far.
-    pub(crate) fn count() -> String {
-        let stats = ALLOCATOR.stats();
-        (stats.allocations + stats.reallocations).to_string()
+pub(crate) fn run() -> Res<()> {
+    if allocator::IS_COUNTING {
+        return cluster::run();
     }
-}
-
-fn main() -> ExitCode {
-    harness::main(drive::run_role, drive::drive)
+    let mut cargo = allocator::counting_build();
+    match cargo.args(options::arguments().skip(1)).status()?.success() {
+        true => Ok(()),
+        false => Err("the build that counts allocations failed".into()),
+    }
 }

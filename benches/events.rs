@@ -8,29 +8,24 @@
 //!   repetition.
 //!
 //! ```text
-//!   cargo bench --bench events [-- --events N] [--readers N] [--pairs N] [--disk]
+//!   cargo bench -- events [--events N] [--readers N] [--pairs N] [--disk]
 //! ```
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
-use harness::process::lines;
-use harness::{Res, verdict, vitals};
 use statekeeper::{
     Answer, BoxError, Context, GenServer, History, Node, Position, ReplyTo, Retention, Server,
 };
 use tokio::task::JoinSet;
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, NODES, Role};
+use crate::harness::load::call_each;
+use crate::harness::node::{config, serve, unknown};
+use crate::harness::options::Options;
+use crate::harness::report::{median, verdict};
+use crate::harness::{Res, json};
 
 /// The length of an event's text. With its header, it is serialized to 100 bytes.
 const TEXT_BYTES: usize = 98;
@@ -71,21 +66,9 @@ impl GenServer for Log {
     }
 }
 
-fn main() -> ExitCode {
-    harness::main(run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--events", "--readers", "--pairs"], &["--disk"])?;
-    let dir = tempfile::tempdir()?;
-    let mut fleet = Fleet::empty(dir.path().to_owned(), Mode::default());
-    for number in 0..3 {
-        let name = format!("n{number}");
-        fleet.add_as(name.clone(), &format!("{name} {}", options.has("--disk")))?;
-        if number > 0 {
-            fleet.join()?;
-        }
-    }
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--events --readers --pairs", "--disk")?;
+    let mut fleet = Fleet::start(Role::new("events", options.has("--disk")), NODES)?;
     fleet.settle()?;
     let events = options.value("--events", 1_000_000)?;
     measure_size(&mut fleet, events)?;
@@ -96,8 +79,7 @@ fn drive() -> Res<()> {
 /// Emits events on the first node. Returns the processor time of all nodes for each, in µs.
 fn emit(fleet: &mut Fleet, key: &str, events: u64) -> Res<f64> {
     let before = fleet.cpu_us()?;
-    let order = format!("emit {key} {events}");
-    fleet.nodes[0].process.order(&order, "emitted")?;
+    fleet[0].order(&format!("emit {key} {events}"), "emitted")?;
     Ok((fleet.cpu_us()? - before) as f64 / events as f64)
 }
 
@@ -108,7 +90,7 @@ fn measure_size(fleet: &mut Fleet, events: u64) -> Res<()> {
             all.iter()
                 .map(|it| it.memory_stored + it.memory_active)
                 .sum(),
-            fleet.resident()?.iter().sum(),
+            fleet.resident()?,
             all.iter().flat_map(|it| it.disk_bytes).sum(),
         ])
     };
@@ -153,8 +135,7 @@ fn measure_cost(fleet: &mut Fleet, pairs: usize) -> Res<()> {
         println!("processor time per event: {first:.1} µs at first, {millionth:.1} µs at the end");
         ratios.push(millionth / first);
     }
-    ratios.sort_by(f64::total_cmp);
-    let ratio = ratios[ratios.len() / 2];
+    let ratio = median(&ratios);
     verdict(
         ratio <= 1.2,
         &format!("the millionth event costs at most 1.2 times the first: {ratio:.2}"),
@@ -162,23 +143,22 @@ fn measure_cost(fleet: &mut Fleet, pairs: usize) -> Res<()> {
     Ok(())
 }
 
-fn follow_through_a_kill(fleet: &mut Fleet, readers: usize) -> Res<()> {
+fn follow_through_a_kill(fleet: &mut Fleet, readers: u64) -> Res<()> {
     emit(fleet, "followed", 1)?;
-    for node in &mut fleet.nodes[1..] {
-        node.process
-            .order(&format!("follow {}", readers / 2), "following")?;
+    for node in 1..NODES {
+        fleet[node].order(&format!("follow {}", readers / 2), "following")?;
     }
-    fleet.nodes[1].process.order("talk", "talking")?;
+    fleet[1].order("talk", "talking")?;
     sleep(PAUSE * FOLLOWED as u32 / 3);
     fleet.kill9(0)?;
-    let complete: usize = fleet.gather::<usize>(|_| "result".to_owned())?.iter().sum();
+    let complete = fleet.total("result")?;
     let target =
         format!("{complete} readers got {FOLLOWED} events once and in order, through a kill");
     verdict(complete == readers / 2 * 2, &target);
     Ok(())
 }
 
-/// Runs a node. It answers the commands of `harness/vitals.rs`, and these:
+/// Runs a node. It has these further commands:
 ///
 /// ```text
 ///   emit KEY N  ->  emitted
@@ -186,57 +166,46 @@ fn follow_through_a_kill(fleet: &mut Fleet, readers: usize) -> Res<()> {
 ///   talk        ->  talking; the followed actor gets its further events meanwhile
 ///   result      ->  how many readers have got all events, when all have ended
 /// ```
-async fn run_role(role: String) -> Res<()> {
-    let (name, has_disk) = role.split_once(' ').ok_or("no role")?;
-    let builder = Node::builder(vitals::config(name)?).register(Log);
-    let node = match has_disk.parse()? {
-        true => builder.disk().start().await?,
-        false => builder.start().await?,
-    };
-    println!("up");
+pub(crate) async fn run_node(name: &str, has_disk: bool) -> Res<()> {
+    let builder = Node::builder(config(name)?).register(Log);
+    let builder = if has_disk { builder.disk() } else { builder };
+    let node = builder.start().await?;
     let followed: Server<Log> = node.server("followed").retry_for(Duration::from_secs(60));
-    let (mut lines, mut readers) = (lines(), JoinSet::new());
-    while let Some(line) = lines.recv().await {
-        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["emit", key, events] => {
-                let log = node.server::<Log>(key);
-                let calls = stream::iter(0..events.parse::<u64>()?).map(|_| log.call(|to| to));
-                calls
-                    .buffer_unordered(IN_FLIGHT)
-                    .try_collect::<()>()
-                    .await?;
-                "emitted".to_owned()
-            }
-            ["follow", count] => {
-                for _ in 0..count.parse::<usize>()? {
-                    let mut events = followed.events().stream(Position::START);
-                    events.try_next().await?;
-                    let events = events.take(FOLLOWED as usize - 1).zip(stream::iter(2..));
-                    let in_order = events.filter(|(event, number)| {
-                        let is_next = event.as_ref().is_ok_and(|it| {
-                            it.position.number() == *number
-                                && it.value.trim_end().parse() == Ok(*number)
-                        });
-                        std::future::ready(is_next)
+    let mut readers = JoinSet::new();
+    serve(&node, async |words| match *words {
+        ["emit", key, events] => {
+            let log = node.server::<Log>(key);
+            call_each(0..events.parse()?, IN_FLIGHT, |_| log.call(|to| to)).await?;
+            Ok("emitted".into())
+        }
+        ["follow", count] => {
+            for _ in 0..count.parse::<usize>()? {
+                let mut events = followed.events().stream(Position::START);
+                events.try_next().await?;
+                let events = events.take(FOLLOWED as usize - 1).zip(stream::iter(2..));
+                let in_order = events.filter(|(event, number)| {
+                    let is_next = event.as_ref().is_ok_and(|it| {
+                        it.position.number() == *number
+                            && it.value.trim_end().parse() == Ok(*number)
                     });
-                    readers.spawn(in_order.count());
-                }
-                "following".to_owned()
+                    std::future::ready(is_next)
+                });
+                readers.spawn(in_order.count());
             }
-            ["talk"] => {
-                tokio::spawn(talk(followed.clone()));
-                "talking".to_owned()
-            }
-            ["result"] => {
-                let counts = std::mem::take(&mut readers).join_all().await;
-                let complete = counts.iter().filter(|it| **it as u64 == FOLLOWED - 1);
-                complete.count().to_string()
-            }
-            ref words => vitals::answer(&node, words).await?,
-        };
-        println!("{answer}");
-    }
-    Ok(())
+            Ok("following".into())
+        }
+        ["talk"] => {
+            tokio::spawn(talk(followed.clone()));
+            Ok("talking".into())
+        }
+        ["result"] => {
+            let counts = std::mem::take(&mut readers).join_all().await;
+            let complete = counts.iter().filter(|it| **it as u64 == FOLLOWED - 1);
+            json(&complete.count())
+        }
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
 async fn talk(log: Server<Log>) {

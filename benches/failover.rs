@@ -10,17 +10,22 @@
 //! while clients call through the other nodes, as behind a load balancer that drains it. The
 //! results are the number of failed requests, and the longest latency.
 //!
-//! `cargo bench --bench failover [-- --trials N] [--json]`. The containers and the network
-//! partition need root, for namespaces.
+//! `cargo bench -- failover [--trials N] [--json]`. The containers and the network partition need
+//! root, for namespaces.
 
+// The nodes are processes of the binary, with the fault injection of the system tests.
 #[path = "../tests/support/mod.rs"]
 #[allow(dead_code, reason = "the tests use more of it")]
+#[allow(
+    clippy::duplicate_mod,
+    reason = "the harness includes two of its files"
+)]
 mod support;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
 use support::cluster::Cluster;
@@ -28,6 +33,10 @@ use support::load::{self, Outcome};
 use support::namespaces::Namespaces;
 use support::node::{Node, Spec, can_contain};
 use support::sandbox::Sandbox;
+
+use crate::harness::Res;
+use crate::harness::options::Options;
+use crate::harness::report::quantile;
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAYERS: usize = 12;
@@ -67,20 +76,9 @@ impl Loss {
     }
 }
 
-fn main() {
-    let mut arguments = std::env::args().skip(1);
-    let (mut trials, mut json) = (20, false);
-    while let Some(argument) = arguments.next() {
-        match argument.as_str() {
-            "--bench" => {} // Cargo passes this to every benchmark.
-            "--json" => json = true,
-            "--trials" => {
-                let number = arguments.next().and_then(|number| number.parse().ok());
-                trials = number.expect("--trials takes a number");
-            }
-            other => panic!("unknown argument {other}; there are --trials N and --json"),
-        }
-    }
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--trials", "--json")?;
+    let (trials, json) = (options.value("--trials", 20)?, options.has("--json"));
     if !json {
         println!(
             "{trials} trials each, in milliseconds until all of a lost node's players answer again"
@@ -92,22 +90,20 @@ fn main() {
     }
     for loss in Loss::ALL {
         match lose(loss, trials) {
-            Ok(times) => report(loss.name(), times, json),
+            Ok(times) => report(loss.name(), &times, json),
             Err(reason) => println!("{:<32} skipped: {reason}", loss.name()),
         }
     }
     rolling_restart(json);
+    Ok(())
 }
 
-fn report(name: &str, mut times: Vec<Duration>, json: bool) {
-    times.sort_unstable();
-    let ms = |time: Option<&Duration>| time.map_or(0.0, |time| time.as_secs_f64() * 1_000.0);
-    let (median, worst) = (ms(times.get(times.len() / 2)), ms(times.last()));
-    let best = ms(times.first());
+fn report(name: &str, times_ms: &[f64], json: bool) {
+    let [median, worst, best] = [0.5, 1.0, 0.0].map(|share| quantile(times_ms, share));
     if json {
         println!(
             r#"{{"loss":"{name}","trials":{},"median_ms":{median:.1},"worst_ms":{worst:.1},"best_ms":{best:.1}}}"#,
-            times.len()
+            times_ms.len()
         );
     } else {
         println!("{name:<32} {median:>8.1} {worst:>8.1} {best:>8.1}");
@@ -133,7 +129,8 @@ fn start(loss: Loss) -> Result<(Option<Namespaces>, Cluster), String> {
     }
 }
 
-fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
+/// Returns the milliseconds of each trial.
+fn lose(loss: Loss, trials: usize) -> Result<Vec<f64>, String> {
     let (machines, cluster) = start(loss)?;
     let mut times = Vec::new();
     for trial in 0..trials {
@@ -170,7 +167,7 @@ fn lose(loss: Loss, trials: usize) -> Result<Vec<Duration>, String> {
                 scope.spawn(move || reward_all(&node, players));
             }
         });
-        times.push(lost_at.elapsed());
+        times.push(lost_at.elapsed().as_secs_f64() * 1e3);
         match (loss, killed) {
             (_, Some(killed)) => {
                 killed.wait_for_end();

@@ -2,32 +2,18 @@
 //! its calls, and its metrics are scraped twice a second. One node is polled as often for the
 //! vitals of all members, as by an open dashboard. `harness/pairs.rs` describes the method.
 //!
-//! `cargo bench --bench http [-- --pairs N] [--players N] [--in-flight N,N] [--seconds N]
-//! [--control]`
+//! `cargo bench -- http [--pairs N] [--players N] [--in-flight N,N] [--seconds N] [--control]`
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
+use crate::harness::options::Options;
+use crate::harness::player_node::Settings;
+use crate::harness::{Res, pairs};
 
-use std::process::ExitCode;
-
-use harness::fleet::Mode;
-use harness::options::Options;
-use harness::{Res, pairs};
-
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() -> ExitCode {
-    harness::main(harness::node::run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let mode = |has_http| Mode {
-        shared: true,
-        has_http,
-        ..Mode::default()
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse(pairs::OPTIONS, "--control")?;
+    let without = Settings::new(true);
+    let with = Settings {
+        has_http: true,
+        ..without
     };
-    let options = Options::parse(&pairs::OPTIONS, &["--control"])?;
-    pairs::compare(&options, [false, true].map(mode), "the HTTP API")
+    pairs::compare(&options, [without.role(), with.role()], "the HTTP API")
 }

@@ -12,22 +12,12 @@
 //! and one with them, each in a new cluster.
 //!
 //! ```text
-//!   cargo bench --bench jobs [-- --jobs N] [--seconds N] [--rate N] [--rounds N]
+//!   cargo bench -- jobs [--jobs N] [--seconds N] [--rate N] [--rounds N]
 //! ```
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
-use harness::player::name;
-use harness::process::lines;
-use harness::{Res, verdict, vitals};
 use serde::{Deserialize, Serialize};
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Job, JobContext, JobFailure, JobType, Node,
@@ -35,13 +25,17 @@ use statekeeper::{
 };
 use tokio::task::{JoinHandle, JoinSet};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, Role};
+use crate::harness::load::call_each;
+use crate::harness::node::{config, serve, unknown};
+use crate::harness::options::Options;
+use crate::harness::player::name;
+use crate::harness::report::{median, verdict};
+use crate::harness::{Res, json};
 
 /// The node of the clients.
-const FRONT: &str = "front";
-const HOSTS: [&str; 3] = ["n0", "n1", "n2"];
+const FRONT: &str = "n0";
+const HOSTS: [&str; 3] = ["n1", "n2", "n3"];
 const STEPS: u32 = 6;
 /// How many actors are created or read concurrently.
 const AT_A_TIME: usize = 256;
@@ -148,15 +142,11 @@ struct Measured {
     ended_once: usize,
 }
 
-fn main() -> ExitCode {
-    harness::main(run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--jobs", "--seconds", "--rate", "--rounds"], &[])?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--jobs --seconds --rate --rounds", "")?;
     let plan = Plan {
         actors: options.value("--jobs", 10_000)?,
-        job_time: Duration::try_from_secs_f64(options.value("--seconds", 60.0)?)?,
+        job_time: options.seconds("--seconds", 60.0)?,
         calls_per_second: options.value("--rate", 2_000)?,
         has_jobs: false,
     };
@@ -164,8 +154,8 @@ fn drive() -> Res<()> {
     println!("| run | median | p99 | longest | jobs that ended once |");
     println!("| --- | --- | --- | --- | --- |");
     for _ in 0..options.value("--rounds", 3_usize)?.max(1) {
-        let without = run(plan)?;
-        let with = run(Plan {
+        let without = run_plan(plan)?;
+        let with = run_plan(Plan {
             has_jobs: true,
             ..plan
         })?;
@@ -179,8 +169,7 @@ fn drive() -> Res<()> {
         ratios.push(with.latency[1].div_duration_f64(without.latency[1]));
         all_ended &= with.ended_once == plan.actors;
     }
-    ratios.sort_by(f64::total_cmp);
-    let ratio = ratios[ratios.len() / 2];
+    let ratio = median(&ratios);
     verdict(
         ratio <= 2.0,
         &format!("p99 with jobs is at most twice that without: {ratio:.2}"),
@@ -191,68 +180,49 @@ fn drive() -> Res<()> {
     }
 }
 
-fn run(plan: Plan) -> Res<Measured> {
-    let dir = tempfile::tempdir()?;
-    let mut fleet = Fleet::empty(dir.path().to_owned(), Mode::default());
-    fleet.add_as(FRONT.to_owned(), FRONT)?;
-    for host in HOSTS {
-        add(&mut fleet, host)?;
-    }
+fn run_plan(plan: Plan) -> Res<Measured> {
+    let mut fleet = Fleet::start(Role::new("jobs", ""), 1 + HOSTS.len())?;
     fleet.settle()?;
-    let order = format!("begin {}", serde_json::to_string(&plan)?);
-    fleet.nodes[0].process.order(&order, "begun")?;
+    fleet[0].order(&format!("begin {}", json(&plan)?), "begun")?;
     let began = Instant::now();
     for (turn, host) in (1..).zip([HOSTS[0]].into_iter().chain(HOSTS)) {
         sleep((plan.job_time * turn / STEPS).saturating_sub(began.elapsed()));
-        let number = fleet.nodes.iter().position(|it| it.name == host);
-        let number = number.ok_or("a node is missing")?;
+        let number = fleet.position(host)?;
         if turn > 1 {
-            fleet.nodes[number].process.order("leave", "left")?;
+            fleet[number].order("leave", "left")?;
         }
         fleet.kill9(number)?;
-        add(&mut fleet, host)?;
+        fleet.add_named(host)?;
+        fleet.join()?;
         fleet.settle()?;
     }
-    Ok(serde_json::from_str(
-        &fleet.nodes[0].process.ask("result")?,
-    )?)
+    Ok(serde_json::from_str(&fleet[0].ask("result")?)?)
 }
 
-fn add(fleet: &mut Fleet, host: &str) -> Res<()> {
-    fleet.add_as(host.to_owned(), host)?;
-    fleet.join()
-}
-
-/// Runs the node of that name. It answers the commands of `harness/vitals.rs`, and these:
+/// Runs the node of that name. It has these further commands:
 ///
 /// ```text
 ///   begin PLAN  ->  begun, when the actors exist, and their jobs have started
 ///   result      ->  the result in JSON, when the run and all jobs have ended
-///   leave       ->  left
 /// ```
-async fn run_role(name: String) -> Res<()> {
-    let builder = Node::builder(vitals::config(&name)?).disk();
-    let node = match &*name {
+pub(crate) async fn run_node(name: &str) -> Res<()> {
+    let builder = Node::builder(config(name)?).disk();
+    let node = match name {
         FRONT => builder.start().await?,
         _ => builder.register(Worker).start().await?,
     };
-    println!("up");
-    let (mut lines, mut running) = (lines(), None::<JoinHandle<Res<Measured>>>);
-    while let Some(line) = lines.recv().await {
-        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["begin", plan] => {
-                let plan = serde_json::from_str(plan)?;
-                create(&node, plan).await?;
-                running = Some(tokio::spawn(measure(node.clone(), plan)));
-                "begun".to_owned()
-            }
-            ["result"] => serde_json::to_string(&running.take().ok_or("no run")?.await??)?,
-            ["leave"] => node.leave().await.map(|()| "left".to_owned())?,
-            ref words => vitals::answer(&node, words).await?,
-        };
-        println!("{answer}");
-    }
-    Ok(())
+    let mut running: Option<JoinHandle<Res<Measured>>> = None;
+    serve(&node, async |words| match *words {
+        ["begin", plan] => {
+            let plan = serde_json::from_str(plan)?;
+            create(&node, plan).await?;
+            running = Some(tokio::spawn(measure(node.clone(), plan)));
+            Ok("begun".into())
+        }
+        ["result"] => json(&running.take().ok_or("no run")?.await??),
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
 fn worker(node: &Node, number: usize) -> Server<Worker> {
@@ -269,11 +239,7 @@ async fn create(node: &Node, plan: Plan) -> Result<(), CallError> {
         };
         worker(node, number).call(call).await
     };
-    stream::iter(0..plan.actors)
-        .map(create)
-        .buffer_unordered(AT_A_TIME)
-        .try_collect()
-        .await
+    call_each(0..plan.actors, AT_A_TIME, create).await.map(drop)
 }
 
 async fn measure(node: Node, plan: Plan) -> Res<Measured> {
@@ -282,10 +248,8 @@ async fn measure(node: Node, plan: Plan) -> Res<Measured> {
     let began = Instant::now();
     while began.elapsed() < plan.job_time.mul_f64(1.25) {
         ticks.tick().await;
-        let (actor, asked) = (
-            worker(&node, rand::random_range(0..plan.actors)),
-            Instant::now(),
-        );
+        let actor = worker(&node, rand::random_range(0..plan.actors));
+        let asked = Instant::now();
         calls.spawn(async move { actor.call(Call::Write).await.map(|()| asked.elapsed()) });
         while let Some(call) = calls.try_join_next() {
             latencies.push(call??);

@@ -2,25 +2,19 @@
 //! replaces one entry. The owner and the keeper are two processes, and a third node calls as well.
 //! CPU time and bytes are those of all three, and the bytes include TCP and IP headers.
 //!
-//! `cargo bench --bench large [-- --seconds N]`
-
-#[allow(dead_code, reason = "other benches use more of it")]
-mod harness;
+//! `cargo bench -- large [--seconds N]`
 
 use std::collections::HashMap;
-use std::process::ExitCode;
-use std::sync::Arc;
 
-use harness::load::{Give, Sample, closed_loop, order};
-use harness::options::Options;
-use harness::process::{Process, lines, wire_bytes};
-use harness::{Res, node};
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server, Status};
+use statekeeper::{Answer, BoxError, Context, GenServer, Node, ReplyTo, Server};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, NODES, Role};
+use crate::harness::load::{Sample, Workload, measure};
+use crate::harness::node::{serve, unknown};
+use crate::harness::options::Options;
+use crate::harness::process::wire_bytes;
+use crate::harness::{Res, json};
 
 /// The serialized size of an entry, with its key.
 const ENTRY_BYTES: usize = 100;
@@ -87,30 +81,18 @@ impl GenServer for Map {
     }
 }
 
-fn main() -> ExitCode {
-    harness::main(run_role, measure)
-}
-
-fn measure() -> Res<()> {
-    let seconds: f64 = Options::parse(&["--seconds"], &[])?.value("--seconds", 2.0)?;
-    let dir = tempfile::tempdir()?;
-    let mut nodes = Vec::new();
-    for name in ["a", "b", "c"] {
-        nodes.push(Process::start(node(name, dir.path(), None)?)?);
-    }
-    for node in &mut nodes[1..] {
-        node.order("connect a", "connected")?;
-    }
-    let cpu_us = |nodes: &[Process]| nodes.iter().map(Process::cpu_us).sum::<Res<u64>>();
+pub(crate) fn run() -> Res<()> {
+    let time = Options::parse("--seconds", "")?.seconds("--seconds", 2.0)?;
+    let mut fleet = Fleet::serving(Role::new("large", ""), NODES)?;
     println!("| state | workload | callers | per second | CPU µs | bytes |");
     println!("| --- | --- | --- | --- | --- | --- |");
     for (bytes, workload, node, callers) in CASES {
-        let (cpu, wire) = (cpu_us(&nodes)?, wire_bytes()?);
-        let order = format!("measure {bytes}/{workload} {callers} {:.0}", seconds * 1e3);
-        let sample: Sample = nodes[node].ask(&order)?.parse()?;
-        let cpu = (cpu_us(&nodes)? - cpu) as f64 / sample.all();
-        let wire = (wire_bytes()? - wire) as f64 / sample.all();
-        let rate = sample.count as f64 * 1e6 / sample.elapsed_us as f64;
+        let (cpu, wire) = (fleet.cpu_us()?, wire_bytes()?);
+        let order = format!("measure {bytes} {workload} {callers} {}", time.as_millis());
+        let sample: Sample = serde_json::from_str(&fleet[node].ask(&order)?)?;
+        let cpu = (fleet.cpu_us()? - cpu) as f64 / sample.all() as f64;
+        let wire = (wire_bytes()? - wire) as f64 / sample.all() as f64;
+        let rate = sample.per_second();
         let place = if node == 0 { "local" } else { "remote" };
         println!("| {bytes} | {workload} | {callers} {place} | {rate:.0} | {cpu:.0} | {wire:.0} |");
     }
@@ -122,8 +104,8 @@ struct Callers {
     workload: String,
 }
 
-impl Give for Callers {
-    async fn give(&self, at: usize) -> Res<()> {
+impl Workload for Callers {
+    async fn request(&self, at: usize) -> Res<()> {
         let (map, number) = (&self.map, rand::random());
         if self.workload.starts_with("refusal") && map.call(Call::Refuse).await?.is_ok() {
             return Err("a call was not refused".into());
@@ -139,24 +121,15 @@ impl Give for Callers {
     }
 }
 
-async fn run_role(name: String) -> Res<()> {
+/// Runs a node whose command `measure` has the size of the state before the workload.
+pub(crate) async fn run_node(name: &str) -> Res<()> {
     let node = Node::builder(name).register(Map).start().await?;
-    println!("up");
-    let mut lines = lines();
-    while let Some(line) = lines.recv().await {
-        if let Some(peer) = line.strip_prefix("connect ") {
-            node.connect(peer).await?;
-            println!("connected");
-            continue;
+    serve(&node, async |words| match *words {
+        ["measure", bytes, workload, callers, ms] => {
+            let (map, workload) = (node.server(bytes), workload.to_owned());
+            json(&measure(callers.parse()?, ms.parse()?, Callers { map, workload }).await?)
         }
-        node.wait_for(|view| view.members.len() == 3 && view.status == Status::Serving)
-            .await;
-        let (case, callers, time) = order(&line)?;
-        let (bytes, workload) = case.split_once('/').ok_or("no workload")?;
-        let (map, workload) = (node.server::<Map>(bytes), workload.to_owned());
-        let sample = closed_loop(callers, time, Arc::new(Callers { map, workload }));
-        println!("{}", sample.await?);
-    }
-    node.leave().await?;
-    Ok(())
+        _ => Err(unknown(words)),
+    })
+    .await
 }

@@ -4,33 +4,21 @@
 //!
 //! It runs once with a ractor actor per player, and once with shared ractor actors.
 //!
-//! `cargo bench --bench leave [-- --players 50000,200000] [--json]`
+//! `cargo bench -- leave [--players 50000,200000] [--json]`
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
 use std::time::Instant;
 
-use harness::Res;
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
+use crate::harness::Res;
+use crate::harness::fleet::{Fleet, NODES};
+use crate::harness::options::Options;
+use crate::harness::player_node::Settings;
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-const NODES: usize = 3;
-
-fn main() -> ExitCode {
-    harness::main(harness::node::run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--players"], &["--json"])?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--players", "--json")?;
     for players in options.list("--players", &[50_000, 200_000])? {
         for shared in [false, true] {
-            let [leaver, stayers, wall] = measure(players, shared)?;
+            let settings = Settings::new(shared);
+            let [leaver, stayers, wall] = measure(players, settings)?;
             if options.has("--json") {
                 let row = serde_json::json!({
                     "players": players, "shared": shared, "leaver_us": leaver, "stayers_us": stayers, "wall_us": wall,
@@ -38,11 +26,7 @@ fn drive() -> Res<()> {
                 println!("{row}");
                 continue;
             }
-            let way = if shared {
-                "in shared actors"
-            } else {
-                "an actor each"
-            };
+            let way = settings.hosting();
             println!(
                 "{players:>8} players, {way:<17}{leaver:>6.1} us each on the node that leaves,{stayers:>6.1} on the others; {:.2} s",
                 wall * players as f64 / 1e6
@@ -54,31 +38,13 @@ fn drive() -> Res<()> {
 
 /// Returns the cost of a leave per player, in microseconds: CPU time on the leaving node, CPU time
 /// on the others, and wall time.
-fn measure(players: usize, shared: bool) -> Res<[f64; 3]> {
-    let dir = tempfile::tempdir()?;
-    let mode = Mode {
-        shared,
-        ..Mode::default()
-    };
-    let mut fleet = Fleet::start(dir.path().to_owned(), NODES, mode)?;
-    let make = format!("make 0 {players} 5");
-    fleet.nodes[0].process.order(&make, "made")?;
-    let cpu_us = |fleet: &Fleet| -> Res<Vec<u64>> {
-        let nodes = fleet.nodes.iter();
-        nodes.map(|node| node.process.cpu_us()).collect()
-    };
+fn measure(players: usize, settings: Settings) -> Res<[f64; 3]> {
+    let mut fleet = Fleet::serving(settings.role(), NODES)?;
+    fleet[0].order(&format!("make 0 {players} 5"), "made")?;
+    let cpu_us = |it: &Fleet| Res::Ok([it[0].cpu_us()?, it[1].cpu_us()? + it[2].cpu_us()?]);
     let (before, begun) = (cpu_us(&fleet)?, Instant::now());
-    fleet.nodes[0].process.order("depart", "departed")?;
-    let (wall, after) = (begun.elapsed(), cpu_us(&fleet)?);
-    let used = before
-        .iter()
-        .zip(&after)
-        .map(|(before, after)| after - before);
-    let used: Vec<u64> = used.collect();
-    let each = |us: u64| us as f64 / players as f64;
-    Ok([
-        each(used[0]),
-        each(used[1..].iter().sum()),
-        each(wall.as_micros() as u64),
-    ])
+    fleet[0].order("depart", "departed")?;
+    let (wall_us, after) = (begun.elapsed().as_micros() as u64, cpu_us(&fleet)?);
+    let used = [after[0] - before[0], after[1] - before[1], wall_us];
+    Ok(used.map(|us| us as f64 / players as f64))
 }

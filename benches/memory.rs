@@ -30,36 +30,28 @@
 //!
 //! # Usage
 //!
-//! `cargo bench --bench memory [-- --players N] [--rest N] [--awake N] [--json]`
-
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
+//! `cargo bench -- memory [--players N] [--rest N] [--awake N] [--json]`
 
 use std::any::Any;
-use std::process::ExitCode;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
-use harness::player::Plain;
-use harness::process::{Process, lines};
-use harness::{Res, this};
 use ractor::message::{BoxedMessage, SerializedMessage};
 use ractor::{Actor, SupervisionEvent};
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::Res;
+use crate::harness::fleet::{Fleet, NODES, Role};
+use crate::harness::node::answer_lines;
+use crate::harness::options::Options;
+use crate::harness::player::Plain;
+use crate::harness::player_node::Settings;
 
 /// This many are created before the measurement, so that fixed costs are not counted.
 const FIRST: usize = 2_000;
 /// Points that take 8 bytes.
 const POINTS: i64 = 1 << 54;
-/// One node owns the players, and two are their keepers.
-const NODES: usize = 3;
 /// The idle timeout, after which players are passivated.
 const IDLE_MS: u64 = 2_000;
 /// How many players a node creates in one batch, so that few are active at a time, and the pause
@@ -79,24 +71,11 @@ const COMPONENTS: [&str; 8] = [
     "a task that waits",
 ];
 
-fn main() -> ExitCode {
-    harness::main(run_role, drive)
-}
-
-async fn run_role(role: String) -> Res<()> {
-    match role.split(' ').collect::<Vec<_>>()[..] {
-        ["part", number] => component(number.parse()?).await,
-        _ => harness::node::run_role(role).await,
-    }
-}
-
 /// For each number on the input, creates that many of one component, and keeps them.
-async fn component(number: usize) -> Res<()> {
-    println!("up");
-    let mut lines = lines();
+pub(crate) async fn run_component(number: usize) -> Res<()> {
     let mut kept: Vec<Box<dyn Send>> = Vec::new();
-    while let Some(line) = lines.recv().await {
-        let count: usize = line.parse()?;
+    answer_lines(async |words| {
+        let count: usize = words[0].parse()?;
         kept.push(match COMPONENTS[number] {
             "a ractor actor" => {
                 let mut actors = Vec::with_capacity(count);
@@ -124,9 +103,9 @@ async fn component(number: usize) -> Res<()> {
             "a Notify" => many(count, || Mutex::new(Notify::new())),
             _ => many(count, || tokio::spawn(std::future::pending::<()>())),
         });
-        println!("made");
-    }
-    Ok(())
+        Ok("made".into())
+    })
+    .await
 }
 
 /// A ractor message, if the serialized form for remote actors were boxed.
@@ -138,20 +117,19 @@ fn many<T: Send + 'static>(count: usize, one: impl Fn() -> T) -> Box<dyn Send> {
     Box::new(all)
 }
 
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--players", "--rest", "--awake"], &["--json"])?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--players --rest --awake", "--json")?;
     let players: usize = options.value("--players", 200_000)?;
     let mut rows = measure_active(players, false)?;
     rows.extend(measure_active(players, true)?);
-    let (passivated, active) = (
-        options.value("--rest", 1_000_000)?,
-        options.value("--awake", 50_000)?,
-    );
+    let passivated = options.value("--rest", 1_000_000)?;
+    let active = options.value("--awake", 50_000)?;
     rows.extend(measure_passivated(passivated, active, false)?);
     rows.extend(measure_passivated(passivated, active, true)?);
     for (number, component) in COMPONENTS.iter().enumerate() {
         eprintln!("{component}");
-        let mut process = Process::start(this(&format!("part {number}"))?)?;
+        let mut fleet = Fleet::start(Role::new("component", number), 1)?;
+        let process = &mut fleet[0];
         process.order(&FIRST.to_string(), "made")?;
         let before = process.resident()?;
         process.order(&players.to_string(), "made")?;
@@ -178,92 +156,60 @@ fn drive() -> Res<()> {
 /// What was measured, and its bytes.
 type Row = (String, f64);
 
-fn way(shared: bool) -> &'static str {
-    if shared {
-        "in shared actors"
-    } else {
-        "an actor each"
-    }
-}
-
 /// Measures the active players of one node, and their records on the two others.
 fn measure_active(players: usize, shared: bool) -> Res<Vec<Row>> {
-    let dir = tempfile::tempdir()?;
-    eprintln!("{players} players in play, {}", way(shared));
-    let mode = Mode {
-        shared,
-        ..Mode::default()
-    };
-    let mut fleet = Fleet::start(dir.path().to_owned(), NODES, mode)?;
+    let settings = Settings::new(shared);
+    let way = settings.hosting();
+    eprintln!("{players} players in play, {way}");
+    let mut fleet = Fleet::serving(settings.role(), NODES)?;
     let mut make = |from: usize, to: usize| {
-        fleet.nodes[0]
-            .process
-            .order(&format!("make {from} {to} {POINTS}"), "made")?;
-        fleet.resident()
+        fleet[0].order(&format!("make {from} {to} {POINTS}"), "made")?;
+        let keepers = fleet[1].resident()? + fleet[2].resident()?;
+        Res::Ok([fleet[0].resident()? as f64, keepers as f64])
     };
-    let before = make(0, FIRST)?;
-    let after = make(FIRST, FIRST + players)?;
-    let each: Vec<f64> = before
-        .iter()
-        .zip(&after)
-        .map(|(before, after)| (*after as f64 - *before as f64) / players as f64)
-        .collect();
-    let kept = each[1] + each[2];
-    let way = way(shared);
+    let (before, after) = (make(0, FIRST)?, make(FIRST, FIRST + players)?);
+    let [owned, kept] = [0, 1].map(|at| (after[at] - before[at]) / players as f64);
     Ok(vec![
-        (format!("a player in play, {way}"), each[0]),
-        ("its record, at its keeper".to_owned(), kept),
-        ("both together".to_owned(), each[0] + kept),
+        (format!("a player in play, {way}"), owned),
+        ("its record, at its keeper".into(), kept),
+        ("both together".into(), owned + kept),
     ])
 }
 
 /// Measures passivated players on three nodes, and then with some of them active. The figures are
 /// sums over all processes.
 fn measure_passivated(players: usize, active: usize, shared: bool) -> Res<Vec<Row>> {
-    let dir = tempfile::tempdir()?;
-    let mode = Mode {
-        idle_ms: IDLE_MS,
-        shared,
-        ..Mode::default()
-    };
-    let mut fleet = Fleet::start(dir.path().to_owned(), NODES, mode)?;
-    let before: u64 = fleet.resident()?.iter().sum();
+    let mut settings = Settings::new(shared);
+    settings.idle_ms = IDLE_MS;
+    let mut fleet = Fleet::serving(settings.role(), NODES)?;
+    let before = fleet.resident()? as f64;
     let mut made = 0;
     while made < players {
         // One batch is passivated while the next one is created.
         for node in 0..NODES {
             let to = (made + BATCH).min(players);
-            fleet.nodes[node]
-                .process
-                .order(&format!("make {made} {to} {POINTS}"), "made")?;
+            fleet[node].order(&format!("make {made} {to} {POINTS}"), "made")?;
             made = to;
         }
         thread::sleep(BATCH_TIME);
         eprintln!("{made} of {players} players made");
     }
-    for node in &mut fleet.nodes {
-        node.process.order("rest", "resting")?;
-    }
+    fleet.order_all(|_| "rest".into(), "resting")?;
     // The allocator releases unused memory within moments.
     thread::sleep(SETTLE);
-    let with_passivated: u64 = fleet.resident()?.iter().sum();
+    let with_passivated = fleet.resident()? as f64;
     let share = active / NODES;
     for node in 0..NODES {
         let from = node * share;
-        fleet.nodes[node]
-            .process
-            .order(&format!("wake {from} {}", from + share), "woken")?;
+        fleet[node].order(&format!("wake {from} {}", from + share), "woken")?;
     }
-    let with_active: u64 = fleet.resident()?.iter().sum();
-    let way = way(shared);
-    let per_record = (with_passivated - before) as f64 / (2 * players) as f64;
+    let with_active = fleet.resident()? as f64;
+    let way = settings.hosting();
+    let per_record = (with_passivated - before) / (2 * players) as f64;
     Ok(vec![
-        (format!("three nodes, empty, {way}"), before as f64),
-        (
-            "with the players at rest".to_owned(),
-            with_passivated as f64,
-        ),
-        ("of that, per record".to_owned(), per_record),
-        ("with some awake".to_owned(), with_active as f64),
+        (format!("three nodes, empty, {way}"), before),
+        ("with the players at rest".into(), with_passivated),
+        ("of that, per record".into(), per_record),
+        ("with some awake".into(), with_active),
     ])
 }

@@ -1,32 +1,21 @@
 //! Measures the CPU time of an idle cluster, in which each node sends heartbeats to every other.
 //! Also measures how long the others take to recover after one is killed.
 //!
-//! `cargo bench --bench rest [-- --nodes 3,10,20,50] [--seconds N] [--json]`
+//! `cargo bench -- rest [--nodes 3,10,20,50] [--seconds N] [--json]`
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::Res;
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
+use crate::harness::Res;
+use crate::harness::fleet::Fleet;
+use crate::harness::options::Options;
+use crate::harness::player_node::Settings;
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() -> ExitCode {
-    harness::main(harness::node::run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--nodes", "--seconds"], &["--json"])?;
-    let seconds = options.value("--seconds", 10)?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--nodes --seconds", "--json")?;
+    let time = options.seconds("--seconds", 10.0)?;
     for nodes in options.list("--nodes", &[3, 10, 20, 50])? {
-        let [share, whole] = measure(nodes, seconds)?;
+        let [share, whole] = measure(nodes, time)?;
         if options.has("--json") {
             let row = serde_json::json!({"nodes": nodes, "cores": share, "whole_s": whole});
             println!("{row}");
@@ -42,17 +31,12 @@ fn drive() -> Res<()> {
 
 /// Returns how many cores the nodes use together, and the seconds until all copies are in place
 /// after a kill.
-fn measure(nodes: usize, seconds: u64) -> Res<[f64; 2]> {
-    let dir = tempfile::tempdir()?;
-    let mut fleet = Fleet::start(dir.path().to_owned(), nodes, Mode::default())?;
-    let cpu_us = |fleet: &Fleet| -> Res<u64> {
-        let nodes = fleet.nodes.iter();
-        nodes.map(|node| node.process.cpu_us()).sum()
-    };
+fn measure(nodes: usize, time: Duration) -> Res<[f64; 2]> {
+    let mut fleet = Fleet::serving(Settings::default().role(), nodes)?;
     thread::sleep(Duration::from_secs(1));
-    let (before, begun) = (cpu_us(&fleet)?, Instant::now());
-    thread::sleep(Duration::from_secs(seconds));
-    let share = (cpu_us(&fleet)? - before) as f64 / begun.elapsed().as_micros() as f64;
+    let (before, begun) = (fleet.cpu_us()?, Instant::now());
+    thread::sleep(time);
+    let share = (fleet.cpu_us()? - before) as f64 / begun.elapsed().as_micros() as f64;
     let killed = Instant::now();
     fleet.kill9(nodes - 1)?;
     fleet.wait()?;

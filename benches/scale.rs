@@ -11,13 +11,13 @@
 //! The columns:
 //!
 //! - `view`: the time until the last node had the new view.
-//! - `repair`: the repair time, from when the first node had the view until the last had all copies
+//! - `heal`: the repair time, from when the first node had the view until the last had all copies
 //!   in place.
 //! - `whole`: the time of both together.
 //! - `moved`: the records that went to another node. After a kill, these are the records that the
 //!   lost node had held, as owner or as keeper.
 //! - `share`: the moved records per player.
-//! - `bytes`: the loopback traffic during the change, less what the rewards of that time would have
+//! - `MB`: the loopback traffic during the change, less what the rewards of that time would have
 //!   cost before.
 //! - `rate`: the throughput during the change, as a share of that before.
 //! - `stall`: the longest latency of a client on a remaining node, from the change until two
@@ -39,63 +39,33 @@
 //! # Usage
 //!
 //! ```text
-//!   cargo bench --bench scale [-- --nodes 3,5] [--players 10000,100000] [--in-flight N]
+//!   cargo bench -- scale [--nodes 3,5] [--players 10000,100000] [--in-flight N]
 //!     [--seconds N] [--threads N] [--json] [--shared] [--plot FILE.svg]
 //! ```
 //!
 //! `--in-flight` and `--threads` are per node. With `--shared`, players share ractor actors, so
 //! that a million of them fit into one machine.
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use harness::Res;
-use harness::fleet::{Fleet, Mark, Mode};
-use harness::options::Options;
-use harness::plot::{self, Chart, Line};
-use harness::timeline::Window;
 use serde::Serialize;
 
-/// The allocator of the binary, which suits many small states and messages.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::Fleet;
+use crate::harness::options::Options;
+use crate::harness::player_node::Settings;
+use crate::harness::plot::{self, Chart, Line};
+use crate::harness::process::wire_bytes;
+use crate::harness::report::print_table;
+use crate::harness::timeline::Window;
+use crate::harness::{Res, json, now_us};
 
 /// How long after a change stalls are still counted.
 const AFTERMATH: Duration = Duration::from_secs(2);
 
-fn main() -> ExitCode {
-    harness::main(harness::node::run_role, drive)
-}
-
-/// What is measured, and how.
-#[derive(Clone, Copy)]
-struct Plan {
-    nodes: usize,
-    players: usize,
-    in_flight: usize,
-    wait: Duration,
-    /// Whether players share ractor actors.
-    shared: bool,
-    /// How many threads each node has.
-    threads: usize,
-}
-
-/// The figures of the cluster before any change.
-#[derive(Clone, Copy, Debug)]
-struct Baseline {
-    per_s: f64,
-    /// Of the slowest node.
-    p99_us: u64,
-    bytes_per_reward: f64,
-}
-
 /// A row of the table.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Default, Serialize)]
 struct Row {
     nodes: usize,
     players: usize,
@@ -115,43 +85,22 @@ struct Row {
     failed: u64,
 }
 
-fn drive() -> Res<()> {
-    let options = Options::parse(
-        &[
-            "--nodes",
-            "--players",
-            "--in-flight",
-            "--seconds",
-            "--threads",
-            "--plot",
-        ],
-        &["--json", "--shared"],
-    )?;
-    let nodes = options.list("--nodes", &[3, 5])?;
-    let players = options.list("--players", &[10_000, 100_000])?;
-    let in_flight = options.value("--in-flight", 64)?;
-    let wait = Duration::from_secs(options.value("--seconds", 3)?);
-    let processors = thread::available_parallelism()?.get();
-    let mut rows: Vec<Row> = Vec::new();
-    for nodes in nodes {
-        let share = (processors / nodes).max(1);
-        for players in &players {
-            rows.extend(measure(Plan {
-                nodes,
-                players: *players,
-                in_flight,
-                wait,
-                shared: options.has("--shared"),
-                threads: options.value("--threads", share)?,
-            })?);
+pub(crate) fn run() -> Res<()> {
+    let values = "--nodes --players --in-flight --seconds --threads --plot";
+    let options = Options::parse(values, "--json --shared")?;
+    let mut rows = Vec::new();
+    for nodes in options.list("--nodes", &[3, 5])? {
+        for players in options.list("--players", &[10_000, 100_000])? {
+            rows.extend(measure(nodes, players, &options)?);
         }
     }
     if options.has("--json") {
         for row in &rows {
-            println!("{}", serde_json::to_string(row)?);
+            println!("{}", json(row)?);
         }
     } else {
-        print(&rows);
+        print_table(rows.iter().map(cells));
+        print_models(&rows);
     }
     if let Some(file) = options.text("--plot") {
         draw(file, &rows)?;
@@ -159,190 +108,133 @@ fn drive() -> Res<()> {
     Ok(())
 }
 
-fn measure(plan: Plan) -> Res<Vec<Row>> {
-    let Plan { nodes, players, .. } = plan;
+fn measure(nodes: usize, players: usize, options: &Options) -> Res<[Row; 3]> {
     let tell = |what: &str| eprintln!("{nodes} nodes, {players} players: {what}");
-    let dir = tempfile::tempdir()?;
     tell("starting");
-    let mode = Mode {
-        idle_ms: 0,
-        shared: plan.shared,
-        threads: Some(plan.threads),
-        has_disk: false,
-        has_http: false,
-        program: None,
-    };
-    let mut fleet = Fleet::start(dir.path().to_owned(), nodes, mode)?;
-    fleet.make(players, 1)?;
-    let lost = fleet.nodes[nodes - 1].name.clone();
-    let counts = fleet.count_players(&lost)?;
-    let held = counts[nodes - 1].0 + counts.iter().map(|(_, kept)| kept).sum::<u64>();
+    let threads = (thread::available_parallelism()?.get() / nodes).max(1);
+    let mut role = Settings::new(options.has("--shared")).role();
+    role.threads = Some(options.value("--threads", threads)?);
+    let fleet = &mut Fleet::serving(role, nodes)?;
+    fleet.make(players)?;
+    let (owned_by_last, kept_by_last) = fleet.players_of(nodes - 1)?;
 
     tell("rewards");
-    fleet.load(plan.in_flight, players)?;
+    fleet.load(options.value("--in-flight", 64)?, players)?;
     thread::sleep(Duration::from_secs(1));
-    let baseline = baseline(&mut fleet, plan.wait)?;
-    let mut experiment = Experiment {
-        plan,
-        fleet,
-        baseline,
-        rows: Vec::new(),
-    };
+    let baseline = Baseline::measure(fleet, options.seconds("--seconds", 3.0)?)?;
 
     tell("a join");
-    experiment.fleet.add()?;
-    let from = Mark::now()?;
-    experiment.fleet.join()?;
-    experiment.fleet.wait()?;
-    let to = Mark::now()?;
-    experiment.row("join", from, to)?;
+    fleet.add()?;
+    let join = baseline.row(fleet, "join", Fleet::join)?;
     // Count only now, because listing all players keeps the nodes busy, and would delay the
     // clients.
-    let fresh = &experiment.fleet.nodes[nodes].name.clone();
-    let kept = experiment.fleet.count_players(fresh)?;
-    let moved = kept.iter().map(|(_, kept)| kept).sum();
-    experiment.moved(moved);
+    let (_, kept_by_new) = fleet.players_of(nodes)?;
 
     tell("a leave");
-    let from = Mark::now()?;
-    let fresh = &mut experiment.fleet.nodes[nodes].process;
-    fresh.order("leave", "left")?;
-    experiment.fleet.nodes.pop();
-    experiment.fleet.wait()?;
-    let to = Mark::now()?;
-    experiment.row("leave", from, to)?;
-    experiment.moved(moved);
+    let leave = baseline.row(fleet, "leave", |fleet| {
+        fleet.nodes.remove(nodes).process.order("leave", "left")
+    })?;
 
     tell("a loss");
-    let from = Mark::now()?;
-    experiment.fleet.kill9(nodes - 1)?;
-    experiment.fleet.wait()?;
-    let to = Mark::now()?;
-    experiment.row("kill -9", from, to)?;
-    experiment.moved(held);
+    let loss = baseline.row(fleet, "kill -9", |fleet| fleet.kill9(nodes - 1))?;
 
-    let (failed, reason) = experiment.fleet.stop()?;
+    let (failed, reason) = fleet.stop()?;
     if failed > 0 {
         tell(&format!("{failed} requests failed: {reason}"));
     }
-    for row in &mut experiment.rows {
-        row.failed = failed;
-    }
-    Ok(experiment.rows)
+    let complete = |row: Row, moved: u64| Row {
+        nodes,
+        players,
+        moved,
+        moved_share: moved as f64 / players as f64,
+        records_per_s: moved as f64 * 1e3 / row.heal_ms,
+        failed,
+        ..row
+    };
+    Ok([
+        complete(join, kept_by_new),
+        complete(leave, kept_by_new),
+        complete(loss, owned_by_last + kept_by_last),
+    ])
 }
 
-fn baseline(fleet: &mut Fleet, wait: Duration) -> Res<Baseline> {
-    fleet.latency()?;
-    let from = Mark::now()?;
-    thread::sleep(wait);
-    let to = Mark::now()?;
-    let window = fleet.window(from.us, to.us)?;
-    let (_, p99_us) = fleet.latency()?;
-    Ok(Baseline {
-        per_s: per_s(window),
-        p99_us,
-        bytes_per_reward: (to.wire - from.wire) as f64 / window.answers as f64,
-    })
+/// The figures of the cluster before any change.
+struct Baseline {
+    per_s: f64,
+    /// Of the slowest node.
+    p99_us: u64,
+    bytes_per_reward: f64,
+}
+
+impl Baseline {
+    fn measure(fleet: &mut Fleet, time: Duration) -> Res<Self> {
+        // This discards the latencies of the warm-up.
+        fleet.p99_us()?;
+        let (from_us, wire) = (now_us(), wire_bytes()?);
+        thread::sleep(time);
+        let (to_us, wire) = (now_us(), wire_bytes()? - wire);
+        let window = fleet.window(from_us, to_us)?;
+        Ok(Self {
+            per_s: per_s(window),
+            p99_us: fleet.p99_us()?,
+            bytes_per_reward: wire as f64 / window.answers as f64,
+        })
+    }
+
+    /// Makes a change, and measures it against this baseline. The caller fills in the counts.
+    fn row(
+        &self,
+        fleet: &mut Fleet,
+        change: &'static str,
+        make: impl FnOnce(&mut Fleet) -> Res<()>,
+    ) -> Res<Row> {
+        let (from_us, wire) = (now_us(), wire_bytes()?);
+        make(fleet)?;
+        fleet.wait()?;
+        let (to_us, wire) = (now_us(), wire_bytes()? - wire);
+        thread::sleep(AFTERMATH);
+        let seen = fleet.change(from_us)?;
+        let meanwhile = fleet.window(from_us, seen.whole_us)?;
+        let aftermath = u64::try_from(AFTERMATH.as_micros())?;
+        let stall = fleet.window(from_us, seen.whole_us + aftermath)?;
+        let rewards = fleet.window(from_us, to_us)?.answers;
+        Ok(Row {
+            rewards_per_s: self.per_s,
+            p99_us: self.p99_us,
+            change,
+            view_ms: (seen.decided_us - from_us) as f64 / 1e3,
+            heal_ms: (seen.whole_us - seen.first_us) as f64 / 1e3,
+            whole_ms: (seen.whole_us - from_us) as f64 / 1e3,
+            bytes: (wire as f64 - rewards as f64 * self.bytes_per_reward).max(0.0),
+            rate_share: per_s(meanwhile) / self.per_s,
+            stall_ms: stall.worst_us as f64 / 1e3,
+            ..Row::default()
+        })
+    }
 }
 
 fn per_s(window: Window) -> f64 {
     window.answers as f64 * 1e6 / window.us as f64
 }
 
-/// One cluster, and its results so far.
-struct Experiment {
-    plan: Plan,
-    fleet: Fleet,
-    baseline: Baseline,
-    rows: Vec<Row>,
-}
-
-impl Experiment {
-    fn row(&mut self, change: &'static str, from: Mark, to: Mark) -> Res<()> {
-        thread::sleep(AFTERMATH);
-        let Self {
-            plan,
-            fleet,
-            baseline,
-            ..
-        } = self;
-        let seen = fleet.change(from.us, fleet.nodes.len())?;
-        let meanwhile = fleet.window(from.us, seen.whole_us)?;
-        let aftermath = u64::try_from(AFTERMATH.as_micros())?;
-        let stall = fleet.window(from.us, seen.whole_us + aftermath)?;
-        let rewards = fleet.window(from.us, to.us)?;
-        self.rows.push(Row {
-            nodes: plan.nodes,
-            players: plan.players,
-            rewards_per_s: baseline.per_s,
-            p99_us: baseline.p99_us,
-            change,
-            view_ms: (seen.decided_us - from.us) as f64 / 1e3,
-            heal_ms: (seen.whole_us - seen.first_us) as f64 / 1e3,
-            whole_ms: (seen.whole_us - from.us) as f64 / 1e3,
-            moved: 0,
-            moved_share: 0.0,
-            bytes: ((to.wire - from.wire) as f64
-                - rewards.answers as f64 * baseline.bytes_per_reward)
-                .max(0.0),
-            records_per_s: 0.0,
-            rate_share: per_s(meanwhile) / baseline.per_s,
-            stall_ms: stall.worst_us as f64 / 1e3,
-            failed: 0,
-        });
-        Ok(())
-    }
-
-    /// Records how many records moved to another node in the last change.
-    fn moved(&mut self, moved: u64) {
-        if let Some(row) = self.rows.last_mut() {
-            row.moved = moved;
-            row.moved_share = moved as f64 / row.players as f64;
-            row.records_per_s = moved as f64 * 1e3 / row.heal_ms;
-        }
-    }
-}
-
-fn print(rows: &[Row]) {
-    println!(
-        "\n{:>5}{:>9}{:>11}{:>9}  {:<8}{:>9}{:>9}{:>9}{:>9}{:>7}{:>9}{:>11}{:>7}{:>10}{:>8}",
-        "nodes",
-        "players",
-        "rewards/s",
-        "p99 us",
-        "change",
-        "view ms",
-        "heal ms",
-        "whole ms",
-        "moved",
-        "share",
-        "MB",
-        "records/s",
-        "rate",
-        "stall ms",
-        "failed"
-    );
-    for row in rows {
-        println!(
-            "{:>5}{:>9}{:>11.0}{:>9}  {:<8}{:>9.1}{:>9.1}{:>9.1}{:>9}{:>7.2}{:>9.2}{:>11.0}{:>7.2}{:>10.1}{:>8}",
-            row.nodes,
-            row.players,
-            row.rewards_per_s,
-            row.p99_us,
-            row.change,
-            row.view_ms,
-            row.heal_ms,
-            row.whole_ms,
-            row.moved,
-            row.moved_share,
-            row.bytes / 1e6,
-            row.records_per_s,
-            row.rate_share,
-            row.stall_ms,
-            row.failed
-        );
-    }
-    print_models(rows);
+fn cells(row: &Row) -> [(&'static str, String); 15] {
+    [
+        ("nodes", row.nodes.to_string()),
+        ("players", row.players.to_string()),
+        ("rewards/s", format!("{:.0}", row.rewards_per_s)),
+        ("p99 us", row.p99_us.to_string()),
+        ("change", row.change.to_owned()),
+        ("view ms", format!("{:.1}", row.view_ms)),
+        ("heal ms", format!("{:.1}", row.heal_ms)),
+        ("whole ms", format!("{:.1}", row.whole_ms)),
+        ("moved", row.moved.to_string()),
+        ("share", format!("{:.2}", row.moved_share)),
+        ("MB", format!("{:.2}", row.bytes / 1e6)),
+        ("records/s", format!("{:.0}", row.records_per_s)),
+        ("rate", format!("{:.2}", row.rate_share)),
+        ("stall ms", format!("{:.1}", row.stall_ms)),
+        ("failed", row.failed.to_string()),
+    ]
 }
 
 /// The least-squares line through the points, as intercept and slope.

@@ -16,33 +16,24 @@
 //! The stores are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! ```text
-//!   cargo bench --bench sends [-- --seconds N] [--pause SECONDS] [--rounds N] [--in-flight N]
+//!   cargo bench -- sends [--seconds N] [--pause SECONDS] [--rounds N] [--in-flight N]
 //! ```
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use harness::fleet::{Fleet, Mode};
-use harness::load::{self, Give, PLAYERS as ACCOUNTS, closed_loop};
-use harness::options::Options;
-use harness::pairs::NODES;
-use harness::player::name;
-use harness::process::lines;
-use harness::{Res, verdict, vitals};
 use serde::{Deserialize, Serialize};
 use statekeeper::config::Config;
 use statekeeper::{Answer, BoxError, CallError, Context, GenServer, Node, ReplyTo, Server};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, NODES, Role};
+use crate::harness::load::{self, BACKOFF, PLAYERS as ACCOUNTS, Workload, call_each};
+use crate::harness::node::{config, serve, unknown};
+use crate::harness::options::Options;
+use crate::harness::player::name;
+use crate::harness::report::{median, verdict};
+use crate::harness::{Res, json};
 
 /// The workloads, each with its title. The first is the baseline.
 const WORKLOADS: [(&str, &str); 4] = [
@@ -52,8 +43,6 @@ const WORKLOADS: [(&str, &str); 4] = [
     ("hot-both", "transfers, 1 % send and receive half"),
 ];
 
-/// A client's backoff after a refusal.
-const BACKOFF: Duration = Duration::from_millis(5);
 const POLL: Duration = Duration::from_millis(10);
 /// How long the last credit may take after the clients have stopped.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -125,25 +114,13 @@ struct Measured {
     refusals: u64,
 }
 
-fn main() -> ExitCode {
-    harness::main(run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--seconds", "--pause", "--rounds", "--in-flight"], &[])?;
-    let time = Duration::try_from_secs_f64(options.value("--seconds", 15.0)?)?;
-    let pause = Duration::try_from_secs_f64(options.value("--pause", 5.0)?)?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--seconds --pause --rounds --in-flight", "")?;
+    let time = options.seconds("--seconds", 15.0)?;
+    let pause = options.seconds("--pause", 5.0)?;
     let in_flight = options.value("--in-flight", 1_024_usize)?.div_ceil(NODES);
 
-    let dir = tempfile::tempdir()?;
-    let mut fleet = Fleet::empty(dir.path().to_owned(), Mode::default());
-    for number in 0..NODES {
-        let name = format!("n{number}");
-        fleet.add_as(name.clone(), &name)?;
-        if number > 0 {
-            fleet.join()?;
-        }
-    }
+    let mut fleet = Fleet::start(Role::new("sends", ""), NODES)?;
     fleet.settle()?;
     sum_of_balances(&mut fleet)?;
 
@@ -168,11 +145,11 @@ fn drive() -> Res<()> {
 }
 
 fn measure(fleet: &mut Fleet, order: &str, has_sends: bool, pause: Duration) -> Res<Measured> {
-    let (credits, refusals) = (total(fleet, "credits")?, total(fleet, "refusals")?);
+    let (credits, refusals) = (fleet.total("credits")?, fleet.total("refusals")?);
     let (began, cpu_us) = (Instant::now(), fleet.cpu_us()?);
-    let count = total(fleet, order)?;
+    let count = fleet.total(order)?;
     let stopped = Instant::now();
-    while has_sends && total(fleet, "credits")? < credits + count {
+    while has_sends && fleet.total("credits")? < credits + count {
         if stopped.elapsed() > DRAIN_TIMEOUT {
             return Err(format!("{order}: some transfers do not arrive").into());
         }
@@ -185,13 +162,8 @@ fn measure(fleet: &mut Fleet, order: &str, has_sends: bool, pause: Duration) -> 
         per_second: count as f64 / elapsed.as_secs_f64(),
         cpu_us_each: (fleet.cpu_us()? - cpu_us) as f64 / count as f64,
         drain,
-        refusals: total(fleet, "refusals")? - refusals,
+        refusals: fleet.total("refusals")? - refusals,
     })
-}
-
-/// The sum of the answers of all nodes.
-fn total(fleet: &mut Fleet, line: &str) -> Res<u64> {
-    Ok(fleet.gather::<u64>(|_| line.to_owned())?.iter().sum())
 }
 
 /// Each node reads every third account, and creates it if it does not exist.
@@ -202,9 +174,7 @@ fn sum_of_balances(fleet: &mut Fleet) -> Res<i64> {
 
 fn report(rounds: &[Vec<Measured>]) {
     let median = |figure: &dyn Fn(&[Measured]) -> f64| {
-        let mut figures: Vec<f64> = rounds.iter().map(|round| figure(round)).collect();
-        figures.sort_by(f64::total_cmp);
-        figures[figures.len() / 2]
+        median(&Vec::from_iter(rounds.iter().map(|round| figure(round))))
     };
     let ratio = |at: usize| median(&|round| round[at].per_second / round[0].per_second);
     println!("| workload | completed/s | of plain writes | CPU us each | drain s | refusals |");
@@ -225,74 +195,58 @@ fn report(rounds: &[Vec<Measured>]) {
     }
 }
 
-/// Runs the node of that name. It answers the commands of `harness/vitals.rs`, and these:
+/// Runs the node of that name. It has these further commands:
 ///
 /// ```text
 ///   sum FIRST                                ->  the sum of every third account from FIRST
 ///   measure WORKLOAD IN_FLIGHT MILLISECONDS  ->  how many calls were acknowledged
 ///   credits, refusals                        ->  how many there were so far
 /// ```
-async fn run_role(name: String) -> Res<()> {
-    let config = Config {
+pub(crate) async fn run_node(name: &str) -> Res<()> {
+    let builder = Node::builder(Config {
         call_timeout: Duration::from_secs(60),
-        ..vitals::config(&name)?
-    };
-    let builder = Node::builder(config).disk().register(Account);
-    let node = builder.start().await?;
-    println!("up");
-    let mut lines = lines();
-    while let Some(line) = lines.recv().await {
-        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["sum", first] => sum_from(&node, first.parse()?).await?.to_string(),
-            ["measure", ..] => {
-                let (workload, in_flight, time) = load::order(&line)?;
-                let clients = Arc::new(Clients::new(&node, workload));
-                let sample = closed_loop(in_flight, time, clients).await?;
-                (sample.count + sample.uncounted).to_string()
-            }
-            ["credits"] => CREDITS.load(Relaxed).to_string(),
-            ["refusals"] => REFUSALS.load(Relaxed).to_string(),
-            ref words => vitals::answer(&node, words).await?,
-        };
-        println!("{answer}");
-    }
-    Ok(())
-}
-
-async fn sum_from(node: &Node, first: usize) -> Result<i64, CallError> {
-    stream::iter((first..ACCOUNTS).step_by(NODES))
-        .map(|number| async move { account(node, number).call(|to| Call::Add(0, to)).await })
-        .buffer_unordered(AT_A_TIME)
-        .try_fold(0, |sum, balance| async move { Ok(sum + balance) })
-        .await
+        ..config(name)?
+    });
+    let node = &builder.disk().register(Account).start().await?;
+    serve(node, async |words| match *words {
+        ["sum", first] => {
+            let numbers = (first.parse()?..ACCOUNTS).step_by(NODES);
+            let read = async |number| account(node, number).call(|to| Call::Add(0, to)).await;
+            let balances = call_each(numbers, AT_A_TIME, read).await?;
+            json(&balances.iter().sum::<i64>())
+        }
+        ["measure", workload, in_flight, ms] => {
+            let calls = Calls {
+                node: node.clone(),
+                has_sends: workload != "writes",
+                has_hot_senders: workload == "hot-both",
+                has_hot_receivers: workload.starts_with("hot-"),
+            };
+            let sample = load::measure(in_flight.parse()?, ms.parse()?, calls).await?;
+            json(&sample.all())
+        }
+        ["credits"] => json(&CREDITS.load(Relaxed)),
+        ["refusals"] => json(&REFUSALS.load(Relaxed)),
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
 fn account(node: &Node, number: usize) -> Server<Account> {
     node.server(&name("account", number))
 }
 
-/// The clients of one node.
-struct Clients {
+/// The calls of one workload.
+struct Calls {
     node: Node,
     has_sends: bool,
     has_hot_senders: bool,
     has_hot_receivers: bool,
 }
 
-impl Clients {
-    fn new(node: &Node, workload: &str) -> Self {
-        Self {
-            node: node.clone(),
-            has_sends: workload != "writes",
-            has_hot_senders: workload == "hot-both",
-            has_hot_receivers: workload.starts_with("hot-"),
-        }
-    }
-}
-
-impl Give for Clients {
-    /// Picks its own accounts, since the loop proposes the same sequence on every node.
-    async fn give(&self, _: usize) -> Res<()> {
+impl Workload for Calls {
+    /// Picks its own accounts, since some workloads are skewed.
+    async fn request(&self, _: usize) -> Res<()> {
         loop {
             let is_hot = rand::random();
             let sender = account(&self.node, pick(is_hot && self.has_hot_senders));

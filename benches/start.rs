@@ -4,87 +4,50 @@
 //! With `--nodes N`, it measures only how long N nodes of the binary take to become one cluster, if
 //! they start at once with one list.
 //!
-//! `cargo bench --bench start [-- --starts N] [--players N] [--in-flight N] [--json]`
+//! `cargo bench -- start [--starts N] [--players N] [--in-flight N] [--json]`
 //!
 //! `--in-flight` is per remaining node, and `--starts 0` skips the starts. A failed request fails
 //! the bench.
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
 use std::fs::File;
 use std::path::Path;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use harness::Res;
-use harness::fleet::{Fleet, Mark, Mode};
-use harness::options::Options;
-use harness::process::KillOnDrop;
 use rexpect::reader::Options as Reading;
 use rexpect::session::spawn_with_options;
 
-/// The allocator of the binary, which suits many small states and messages.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, NODES};
+use crate::harness::options::Options;
+use crate::harness::player_node::Settings;
+use crate::harness::process::KillOnDrop;
+use crate::harness::report::quantile;
+use crate::harness::{Res, now_us};
 
 const START_TIMEOUT_MS: u64 = 600_000;
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);
-const NODES: usize = 3;
 /// The clients run this long before the node leaves, and after it has left.
 const AROUND: Duration = Duration::from_secs(1);
 
-fn main() -> ExitCode {
-    harness::main(harness::node::run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(
-        &["--starts", "--players", "--in-flight", "--nodes"],
-        &["--json"],
-    )?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--starts --players --in-flight --nodes", "--json")?;
     if options.has("--nodes") {
         return form_cluster(options.value("--nodes", 0)?);
     }
     let json = options.has("--json");
     let players = options.value("--players", 100_000)?;
-    let starts = start(options.value("--starts", 10)?)?;
-    if let (Some(median), Some(worst)) = (starts.get(starts.len() / 2), starts.last()) {
-        if json {
-            let row = serde_json::json!({"what": "start", "starts": starts.len(), "median_s": median, "worst_s": worst});
-            println!("{row}");
-        } else {
-            println!(
-                "start.sh to its first prompt: {median:.3} s, the median of {}; the slowest {worst:.3} s",
-                starts.len()
-            );
-        }
+    let in_flight = options.value("--in-flight", 64)?;
+    let starts = options.value("--starts", 10)?;
+    if starts > 0 {
+        start(starts, json)?;
     }
-    let left = leave(players, options.value("--in-flight", 64)?)?;
-    if json {
-        let row = serde_json::json!({"what": "leave", "players": players, "left_s": left.left_s, "whole_s": left.whole_s,
-            "requests": left.requests, "failed": left.failed, "stall_ms": left.stall_ms});
-        println!("{row}");
-    } else {
-        println!(
-            "a leave with {players} players under load: {:.2} s, {:.2} s until all copies are in place; {} requests meanwhile, {} failed, the longest took {:.0} ms",
-            left.left_s, left.whole_s, left.requests, left.failed, left.stall_ms
-        );
-    }
-    if left.failed > 0 {
-        return Err(format!("{} requests failed: {}", left.failed, left.reason).into());
-    }
-    Ok(())
+    leave(players, in_flight, json)
 }
 
-/// The seconds of each start, ascending.
-fn start(times: usize) -> Res<Vec<f64>> {
+fn start(times: usize, json: bool) -> Res<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("start.sh");
     let mut seconds = Vec::new();
-    if times == 0 {
-        return Ok(seconds);
-    }
     // The first start may have to build, and is not counted.
     for number in 0..=times {
         eprintln!("start {number} of {times}");
@@ -111,8 +74,16 @@ fn start(times: usize) -> Res<Vec<f64>> {
             seconds.push(took.as_secs_f64());
         }
     }
-    seconds.sort_by(f64::total_cmp);
-    Ok(seconds)
+    let [median, worst] = [0.5, 1.0].map(|share| quantile(&seconds, share));
+    if json {
+        let row = serde_json::json!({"what": "start", "starts": times, "median_s": median, "worst_s": worst});
+        println!("{row}");
+    } else {
+        println!(
+            "start.sh to its first prompt: {median:.3} s, the median of {times}; the slowest {worst:.3} s"
+        );
+    }
+    Ok(())
 }
 
 /// Starts the nodes at once, and waits until the log of each shows a view with all of them.
@@ -154,42 +125,35 @@ fn form_cluster(count: usize) -> Res<()> {
     Ok(())
 }
 
-/// The results of a leave.
-struct Left {
-    left_s: f64,
-    whole_s: f64,
-    requests: u64,
-    failed: u64,
-    reason: String,
-    stall_ms: f64,
-}
-
 /// A node with all the players leaves; the clients are on the others.
-fn leave(players: usize, in_flight: usize) -> Res<Left> {
-    let dir = tempfile::tempdir()?;
+fn leave(players: usize, in_flight: usize, json: bool) -> Res<()> {
     eprintln!("a node with {players} players leaves");
-    let mut fleet = Fleet::start(dir.path().to_owned(), NODES, Mode::default())?;
-    let mut leaver = fleet.nodes.remove(0);
-    leaver
-        .process
-        .order(&format!("make 0 {players} 1"), "made")?;
+    let mut fleet = Fleet::serving(Settings::default().role(), NODES)?;
+    let mut leaver = fleet.nodes.remove(0).process;
+    leaver.order(&format!("make 0 {players} 1"), "made")?;
     fleet.load(in_flight, players)?;
     thread::sleep(AROUND);
-    let from = Mark::now()?;
-    leaver.process.order("leave", "left")?;
-    let left = Mark::now()?;
+    let from_us = now_us();
+    leaver.order("leave", "left")?;
+    let left_s = (now_us() - from_us) as f64 / 1e6;
     fleet.wait()?;
     thread::sleep(AROUND);
-    let to = Mark::now()?;
-    let change = fleet.change(from.us, NODES - 1)?;
-    let window = fleet.window(from.us, to.us)?;
+    let window = fleet.window(from_us, now_us())?;
+    let whole_s = (fleet.change(from_us)?.whole_us - from_us) as f64 / 1e6;
+    let (requests, stall_ms) = (window.answers, window.worst_us as f64 / 1e3);
     let (failed, reason) = fleet.stop()?;
-    Ok(Left {
-        left_s: (left.us - from.us) as f64 / 1e6,
-        whole_s: (change.whole_us - from.us) as f64 / 1e6,
-        requests: window.answers,
-        failed,
-        reason,
-        stall_ms: window.worst_us as f64 / 1e3,
-    })
+    if json {
+        let row = serde_json::json!({"what": "leave", "players": players, "left_s": left_s, "whole_s": whole_s,
+            "requests": requests, "failed": failed, "stall_ms": stall_ms});
+        println!("{row}");
+    } else {
+        println!(
+            "a leave with {players} players under load: {left_s:.2} s, {whole_s:.2} s until all copies are in place; \
+             {requests} requests meanwhile, {failed} failed, the longest took {stall_ms:.0} ms"
+        );
+    }
+    match failed {
+        0 => Ok(()),
+        _ => Err(format!("{failed} requests failed: {reason}").into()),
+    }
 }

@@ -2,80 +2,59 @@
 //! which is the cheapest call, always from inside a span with two fields. A subscriber is global to
 //! its process, so each gets its own process. They are measured in turn.
 //!
-//! `cargo bench --bench traces [-- --repeat N]`
+//! `cargo bench -- traces [--repeat N]`
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
-
-use std::process::ExitCode;
 use std::time::Instant;
 
-use harness::Res;
-use harness::options::Options;
-use harness::player::{Call, Player};
-use harness::process::{Process, lines};
 use statekeeper::{CallLayer, Node};
 use tracing::{Instrument, info_span};
 use tracing_subscriber::prelude::*;
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::fleet::{Fleet, Role};
+use crate::harness::node::answer_lines;
+use crate::harness::options::Options;
+use crate::harness::player::{Call, Player};
+use crate::harness::report::median;
+use crate::harness::{Res, json};
 
 const SUBSCRIBERS: [&str; 3] = ["no subscriber", "a log", "a log and CallLayer"];
 const CALLS: u32 = 100_000;
 
-fn main() -> ExitCode {
-    harness::main(run_role, drive)
-}
-
-fn drive() -> Res<()> {
-    let repeat: usize = Options::parse(&["--repeat"], &[])?.value("--repeat", 20)?;
-    let dir = tempfile::tempdir()?;
-    let mut times_ns = SUBSCRIBERS.map(|_| Vec::<u64>::new());
+pub(crate) fn run() -> Res<()> {
+    let repeat: usize = Options::parse("--repeat", "")?.value("--repeat", 20)?;
+    let mut times_ns = SUBSCRIBERS.map(|_| Vec::new());
     for _ in 0..repeat.max(1) {
-        for (subscriber, times_ns) in SUBSCRIBERS.iter().zip(&mut times_ns) {
-            let mut node = Process::start(harness::node(subscriber, dir.path(), None)?)?;
-            times_ns.push(node.ask("measure")?.parse()?);
+        for (subscriber, times_ns) in times_ns.iter_mut().enumerate() {
+            let mut fleet = Fleet::start(Role::new("traces", subscriber), 1)?;
+            times_ns.push(fleet.total("measure")? as f64);
         }
     }
-    for (subscriber, mut times_ns) in SUBSCRIBERS.into_iter().zip(times_ns) {
-        times_ns.sort_unstable();
-        println!(
-            "{subscriber:<20} {:>5} ns for a call",
-            times_ns[times_ns.len() / 2]
-        );
+    for (subscriber, times_ns) in SUBSCRIBERS.iter().zip(times_ns) {
+        println!("{subscriber:<20} {:>5} ns for a call", median(&times_ns));
     }
     Ok(())
 }
 
-async fn run_role(subscriber: String) -> Res<()> {
-    let log = tracing_subscriber::fmt()
-        .with_writer(std::io::sink)
-        .finish();
-    match subscriber.as_str() {
-        "a log" => log.init(),
-        "a log and CallLayer" => log.with(CallLayer::new()).init(),
+/// Runs a node with the subscriber of that index. It answers any line with the nanoseconds of a
+/// call.
+pub(crate) async fn run_node(name: &str, subscriber: usize) -> Res<()> {
+    let log = tracing_subscriber::fmt().with_writer(std::io::sink);
+    match SUBSCRIBERS[subscriber] {
+        "a log" => log.finish().init(),
+        "a log and CallLayer" => log.finish().with(CallLayer::new()).init(),
         _ => {}
     }
-    let node = Node::builder("traces")
-        .register(Player {})
-        .solo()
-        .start()
-        .await?;
+    let builder = Node::builder(name).register(Player {});
+    let node = builder.solo().start().await?;
     let ann = node.server::<Player>("ann");
     ann.call(Call::Points).await?;
-    println!("up");
-    lines().recv().await;
-    let reads = async {
+    let reads = async || {
         let begun = Instant::now();
         for _ in 0..CALLS {
             ann.call(Call::Points).await?;
         }
-        println!("{}", (begun.elapsed() / CALLS).as_nanos());
-        Ok(())
+        json(&(begun.elapsed() / CALLS).as_nanos())
     };
-    reads
-        .instrument(info_span!("request", id = 7, user = "ann"))
-        .await
+    let span = || info_span!("request", id = 7, user = "ann");
+    answer_lines(async |_| reads().instrument(span()).await).await
 }

@@ -1,33 +1,28 @@
 //! A node with clients in a closed loop. Its actors reply with the node on which they run.
 //!
 //! ```text
-//!   sum FROM TO   ->  POINTS     of these actors, which are created here if they are new
-//!   load FROM TO  ->  null       the clients call these actors from now on
-//!   stop          ->  null       the clients have stopped
+//!   sum FROM TO   ->  POINTS    of these actors, which are created here if they are new
+//!   load FROM TO  ->  loading   the clients call these actors from now on
+//!   stop          ->  Tally     after the clients have stopped
 //!   tally         ->  Tally
-//!   depart        ->  departed
 //! ```
 
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use rand::RngExt;
 use rand::rngs::SmallRng;
 use serde::{Deserialize, Serialize};
 use statekeeper::{
-    Answer, BoxError, CallError, Context, GenServer, Node, Outcome, ReplyTo, Stopped,
+    Answer, BoxError, CallError, Context, GenServer, Node, Outcome, ReplyTo, Server,
 };
-use tokio::task::JoinSet;
 
+use crate::harness::load::{BACKOFF, Clients, Stop, call_each};
+use crate::harness::node::{config, serve, unknown};
 use crate::harness::player::name;
-use crate::harness::process::lines;
-use crate::harness::{Res, vitals};
+use crate::harness::{Res, json};
 
-/// A client's backoff after a failure.
-const PAUSE: Duration = Duration::from_millis(5);
 const SUMMED_AT_A_TIME: usize = 256;
 /// Each call adds a random number of points, up to this limit. So a lost call and a duplicated one
 /// are unlikely to cancel out.
@@ -52,7 +47,7 @@ pub(crate) struct Tally {
     pub(crate) points_in_doubt: u64,
     pub(crate) failed: u64,
     pub(crate) reason: Option<String>,
-    /// The longest latency since the last `tally` command.
+    /// The longest latency since the last report.
     pub(crate) longest: Duration,
 }
 
@@ -91,56 +86,38 @@ impl GenServer for Counter {
     }
 }
 
-/// Runs the role `NUMBER SETTINGS`.
-pub(crate) async fn run_role(role: String) -> Res<()> {
-    let (number, settings) = role.split_once(' ').ok_or("no settings")?;
-    let (number, settings): (usize, Settings) = (number.parse()?, serde_json::from_str(settings)?);
-    let clients = Arc::new(Clients {
-        node: start(number, settings).await?,
+/// Runs a node whose name is `n` and its number.
+pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
+    let (number, settings): (usize, Settings) =
+        (name[1..].parse()?, serde_json::from_str(settings)?);
+    let caller = Arc::new(Caller {
+        node: start(name, number, settings).await?,
         number,
-        stops: AtomicBool::new(false),
         tally: Mutex::default(),
     });
-    println!("up");
-    let (mut lines, mut tasks) = (lines(), JoinSet::new());
-    while let Some(line) = lines.recv().await {
-        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["sum", from, to] => clients.sum(from.parse()?..to.parse()?).await?.to_string(),
-            ["load", from, to] => {
-                clients.stop(&mut tasks).await;
-                for _ in 0..settings.in_flight {
-                    tasks.spawn(clients.clone().run(from.parse()?..to.parse()?));
-                }
-                "null".to_owned()
-            }
-            ["stop"] => {
-                clients.stop(&mut tasks).await;
-                "null".to_owned()
-            }
-            ["tally"] => {
-                let mut tally = clients.tally();
-                let answer = serde_json::to_string(&*tally)?;
-                tally.longest = Duration::ZERO;
-                answer
-            }
-            ["depart"] => {
-                let node = clients.node.clone();
-                tokio::spawn(async move { node.leave().await });
-                match clients.node.departed().await {
-                    Stopped::Left(Ok(())) => "departed".to_owned(),
-                    why => format!("{why:?}"),
-                }
-            }
-            ref words => vitals::answer(&clients.node, words).await?,
-        };
-        println!("{answer}");
-    }
-    // Exiting ends the actors at once.
-    std::process::exit(0)
+    let mut clients = Clients::default();
+    serve(&caller.node, async |words| match *words {
+        ["sum", from, to] => {
+            let read = async |actor| caller.server(actor).call(Call::Points).await;
+            let points = call_each(from.parse()?..to.parse()?, SUMMED_AT_A_TIME, read).await?;
+            json(&points.iter().sum::<u64>())
+        }
+        ["load", from, to] => {
+            clients.stop().await?;
+            let actors: Range<usize> = from.parse()?..to.parse()?;
+            let client = |_, stop| caller.clone().client(actors.clone(), stop);
+            clients = Clients::start(settings.in_flight, client);
+            Ok("loading".into())
+        }
+        ["stop"] => clients.stop().await.and_then(|()| caller.report()),
+        ["tally"] => caller.report(),
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
-async fn start(number: usize, settings: Settings) -> Res<Node> {
-    let mut builder = Node::builder(vitals::config(&format!("n{number}"))?);
+async fn start(name: &str, number: usize, settings: Settings) -> Res<Node> {
+    let mut builder = Node::builder(config(name)?);
     if let Some(time) = settings.rebalance_after {
         builder = builder.rebalance_after(time);
     }
@@ -155,31 +132,31 @@ async fn start(number: usize, settings: Settings) -> Res<Node> {
     Ok(builder.start().await?)
 }
 
-struct Clients {
+/// The data that the clients of a node share.
+struct Caller {
     node: Node,
     number: usize,
-    stops: AtomicBool,
     tally: Mutex<Tally>,
 }
 
-impl Clients {
+impl Caller {
     /// One client: calls these actors at random.
-    async fn run(self: Arc<Self>, actors: Range<usize>) {
+    async fn client(self: Arc<Self>, actors: Range<usize>, stop: Stop) -> Res<()> {
         let mut rng: SmallRng = rand::make_rng();
-        while !self.stops.load(Relaxed) {
-            let actor = name("counter", rng.random_range(actors.clone()));
+        while !stop.is_set() {
+            let server = self.server(rng.random_range(actors.clone()));
             let (points, asked) = (rng.random_range(1..=POINTS_MAX), Instant::now());
-            let server = self.node.server::<Counter>(&actor);
             let outcome = server.call(|to| Call::Add(points, to)).await;
             self.record(points, asked.elapsed(), &outcome);
             if outcome.is_err() {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(BACKOFF).await;
             }
         }
+        Ok(())
     }
 
     fn record(&self, points: u64, time: Duration, outcome: &Result<usize, CallError>) {
-        let mut tally = self.tally();
+        let mut tally = self.tally.lock().expect("no client panicked");
         tally.longest = tally.longest.max(time);
         match outcome {
             Ok(node) => {
@@ -197,23 +174,15 @@ impl Clients {
         }
     }
 
-    /// Stops each client after its next answer.
-    async fn stop(&self, tasks: &mut JoinSet<()>) {
-        self.stops.store(true, Relaxed);
-        std::mem::take(tasks).join_all().await;
-        self.stops.store(false, Relaxed);
+    /// Returns the tally in JSON, and resets its longest latency.
+    fn report(&self) -> Res<String> {
+        let mut tally = self.tally.lock().expect("no client panicked");
+        let report = json(&*tally);
+        tally.longest = Duration::ZERO;
+        report
     }
 
-    async fn sum(&self, actors: Range<usize>) -> Result<u64, CallError> {
-        stream::iter(actors)
-            .map(|actor| self.node.server::<Counter>(&name("counter", actor)))
-            .map(|server| async move { server.call(Call::Points).await })
-            .buffer_unordered(SUMMED_AT_A_TIME)
-            .try_fold(0, |sum, points| async move { Ok(sum + points) })
-            .await
-    }
-
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().expect("no client panicked")
+    fn server(&self, actor: usize) -> Server<Counter> {
+        self.node.server(&name("counter", actor))
     }
 }

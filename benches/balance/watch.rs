@@ -3,9 +3,10 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use super::node::Tally;
+use crate::harness::Res;
 use crate::harness::fleet::Fleet;
-use crate::harness::{Res, verdict};
-use crate::node::Tally;
+use crate::harness::report::verdict;
 
 const TARGET: Duration = Duration::from_secs(60);
 const SHARE_TOLERANCE: f64 = 0.2;

@@ -8,14 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use tempfile::TempDir;
+use super::node::{Progress, Reads, Settings};
+use crate::harness::fleet::{Fleet, NODES, Role};
+use crate::harness::{Res, json, memory, now_us};
 
-use crate::harness::fleet::{Fleet, Mode};
-use crate::harness::timeline::now_us;
-use crate::harness::{Res, memory};
-use crate::node::{Progress, Reads, Settings};
-
-pub(crate) const NODES: usize = 3;
 /// The clients of each node have their own range of keys, of this length.
 pub(crate) const KEYS_PER_NODE: usize = 1_000_000_000;
 
@@ -61,16 +57,9 @@ impl Filled {
 
     /// By how many seconds the first alarm came before the first refusal.
     pub(crate) fn alarm_lead_s(&self) -> Option<f64> {
-        let alarm = self
-            .reports
-            .iter()
-            .filter_map(|it| it.first_alarm_us)
-            .min()?;
-        let refusal = self
-            .reports
-            .iter()
-            .filter_map(|it| it.first_refusal_us)
-            .min()?;
+        let first = |time: fn(&Progress) -> Option<u64>| self.reports.iter().filter_map(time).min();
+        let alarm = first(|it| it.first_alarm_us)?;
+        let refusal = first(|it| it.first_refusal_us)?;
         Some((refusal as f64 - alarm as f64) / 1e6)
     }
 
@@ -85,21 +74,15 @@ impl Filled {
 pub(crate) struct Cluster {
     pub(crate) fleet: Fleet,
     pub(crate) peak: Arc<Peak>,
-    /// The processes that were started, in order.
-    pub(crate) pids: Vec<u32>,
     settings: Settings,
-    _dir: TempDir,
 }
 
 impl Cluster {
     pub(crate) fn start(settings: Settings) -> Res<Self> {
-        let dir = tempfile::tempdir()?;
         let mut cluster = Self {
-            fleet: Fleet::empty(dir.path().to_owned(), Mode::default()),
+            fleet: Fleet::start(Role::new("capacity", json(&settings)?), 0)?,
             peak: Arc::default(),
-            pids: Vec::new(),
             settings,
-            _dir: dir,
         };
         (0..NODES).try_for_each(|_| cluster.add())?;
         cluster.fleet.settle()?;
@@ -108,12 +91,9 @@ impl Cluster {
 
     /// Adds a node with a new name.
     pub(crate) fn add(&mut self) -> Res<()> {
-        let name = format!("n{}", self.pids.len());
-        let role = format!("{name} {}", serde_json::to_string(&self.settings)?);
-        self.fleet.add_as(name, &role)?;
-        let node = self.fleet.nodes.last_mut().ok_or("no node")?;
-        let (pid, peak) = (node.process.ask("pid")?.parse()?, self.peak.clone());
-        self.pids.push(pid);
+        self.fleet.add()?;
+        let node = self.fleet.nodes.last().ok_or("no node")?;
+        let (pid, peak) = (node.process.child.0.id(), self.peak.clone());
         // The thread ends when the node's process does.
         thread::spawn(move || -> Res<()> {
             loop {
@@ -124,18 +104,15 @@ impl Cluster {
                 sleep(SAMPLE_EVERY);
             }
         });
-        if self.pids.len() > 1 {
-            self.fleet.join()?;
-        }
-        Ok(())
+        self.fleet.join()
     }
 
     /// Creates states through all nodes, until each has tried `per_node` of them or the cluster
     /// refuses steadily.
     pub(crate) fn fill(&mut self, per_node: usize) -> Res<Filled> {
         let first = |node: usize| node * KEYS_PER_NODE;
-        self.fleet
-            .gather::<()>(|node| format!("fill {} {}", first(node), first(node) + per_node))?;
+        let order = |node| format!("fill {} {}", first(node), first(node) + per_node);
+        self.fleet.order_all(order, "filling")?;
         let (mut filled, begun) = (Filled::default(), Instant::now());
         let mut history = VecDeque::new();
         while filled.aborted.is_none() {
@@ -191,9 +168,6 @@ impl Cluster {
         let share = REFUSED_SAMPLE / NODES;
         let of = |keys: &Range<usize>| filled.refused.range(keys.clone()).take(share);
         let keys = serde_json::json!(Vec::from_iter(filled.tried.iter().flat_map(of)));
-        Ok(self.fleet.nodes[0]
-            .process
-            .ask(&format!("present {keys}"))?
-            .parse()?)
+        Ok(self.fleet[0].ask(&format!("present {keys}"))?.parse()?)
     }
 }

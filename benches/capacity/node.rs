@@ -3,7 +3,7 @@
 //! where they do not count against the budget.
 //!
 //! ```text
-//!   fill FROM TO                    ->  null       clients begin to create these states, in order
+//!   fill FROM TO                    ->  filling    clients begin to create these states, in order
 //!   progress                        ->  Progress
 //!   stop                            ->  Progress   after the clients have ended
 //!   read FROM TO UNTIL_US [SKIP,…]  ->  Reads
@@ -19,22 +19,20 @@ use futures_util::{StreamExt, stream};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
-use statekeeper::config::Config;
 use statekeeper::{
     Answer, BoxError, CallError, Context, GenServer, Node, Outcome, ReplyTo, Server,
 };
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::harness::load::{Clients, Stop};
+use crate::harness::node::{config, serve, unknown};
 use crate::harness::player::name;
-use crate::harness::process::lines;
-use crate::harness::timeline::now_us;
-use crate::harness::{Res, vitals};
+use crate::harness::{Res, json, now_us};
 
 pub(crate) const MIB: u64 = 1 << 20;
 /// The alarm that should come before the first refusal.
-pub(crate) const ALARM: &str = "no_failover_room";
+const ALARM: &str = "no_failover_room";
 
 /// A client's backoff before a retry.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -116,54 +114,37 @@ impl GenServer for Blob {
     }
 }
 
-/// Runs the role `NAME SETTINGS`.
-pub(crate) async fn run_role(role: String) -> Res<()> {
-    let (name, settings) = role.split_once(' ').ok_or("no settings")?;
+pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
     let settings: Settings = serde_json::from_str(settings)?;
-    let clients = Arc::new(Clients {
+    let caller = Arc::new(Caller {
         node: start(name, settings).await?,
         settings,
         progress: Mutex::default(),
         retries: AtomicU64::new(0),
     });
-    tokio::spawn(clients.clone().await_alarm());
+    tokio::spawn(caller.clone().await_alarm());
     if settings.is_verbose {
-        tokio::spawn(print_vitals(clients.node.clone()));
+        tokio::spawn(print_vitals(caller.node.clone()));
     }
-    println!("up");
-    let (mut lines, mut writers) = (lines(), JoinSet::new());
-    while let Some(line) = lines.recv().await {
-        let answer = match line.split(' ').collect::<Vec<_>>()[..] {
-            ["fill", from, to] => {
-                let mut progress = clients.progress();
-                (progress.next, progress.end) = (from.parse()?, to.parse()?);
-                for _ in 0..settings.clients {
-                    writers.spawn(clients.clone().write());
-                }
-                "null".to_owned()
-            }
-            ["progress"] => clients.report()?,
-            ["stop"] => {
-                clients.progress().end = 0;
-                std::mem::take(&mut writers).join_all().await;
-                clients.report()?
-            }
-            ["read", from, to, until_us, skip] => {
-                let skip: Vec<usize> = serde_json::from_str(skip)?;
-                let keys =
-                    (from.parse()?..to.parse()?).filter(|key| skip.binary_search(key).is_err());
-                serde_json::to_string(&clients.read(keys, until_us.parse()?).await)?
-            }
-            ["present", keys] => clients
-                .present(serde_json::from_str(keys)?)
-                .await
-                .to_string(),
-            ref words => vitals::answer(&clients.node, words).await?,
-        };
-        println!("{answer}");
-    }
-    // Exit without a leave: the other nodes may have no room for a handover, and are exiting too.
-    std::process::exit(0)
+    let mut writers = Clients::default();
+    serve(&caller.node, async |words| match *words {
+        ["fill", from, to] => {
+            caller.progress().next = from.parse()?;
+            caller.progress().end = to.parse()?;
+            writers = Clients::start(settings.clients, |_, stop| caller.clone().write(stop));
+            Ok("filling".into())
+        }
+        ["progress"] => caller.report(),
+        ["stop"] => writers.stop().await.and_then(|()| caller.report()),
+        ["read", from, to, until_us, skip] => {
+            let skip: Vec<usize> = serde_json::from_str(skip)?;
+            let keys = (from.parse()?..to.parse()?).filter(|key| skip.binary_search(key).is_err());
+            json(&caller.read(keys, until_us.parse()?).await)
+        }
+        ["present", keys] => json(&caller.present(serde_json::from_str(keys)?).await),
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
 async fn start(name: &str, settings: Settings) -> Res<Node> {
@@ -173,7 +154,7 @@ async fn start(name: &str, settings: Settings) -> Res<Node> {
             .with_ansi(false)
             .init();
     }
-    let mut config: Config = vitals::config(name)?;
+    let mut config = config(name)?;
     if let Some(idle) = settings.idle {
         (config.idle, config.awake_max) = (idle, usize::MAX);
     }
@@ -188,18 +169,21 @@ async fn start(name: &str, settings: Settings) -> Res<Node> {
     Ok(builder.start().await?)
 }
 
-struct Clients {
+/// The data that the clients of a node share.
+struct Caller {
     node: Node,
     settings: Settings,
     progress: Mutex<Progress>,
     retries: AtomicU64,
 }
 
-impl Clients {
+impl Caller {
     /// One writer: creates states until the range has ended.
-    async fn write(self: Arc<Self>) {
+    async fn write(self: Arc<Self>, stop: Stop) -> Res<()> {
         let mut refusals = 0;
-        while let Some(key) = self.next_key() {
+        while !stop.is_set()
+            && let Some(key) = self.next_key()
+        {
             let (server, content) = (self.server(key), self.content(key));
             let put = || server.call(|to| Call::Put(content.clone(), to));
             let outcome = self
@@ -211,6 +195,7 @@ impl Clients {
                 sleep(PAUSE).await;
             }
         }
+        Ok(())
     }
 
     fn next_key(&self) -> Option<usize> {
@@ -239,7 +224,7 @@ impl Clients {
     fn report(&self) -> Res<String> {
         let mut progress = self.progress();
         progress.retries = self.retries.load(Relaxed);
-        let report = serde_json::to_string(&*progress)?;
+        let report = json(&*progress)?;
         progress.refused.clear();
         progress.failed.clear();
         Ok(report)

@@ -11,9 +11,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, NODES};
-use crate::harness::{Res, memory, verdict};
-use crate::node::{MIB, Settings, mib};
+use super::cluster::Cluster;
+use super::node::{MIB, Settings, mib};
+use crate::harness::fleet::NODES;
+use crate::harness::report::verdict;
+use crate::harness::{Res, memory};
 
 const BASE_BYTES: u64 = 20 * MIB;
 const BUFFERS: u64 = 12;
@@ -81,7 +83,8 @@ fn measure(settings: Settings, stays_active: bool) -> Res<Vec<f64>> {
     let actors = if stays_active { "active" } else { "passivated" };
     let mut ratios = Vec::new();
     for (node, it) in cluster.fleet.vitals()?.iter().enumerate() {
-        let (pid, copies) = (cluster.pids[node], it.awake + it.at_rest + it.kept);
+        let pid = cluster.fleet[node].child.0.id();
+        let copies = it.awake + it.at_rest + it.kept;
         let predicted = mib(predicted(state, copies, it.awake));
         let measured = mib(memory::bytes(pid, "RssAnon")?);
         let ratio = measured / predicted;

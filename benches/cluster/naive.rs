@@ -10,10 +10,11 @@ use std::time::Duration;
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, pg};
 use ractor_cluster::{IncomingEncryptionMode, NodeServer, RactorClusterMessage, client_connect};
 
-use crate::harness::Res;
-use crate::harness::load::{Give, PLAYERS, closed_loop, order};
-use crate::harness::player::Reward;
-use crate::harness::process::lines;
+use crate::allocator;
+use crate::harness::load::{PLAYERS, Workload, measure};
+use crate::harness::node::{answer_lines, unknown};
+use crate::harness::player::{Reward, name};
+use crate::harness::{Res, json};
 
 /// The number of keepers on the other node. Each player uses one of them.
 const KEEPERS: usize = 16;
@@ -102,19 +103,14 @@ async fn server(name: &str, port: u16) -> Res<ActorRef<ractor_cluster::NodeServe
     Ok(Actor::spawn(None, server, ()).await?.0)
 }
 
-/// Runs the node of the keepers until its input ends.
+/// Runs the node of the keepers. It answers any line with its allocations.
 pub(crate) async fn keepers(port: u16) -> Res<()> {
     server("keepers", port).await?;
     for keeper in 0..KEEPERS {
         let (actor, _) = Actor::spawn(None, Keeper, ()).await?;
         pg::join(group(keeper), vec![actor.get_cell()]);
     }
-    println!("up");
-    let mut lines = lines();
-    while lines.recv().await.is_some() {
-        println!("{}", crate::allocations::count());
-    }
-    Ok(())
+    answer_lines(async |_| json(&allocator::count())).await
 }
 
 /// Runs the node of the players, which also has the clients.
@@ -134,28 +130,22 @@ pub(crate) async fn owner(port: u16) -> Res<()> {
     let mut players = Vec::new();
     for number in 0..PLAYERS {
         let player = Player {
-            name: format!("naive{number:011}"),
+            name: name("naive", number),
             keeper: keepers[number % KEEPERS].clone(),
         };
         players.push(Actor::spawn(None, player, ()).await?.0);
     }
-    println!("up");
     let given = (0..PLAYERS).map(|_| AtomicI64::new(0)).collect();
     let players = Arc::new(Players { players, given });
-    let mut lines = lines();
-    while let Some(line) = lines.recv().await {
-        if line == "check" {
-            println!("{}", check(&keepers, &players.given).await?);
-            continue;
+    answer_lines(async |words| match *words {
+        ["measure", _, in_flight, ms] => {
+            json(&measure(in_flight.parse()?, ms.parse()?, players.clone()).await?)
         }
-        if line == "allocations" {
-            println!("{}", crate::allocations::count());
-            continue;
-        }
-        let (_, in_flight, wait) = order(&line)?;
-        println!("{}", closed_loop(in_flight, wait, players.clone()).await?);
-    }
-    Ok(())
+        ["allocations"] => json(&allocator::count()),
+        ["check"] => check(&keepers, &players.given).await,
+        _ => Err(unknown(words)),
+    })
+    .await
 }
 
 struct Players {
@@ -164,8 +154,8 @@ struct Players {
     given: Vec<AtomicI64>,
 }
 
-impl Give for Players {
-    async fn give(&self, at: usize) -> Res<()> {
+impl Workload for Arc<Players> {
+    async fn request(&self, at: usize) -> Res<()> {
         ractor::call!(self.players[at], |port| Reward(1, port))?;
         self.given[at].fetch_add(1, Ordering::Relaxed);
         Ok(())
@@ -174,7 +164,7 @@ impl Give for Players {
 
 async fn check(keepers: &[ActorRef<Keep>], given: &[AtomicI64]) -> Res<String> {
     for (number, given) in given.iter().enumerate() {
-        let name = format!("naive{number:011}");
+        let name = name("naive", number);
         let kept = ractor::call!(keepers[number % KEEPERS], Keep::Get, name.clone())?;
         let given = given.load(Ordering::Relaxed);
         if kept != given {

@@ -1,6 +1,13 @@
-//! A statekeeper node in its own process. The first of the three nodes checks the totals.
+//! A statekeeper node with the players of all paths. Besides `measure`, it has these commands:
+//!
+//! ```text
+//!   prepare INDEX  ->  ready                   creates the players that live on this node
+//!   allocations    ->  how many there were so far, or null
+//!   given          ->  [COUNT,...]             its rewards to the players whom all nodes call
+//!   add GIVEN      ->  added                   adds the answer of another node to its own
+//!   check          ->  right, or wrong REASON  compares each player's total with its rewards
+//! ```
 
-use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,14 +17,14 @@ use smol_str::SmolStr;
 use statekeeper::config::Config;
 use statekeeper::{GenServer, Node};
 
-use crate::harness::Res;
-use crate::harness::load::{Give, PLAYERS, closed_loop, order};
+use super::path::Path;
+use super::profile::Profiles;
+use crate::allocator;
+use crate::harness::fleet::NODES;
+use crate::harness::load::{PLAYERS, Workload, measure};
+use crate::harness::node::{serve, unknown};
 use crate::harness::player::{Call, Guest, Plain, Player, Reward, name};
-use crate::harness::process::lines;
-use crate::profile::Profiles;
-
-/// How many nodes a cluster has.
-pub(crate) const NODES: usize = 3;
+use crate::harness::{Res, json};
 
 struct Bench {
     node: Node,
@@ -36,6 +43,13 @@ impl Bench {
     /// The rewards that this node has given to the players whom all nodes call.
     fn given(&self) -> impl Iterator<Item = &AtomicU64> {
         self.spread.given.iter().chain(&self.profiles.given)
+    }
+
+    async fn check(&self) -> Res<()> {
+        self.local.check::<Player>(&self.node).await?;
+        self.guests.check::<Guest>(&self.node).await?;
+        self.profiles.check::<Profiles>(&self.node).await?;
+        self.spread.check::<Player>(&self.node).await
     }
 }
 
@@ -86,37 +100,7 @@ trait PlayerType: GenServer<Call = Call> {}
 
 impl<G: GenServer<Call = Call>> PlayerType for G {}
 
-/// The kind of request that the clients make.
-#[derive(Clone, Copy)]
-enum Workload {
-    Floor,
-    Local,
-    Guests,
-    Spread,
-    Mixed,
-    Reads,
-    GuestReads,
-}
-
-impl FromStr for Workload {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<Self, String> {
-        match name {
-            "floor" => Ok(Self::Floor),
-            "local" => Ok(Self::Local),
-            "guests" => Ok(Self::Guests),
-            "spread" => Ok(Self::Spread),
-            "mixed" => Ok(Self::Mixed),
-            "reads" => Ok(Self::Reads),
-            "guest-reads" => Ok(Self::GuestReads),
-            other => Err(format!("no such path: {other}")),
-        }
-    }
-}
-
-/// Runs the node `index` of its cluster, called `name`, until its input ends.
-pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
+pub(crate) async fn run(name: &str, backups: usize) -> Res<()> {
     let config = Config {
         call_timeout: Duration::from_secs(60),
         backups,
@@ -124,61 +108,41 @@ pub(crate) async fn run(name: &str, index: usize, backups: usize) -> Res<()> {
     };
     let builder = Node::builder(config).register(Player {}).register(Profiles);
     let node = builder.register_shared(Guest {}).start().await?;
-    println!("up");
-    let mut lines = lines();
-    let bench = loop {
-        let line = lines.recv().await.ok_or("no order")?;
-        match line.split_once(' ') {
-            Some(("connect", peer)) => {
-                node.connect(peer).await?;
-                println!("connected");
+    let mut bench = None;
+    serve(&node, async |words| match *words {
+        ["prepare", index] => {
+            bench = Some(Arc::new(prepare(node.clone(), index.parse()?).await?));
+            Ok("ready".into())
+        }
+        _ => answer(bench.clone().ok_or("no players")?, words).await,
+    })
+    .await
+}
+
+async fn answer(bench: Arc<Bench>, words: &[&str]) -> Res<String> {
+    match *words {
+        ["measure", path, in_flight, ms] => {
+            let path = path.parse()?;
+            json(&measure(in_flight.parse()?, ms.parse()?, Calls { bench, path }).await?)
+        }
+        ["allocations"] => json(&allocator::count()),
+        ["given"] => json(&Vec::from_iter(bench.given())),
+        ["add", given] => {
+            for (own, count) in bench.given().zip(serde_json::from_str::<Vec<u64>>(given)?) {
+                own.fetch_add(count, Ordering::Relaxed);
             }
-            _ => break Arc::new(prepare(node, index).await?),
+            Ok("added".into())
         }
-    };
-    println!("ready");
-    while let Some(line) = lines.recv().await {
-        if line == "check" {
-            let node = &bench.node;
-            let checked = bench.local.check::<Player>(node).await;
-            let checked = checked.and(bench.guests.check::<Guest>(node).await);
-            let checked = checked.and(bench.profiles.check::<Profiles>(node).await);
-            match checked.and(bench.spread.check::<Player>(node).await) {
-                Ok(()) => println!("right"),
-                Err(reason) => println!("wrong {reason}"),
-            }
-            continue;
-        }
-        if line == "given" {
-            let counts = bench
-                .given()
-                .map(|it| it.load(Ordering::Relaxed).to_string());
-            println!("{}", Vec::from_iter(counts).join(" "));
-            continue;
-        }
-        if let Some(of_peer) = line.strip_prefix("given ") {
-            for (own, count) in bench.given().zip(of_peer.split(' ')) {
-                own.fetch_add(count.parse()?, Ordering::Relaxed);
-            }
-            println!("added");
-            continue;
-        }
-        if line == "allocations" {
-            println!("{}", crate::allocations::count());
-            continue;
-        }
-        let (workload, in_flight, wait) = order(&line)?;
-        let (bench, workload) = (bench.clone(), workload.parse()?);
-        let sample = closed_loop(in_flight, wait, Arc::new(Clients { bench, workload }));
-        println!("{}", sample.await?);
+        ["check"] => Ok(match bench.check().await {
+            Ok(()) => "right".into(),
+            Err(reason) => format!("wrong {reason}"),
+        }),
+        _ => Err(unknown(words)),
     }
-    let _ = bench.node.leave().await;
-    Ok(())
 }
 
 /// Creates the players that live on this node.
 async fn prepare(node: Node, index: usize) -> Res<Bench> {
-    node.wait_for(|view| view.members.len() == NODES).await;
     let [local, guests, spread, profiles] =
         ["local", "guest", "spread", "profile"].map(Players::new);
     let mut plain = Vec::new();
@@ -203,39 +167,30 @@ async fn prepare(node: Node, index: usize) -> Res<Bench> {
     })
 }
 
-struct Clients {
+/// The calls of one path.
+struct Calls {
     bench: Arc<Bench>,
-    workload: Workload,
+    path: Path,
 }
 
-impl Give for Clients {
-    async fn give(&self, at: usize) -> Res<()> {
-        let Bench {
-            node,
-            plain,
-            local,
-            guests,
-            spread,
-            profiles,
-        } = &*self.bench;
-        match self.workload {
-            Workload::Floor => {
-                ractor::call!(plain[at], |port| Reward(1, port))?;
+impl Workload for Calls {
+    async fn request(&self, at: usize) -> Res<()> {
+        let (bench, node) = (&*self.bench, &self.bench.node);
+        match self.path {
+            Path::Floor => _ = ractor::call!(bench.plain[at], |port| Reward(1, port))?,
+            Path::Local | Path::LocalTwo => bench.local.reward::<Player>(node, at).await?,
+            Path::Guests => bench.guests.reward::<Guest>(node, at).await?,
+            Path::Spread | Path::SpreadThread | Path::Everywhere => {
+                bench.spread.reward::<Player>(node, at).await?;
             }
-            Workload::Local => local.reward::<Player>(node, at).await?,
-            Workload::Guests => guests.reward::<Guest>(node, at).await?,
-            Workload::Spread => spread.reward::<Player>(node, at).await?,
-            Workload::Mixed if rand::random_ratio(1, 4) => {
-                profiles.reward::<Profiles>(node, at).await?
+            Path::Mixed if rand::random_ratio(1, 4) => {
+                bench.profiles.reward::<Profiles>(node, at).await?;
             }
-            Workload::Mixed => {
-                profiles.points::<Profiles>(node, at).await?;
-            }
-            Workload::Reads => {
-                local.points::<Player>(node, at).await?;
-            }
-            Workload::GuestReads => {
-                guests.points::<Guest>(node, at).await?;
+            Path::Mixed => _ = bench.profiles.points::<Profiles>(node, at).await?,
+            Path::Reads => _ = bench.local.points::<Player>(node, at).await?,
+            Path::GuestReads => _ = bench.guests.points::<Guest>(node, at).await?,
+            Path::Naive | Path::Erlang | Path::ErlangBatched | Path::Redis => {
+                return Err("that is a path of another system".into());
             }
         }
         Ok(())

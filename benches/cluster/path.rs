@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// What is measured.
+/// What is measured, in the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Path {
     /// A local ractor actor, without a backup.
@@ -36,26 +36,33 @@ pub(crate) enum Path {
     GuestReads,
 }
 
-impl Path {
-    pub(crate) const ALL: [Self; 14] = [
-        Self::Floor,
-        Self::Local,
-        Self::Guests,
-        Self::LocalTwo,
-        Self::Naive,
-        Self::Erlang,
-        Self::ErlangBatched,
-        Self::Redis,
-        Self::Spread,
-        Self::SpreadThread,
-        Self::Everywhere,
-        Self::Mixed,
-        Self::Reads,
-        Self::GuestReads,
-    ];
+/// Each path with its name and its title, in the order of the enum.
+#[rustfmt::skip]
+const PATHS: [(Path, &str, &str); 14] = [
+    (Path::Floor, "floor", "floor: a local actor, no backup"),
+    (Path::Local, "local", "statekeeper, one keeper"),
+    (Path::Guests, "guests", "statekeeper, one keeper, shared actors"),
+    (Path::LocalTwo, "two", "statekeeper, two keepers"),
+    (Path::Naive, "naive", "one ractor_cluster call per reward"),
+    (Path::Erlang, "erlang", "Erlang, one call per reward"),
+    (Path::ErlangBatched, "batched", "Erlang, batched by hand"),
+    (Path::Redis, "redis", "Redis with a replica, pipelined"),
+    (Path::Spread, "spread", "statekeeper, any of three nodes asked"),
+    (Path::SpreadThread, "spread-thread", "statekeeper, any of three, one thread"),
+    (Path::Everywhere, "everywhere", "statekeeper, clients on all nodes"),
+    (Path::Mixed, "mixed", "statekeeper, 550 bytes, 3 of 4 read"),
+    (Path::Reads, "reads", "statekeeper, reads under the lease"),
+    (Path::GuestReads, "guest-reads", "statekeeper, reads, shared actors"),
+];
 
-    pub(crate) fn is_erlang(self) -> bool {
-        matches!(self, Self::Erlang | Self::ErlangBatched)
+impl Path {
+    pub(crate) fn all() -> [Self; 14] {
+        PATHS.map(|(path, ..)| path)
+    }
+
+    /// The name of the path in `--paths`, and in the command `measure`.
+    pub(crate) fn name(self) -> &'static str {
+        PATHS[self as usize].1
     }
 
     /// Whether each node has clients.
@@ -63,45 +70,9 @@ impl Path {
         matches!(self, Self::Everywhere | Self::Mixed)
     }
 
-    /// The name of the path in `--paths`.
-    fn name(self) -> &'static str {
-        match self {
-            Self::LocalTwo => "two",
-            Self::SpreadThread => "spread-thread",
-            Self::Everywhere => "everywhere",
-            Self::Redis => "redis",
-            Self::Naive => "naive",
-            Self::Erlang => "erlang",
-            Self::ErlangBatched => "batched",
-            other => other.order(),
-        }
-    }
-
     /// Whether the path is anything other than a reward on the player's own node.
     pub(crate) fn is_other(self) -> bool {
-        matches!(
-            self,
-            Self::Spread
-                | Self::SpreadThread
-                | Self::Everywhere
-                | Self::Mixed
-                | Self::Reads
-                | Self::GuestReads
-        )
-    }
-
-    /// The name of the path in the `measure` command of the process with the clients.
-    pub(crate) fn order(self) -> &'static str {
-        match self {
-            Self::Floor => "floor",
-            Self::Local | Self::LocalTwo => "local",
-            Self::Guests => "guests",
-            Self::Spread | Self::SpreadThread | Self::Everywhere => "spread",
-            Self::Mixed => "mixed",
-            Self::Reads => "reads",
-            Self::GuestReads => "guest-reads",
-            Self::Naive | Self::Erlang | Self::ErlangBatched | Self::Redis => "-",
-        }
+        self >= Self::Spread
     }
 }
 
@@ -109,31 +80,14 @@ impl FromStr for Path {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let found = Self::ALL.into_iter().find(|path| path.name() == name);
-        found.ok_or_else(|| {
-            let known: Vec<&str> = Self::ALL.into_iter().map(Self::name).collect();
-            format!("no such path: {name}; there are {}", known.join(", "))
-        })
+        let found = Self::all().into_iter().find(|path| path.name() == name);
+        let known = Self::all().map(Self::name).join(", ");
+        found.ok_or(format!("no such path; there are {known}"))
     }
 }
 
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Floor => "floor: a local actor, no backup",
-            Self::Local => "statekeeper, one keeper",
-            Self::Guests => "statekeeper, one keeper, shared actors",
-            Self::LocalTwo => "statekeeper, two keepers",
-            Self::Naive => "one ractor_cluster call per reward",
-            Self::Erlang => "Erlang, one call per reward",
-            Self::ErlangBatched => "Erlang, batched by hand",
-            Self::Spread => "statekeeper, any of three nodes asked",
-            Self::SpreadThread => "statekeeper, any of three, one thread",
-            Self::Redis => "Redis with a replica, pipelined",
-            Self::Everywhere => "statekeeper, clients on all nodes",
-            Self::Mixed => "statekeeper, 550 bytes, 3 of 4 read",
-            Self::Reads => "statekeeper, reads under the lease",
-            Self::GuestReads => "statekeeper, reads, shared actors",
-        })
+        f.pad(PATHS[*self as usize].2)
     }
 }

@@ -1,10 +1,8 @@
 //! Redis with one replica, and its clients. A connection sends up to 256 increments and one `WAIT`
 //! in a pipeline, so an increment counts when the replica has it. Nothing is written to disk.
 
-use std::fmt::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -12,14 +10,18 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
-use crate::harness::Res;
-use crate::harness::load::{Give, PLAYERS, closed_loop, order};
+use crate::harness::load::{PLAYERS, Sample, Workload, measure};
+use crate::harness::node::{answer_lines, unknown};
 use crate::harness::player::name;
-use crate::harness::process::{KillOnDrop, lines};
+use crate::harness::process::KillOnDrop;
+use crate::harness::{Res, json};
 
 pub(crate) const PROGRAM: &str = "redis-server";
 /// The most increments for one `WAIT`.
 const PIPELINE_MAX: usize = 256;
+
+/// The increments that the clients of this process have made.
+static GIVEN: AtomicU64 = AtomicU64::new(0);
 
 /// Starts a server: the primary, or a replica of the one at `primary`.
 pub(crate) fn server(dir: &Path, port: u16, primary: Option<u16>) -> KillOnDrop {
@@ -56,28 +58,27 @@ impl Connection {
     }
 }
 
-struct Clients {
+struct Pipelines {
     /// The command that increments each player.
     increments: Vec<String>,
     idle: Mutex<Vec<Connection>>,
     pipeline: usize,
-    given: Arc<AtomicU64>,
 }
 
-impl Give for Clients {
-    async fn give(&self, at: usize) -> Res<()> {
+impl Workload for Pipelines {
+    async fn request(&self, at: usize) -> Res<()> {
         let mut connection = self.idle.lock().await.pop().ok_or("no connection")?;
         let players = (0..self.pipeline).map(|n| (at + n * 7_919) % PLAYERS);
         let mut commands = String::from_iter(players.map(|at| &*self.increments[at]));
         commands += "WAIT 1 0\r\n";
         connection.run(&commands, self.pipeline + 1).await?;
-        self.given.fetch_add(self.pipeline as u64, Relaxed);
+        GIVEN.fetch_add(self.pipeline as u64, Relaxed);
         self.idle.lock().await.push(connection);
         Ok(())
     }
 }
 
-/// Runs the clients of the primary at that port, until the input ends.
+/// Runs the clients of the primary at that port.
 pub(crate) async fn clients(port: u16) -> Res<()> {
     let mut control = Connection::open(port).await;
     for _ in 0..100 {
@@ -86,52 +87,45 @@ pub(crate) async fn clients(port: u16) -> Res<()> {
             control = Connection::open(port).await;
         }
     }
-    let (mut control, given) = (control?, Arc::new(AtomicU64::new(0)));
+    let mut control = control?;
     control.run("INCR ready\r\nWAIT 1 0\r\n", 2).await?;
-    println!("up");
-    let mut lines = lines();
-    while let Some(line) = lines.recv().await {
-        match &*line {
-            "allocations" => println!("-"),
-            "check" => {
-                let mut sum = 0;
-                for at in 0..PLAYERS {
-                    sum += control
-                        .run(&format!("INCRBY {} 0\r\n", name("p", at)), 1)
-                        .await?;
-                }
-                match given.load(Relaxed) {
-                    given if given == sum => println!("right"),
-                    given => println!("wrong {sum} points of {given}"),
-                }
-            }
-            _ => {
-                let (_, in_flight, wait) = order(&line)?;
-                let (pipeline, count) = (
-                    in_flight.min(PIPELINE_MAX),
-                    in_flight.div_ceil(PIPELINE_MAX),
-                );
-                let mut increments = vec![String::new(); PLAYERS];
-                for (at, command) in increments.iter_mut().enumerate() {
-                    write!(command, "*2\r\n$4\r\nINCR\r\n$16\r\n{}\r\n", name("p", at))?;
-                }
-                let mut idle = Vec::new();
-                for _ in 0..count {
-                    idle.push(Connection::open(port).await?);
-                }
-                let (idle, given) = (Mutex::new(idle), Arc::clone(&given));
-                let clients = Clients {
-                    increments,
-                    idle,
-                    pipeline,
-                    given,
-                };
-                let mut sample = closed_loop(count, wait, Arc::new(clients)).await?;
-                sample.count *= pipeline as u64;
-                sample.uncounted *= pipeline as u64;
-                println!("{sample}");
-            }
+    answer_lines(async |words| match *words {
+        ["measure", _, in_flight, ms] => {
+            json(&measure_pipelines(port, in_flight.parse()?, ms.parse()?).await?)
         }
+        ["allocations"] => Ok("null".into()),
+        ["check"] => {
+            let mut sum = 0;
+            for at in 0..PLAYERS {
+                let read = format!("INCRBY {} 0\r\n", name("p", at));
+                sum += control.run(&read, 1).await?;
+            }
+            Ok(match GIVEN.load(Relaxed) {
+                given if given == sum => "right".into(),
+                given => format!("wrong {sum} points of {given}"),
+            })
+        }
+        _ => Err(unknown(words)),
+    })
+    .await
+}
+
+/// Measures with as few connections as hold `in_flight` increments.
+async fn measure_pipelines(port: u16, in_flight: usize, ms: u64) -> Res<Sample> {
+    let pipeline = in_flight.min(PIPELINE_MAX);
+    let connections = in_flight.div_ceil(PIPELINE_MAX);
+    let increment = |at| format!("*2\r\n$4\r\nINCR\r\n$16\r\n{}\r\n", name("p", at));
+    let mut idle = Vec::new();
+    for _ in 0..connections {
+        idle.push(Connection::open(port).await?);
     }
-    Ok(())
+    let pipelines = Pipelines {
+        increments: (0..PLAYERS).map(increment).collect(),
+        idle: Mutex::new(idle),
+        pipeline,
+    };
+    let mut sample = measure(connections, ms, pipelines).await?;
+    sample.count *= pipeline as u64;
+    sample.uncounted *= pipeline as u64;
+    Ok(sample)
 }

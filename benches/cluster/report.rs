@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::path::Path;
+use super::system::Figures;
 use crate::harness::plot::Line;
-use crate::path::Path;
-use crate::system::Figures;
+use crate::harness::report::{median, print_table};
+use crate::harness::{Res, json};
 
 /// A row of a table.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Row {
     path: String,
     in_flight: usize,
@@ -32,101 +34,58 @@ struct Row {
 #[derive(Default)]
 pub(crate) struct Report {
     figures: BTreeMap<(Path, usize), Vec<Figures>>,
-    /// Allocations per reward, where they were counted in another run.
-    counted: BTreeMap<(Path, usize), f64>,
+    /// The rows of another run, which has counted allocations.
+    counted: Vec<Row>,
 }
 
 impl Report {
     pub(crate) fn add(&mut self, path: Path, in_flight: usize, figures: Figures) {
-        self.figures
-            .entry((path, in_flight))
-            .or_default()
-            .push(figures);
+        let rounds = self.figures.entry((path, in_flight)).or_default();
+        rounds.push(figures);
     }
 
-    pub(crate) fn count(&mut self, path: Path, in_flight: usize, allocations: f64) {
-        self.counted.insert((path, in_flight), allocations);
+    /// Takes the allocations from the output of a run with `--json`.
+    pub(crate) fn add_allocations(&mut self, output: &str) -> Res<()> {
+        for line in output.lines() {
+            self.counted.push(serde_json::from_str(line)?);
+        }
+        Ok(())
     }
 
-    pub(crate) fn print(&self, json: bool) {
-        let rows = |spread: bool| {
-            let paths = self
-                .figures
-                .keys()
-                .filter(move |(path, _)| spread == path.is_other());
-            paths.map(|(path, in_flight)| self.row(*path, *in_flight))
-        };
-        if json {
-            for row in rows(false).chain(rows(true)) {
-                // Serializing numbers and names cannot fail.
-                println!("{}", serde_json::to_string(&row).unwrap_or_default());
-            }
-            return;
-        }
-        for (title, spread) in [("Rewards", false), ("Other ways to ask", true)] {
-            println!(
-                "\n{title:<38}{:>9}{:>11}{:>8}{:>8}{:>8}{:>8}{:>7}{:>7}{:>8}{:>8}{:>8}{:>8}{:>8}{:>10}",
-                "in flight",
-                "per s",
-                "p50 us",
-                "p99",
-                "p99.9",
-                "cpu us",
-                "wire",
-                "alloc",
-                "x local",
-                "x Redis",
-                "x floor",
-                "x naive",
-                "x erl",
-                "x batched"
-            );
-            for row in rows(spread) {
-                let ratio =
-                    |ratio: Option<f64>| ratio.map_or("-".to_owned(), |r| format!("{r:.2}"));
-                let count = |n: Option<f64>| n.map_or("-".to_owned(), |n| format!("{n:.1}"));
-                println!(
-                    "{:<38}{:>9}{:>11.0}{:>8.0}{:>8.0}{:>8.0}{:>8.2}{:>7.0}{:>7}{:>8}{:>8}{:>8}{:>8}{:>8}{:>10}",
-                    row.path,
-                    row.in_flight,
-                    row.rewards_per_s,
-                    row.p50_us,
-                    row.p99_us,
-                    row.p999_us,
-                    row.cpu_us,
-                    row.wire_bytes,
-                    count(row.allocations),
-                    ratio(row.ratio_local),
-                    ratio(row.ratio_redis),
-                    ratio(row.ratio_floor),
-                    ratio(row.ratio_naive),
-                    ratio(row.ratio_erlang),
-                    ratio(row.ratio_erlang_batched),
-                );
+    pub(crate) fn print(&self, as_json: bool) -> Res<()> {
+        for (title, is_other) in [("Rewards", false), ("Other ways to ask", true)] {
+            let keys = self.figures.keys().filter(|it| it.0.is_other() == is_other);
+            let rows = keys.map(|(path, in_flight)| self.row(*path, *in_flight));
+            if as_json {
+                for row in rows {
+                    println!("{}", json(&row)?);
+                }
+            } else {
+                print_table(rows.map(|row| cells(title, row)));
             }
         }
+        Ok(())
     }
 
     /// The rates of each path, for the plot.
     pub(crate) fn lines(&self) -> Vec<Line> {
         let mut lines: BTreeMap<Path, Vec<(f64, f64)>> = BTreeMap::new();
-        for (path, in_flight) in self.figures.keys() {
-            let per_s = self.median(*path, *in_flight, rate).unwrap_or(0.0);
-            lines
-                .entry(*path)
-                .or_default()
-                .push((*in_flight as f64, per_s));
+        for &(path, in_flight) in self.figures.keys() {
+            let point = (in_flight as f64, self.row(path, in_flight).rewards_per_s);
+            lines.entry(path).or_default().push(point);
         }
-        let named = lines
-            .into_iter()
-            .map(|(path, points)| (path.to_string(), points));
-        named.collect()
+        let named = |(path, points): (Path, _)| (path.to_string(), points);
+        lines.into_iter().map(named).collect()
     }
 
     fn row(&self, path: Path, in_flight: usize) -> Row {
-        let of = |value: fn(&Figures) -> f64| self.median(path, in_flight, value).unwrap_or(0.0);
-        let per_s = of(rate);
-        let ratio = |to: Path| Some(per_s / self.median(to, in_flight, rate)?);
+        let median_of = |path: Path, value: fn(&Figures) -> f64| {
+            let rounds = self.figures.get(&(path, in_flight))?;
+            Some(median(&Vec::from_iter(rounds.iter().map(value))))
+        };
+        let of = |value: fn(&Figures) -> f64| median_of(path, value).unwrap_or(0.0);
+        let per_s = of(|f| f.sample.per_second());
+        let ratio = |to: Path| Some(per_s / median_of(to, |f| f.sample.per_second())?);
         Row {
             path: path.to_string(),
             in_flight,
@@ -134,8 +93,8 @@ impl Report {
             p50_us: of(|f| f.sample.p50 as f64),
             p99_us: of(|f| f.sample.p99 as f64),
             p999_us: of(|f| f.sample.p999 as f64),
-            cpu_us: of(|f| f.cpu_us as f64 / f.sample.all()),
-            wire_bytes: of(|f| f.wire_bytes as f64 / f.sample.all()),
+            cpu_us: of(|f| f.cpu_us as f64 / f.sample.all() as f64),
+            wire_bytes: of(|f| f.wire_bytes as f64 / f.sample.all() as f64),
             allocations: self.allocations(path, in_flight),
             ratio_local: ratio(Path::Local),
             ratio_redis: ratio(Path::Redis),
@@ -147,20 +106,34 @@ impl Report {
     }
 
     fn allocations(&self, path: Path, in_flight: usize) -> Option<f64> {
-        let figures = self.figures.get(&(path, in_flight))?;
-        let counted = figures.iter().find_map(|f| Some((f.allocations?, f)));
-        let here = counted.map(|(allocations, f)| allocations as f64 / f.sample.all());
-        here.or_else(|| self.counted.get(&(path, in_flight)).copied())
-    }
-
-    fn median(&self, path: Path, in_flight: usize, value: fn(&Figures) -> f64) -> Option<f64> {
-        let figures = self.figures.get(&(path, in_flight))?;
-        let mut values: Vec<f64> = figures.iter().map(value).collect();
-        values.sort_by(f64::total_cmp);
-        values.get(values.len() / 2).copied()
+        let first = self.figures.get(&(path, in_flight))?.first()?;
+        let is_same = |row: &&Row| row.path == path.to_string() && row.in_flight == in_flight;
+        match first.allocations {
+            Some(count) => Some(count as f64 / first.sample.all() as f64),
+            None => self.counted.iter().find(is_same)?.allocations,
+        }
     }
 }
 
-fn rate(figures: &Figures) -> f64 {
-    figures.sample.count as f64 * 1e6 / figures.sample.elapsed_us as f64
+fn cells(title: &'static str, row: Row) -> [(&'static str, String); 15] {
+    let optional = |figure: Option<f64>, digits: usize| {
+        figure.map_or("-".to_owned(), |it| format!("{it:.digits$}"))
+    };
+    [
+        (title, row.path),
+        ("in flight", row.in_flight.to_string()),
+        ("per s", format!("{:.0}", row.rewards_per_s)),
+        ("p50 us", format!("{:.0}", row.p50_us)),
+        ("p99", format!("{:.0}", row.p99_us)),
+        ("p99.9", format!("{:.0}", row.p999_us)),
+        ("cpu us", format!("{:.2}", row.cpu_us)),
+        ("wire", format!("{:.0}", row.wire_bytes)),
+        ("alloc", optional(row.allocations, 1)),
+        ("x local", optional(row.ratio_local, 2)),
+        ("x Redis", optional(row.ratio_redis, 2)),
+        ("x floor", optional(row.ratio_floor, 2)),
+        ("x naive", optional(row.ratio_naive, 2)),
+        ("x erl", optional(row.ratio_erlang, 2)),
+        ("x batched", optional(row.ratio_erlang_batched, 2)),
+    ]
 }

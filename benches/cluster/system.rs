@@ -1,16 +1,28 @@
 //! Starts the processes of one system under test, and measures their resource use.
 
-use std::path::{Path as File, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use super::path::Path;
+use super::redis;
+use crate::allocator;
 use crate::harness::Res;
+use crate::harness::fleet::{Fleet, NODES, Role};
 use crate::harness::load::Sample;
-use crate::harness::process::{KillOnDrop, Process, free_port, wire_bytes};
-use crate::harness::{node, this};
-use crate::node::NODES;
-use crate::path::Path;
-use crate::redis;
+use crate::harness::process::{KillOnDrop, free_port, wire_bytes};
+
+/// The paths that are measured on nodes with one backup.
+const ONE_BACKUP: &[Path] = &[
+    Path::Floor,
+    Path::Local,
+    Path::Spread,
+    Path::Everywhere,
+    Path::Mixed,
+    Path::Guests,
+    Path::Reads,
+    Path::GuestReads,
+];
 
 /// One measurement, and its costs.
 #[derive(Clone, Copy, Debug)]
@@ -25,154 +37,60 @@ pub(crate) struct Figures {
 /// The processes of one system. The first one has the clients.
 pub(crate) struct System {
     pub(crate) paths: &'static [Path],
-    processes: Vec<Process>,
     /// The processes that take no commands.
     servers: Vec<KillOnDrop>,
+    fleet: Fleet,
+}
+
+/// Starts the systems that these paths need.
+pub(crate) fn start(wanted: &[Path]) -> Res<Vec<System>> {
+    let all: [&[Path]; 7] = [
+        ONE_BACKUP,
+        &[Path::LocalTwo],
+        &[Path::SpreadThread],
+        &[Path::Redis],
+        &[Path::Naive],
+        &[Path::Erlang],
+        &[Path::ErlangBatched],
+    ];
+    let is_needed = |paths: &&[Path]| paths.iter().any(|path| wanted.contains(path));
+    let needed = all.into_iter().filter(is_needed);
+    needed.map(System::start).collect()
 }
 
 impl System {
-    /// The paths that are measured on nodes with one backup.
-    pub(crate) const ONE_BACKUP: [Path; 8] = [
-        Path::Floor,
-        Path::Local,
-        Path::Spread,
-        Path::Everywhere,
-        Path::Mixed,
-        Path::Guests,
-        Path::Reads,
-        Path::GuestReads,
-    ];
-
-    /// Starts three statekeeper nodes. `threads` is the number of threads of each, by default one
-    /// per processor.
-    pub(crate) fn nodes(
-        dir: &File,
-        name: &str,
-        backups: usize,
-        threads: Option<usize>,
-        paths: &'static [Path],
-    ) -> Res<Self> {
-        let mut processes = Vec::new();
-        for index in 0..NODES {
-            let role = format!("node {name}_node{index} {index} {backups}");
-            processes.push(Process::start(node(&role, dir, threads)?)?);
-        }
-        for index in 1..NODES {
-            let said = processes[0].ask(&format!("connect {name}_node{index}"))?;
-            if said != "connected" {
-                return Err(format!("a node does not connect: {said}").into());
-            }
-        }
-        for process in &mut processes {
-            process.tell("prepare")?;
-        }
-        for process in &mut processes {
-            process.expect("ready")?;
-        }
+    fn start(paths: &'static [Path]) -> Res<Self> {
+        let mut servers = Vec::new();
+        let fleet = match paths {
+            [Path::Redis] => redis(&mut servers)?,
+            [Path::Naive] => naive()?,
+            [Path::Erlang] => erlang("plain")?,
+            [Path::ErlangBatched] => erlang("batched")?,
+            [Path::LocalTwo] => nodes(2, None)?,
+            [Path::SpreadThread] => nodes(1, Some(1))?,
+            _ => nodes(1, None)?,
+        };
         Ok(Self {
             paths,
-            processes,
-            servers: Vec::new(),
-        })
-    }
-
-    /// Redis, its replica, and a process with their clients.
-    pub(crate) fn redis(dir: &File) -> Res<Self> {
-        let port = free_port()?;
-        let servers = vec![
-            redis::server(dir, port, None),
-            redis::server(dir, free_port()?, Some(port)),
-        ];
-        Ok(Self {
-            paths: &[Path::Redis],
-            processes: vec![Process::start(this(&format!("redis-clients {port}"))?)?],
             servers,
+            fleet,
         })
     }
 
-    /// ractor_cluster alone.
-    pub(crate) fn naive(dir: &File) -> Res<Self> {
-        let port = free_port()?;
-        let role = |role: &str| {
-            let mut command = this(&format!("{role} {port}"))?;
-            command.env("HOME", dir);
-            Process::start(command)
-        };
-        let keepers = role("naive-keepers")?;
-        Ok(Self {
-            paths: &[Path::Naive],
-            processes: vec![role("naive-owner")?, keepers],
-            servers: Vec::new(),
-        })
-    }
-
-    /// One of the two Erlang programs.
-    pub(crate) fn erlang(dir: &File, module: &str) -> Res<Self> {
-        let sources = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("benches/erlang");
-        for source in ["driver", module] {
-            let compiled = Command::new("erlc")
-                .arg("-o")
-                .arg(dir)
-                .arg(sources.join(format!("{source}.erl")))
-                .status()?;
-            if !compiled.success() {
-                return Err(format!("{source}.erl does not compile").into());
-            }
-        }
-        let port = free_port()?;
-        let node = |role: &str, listens: bool, eval: String| {
-            let mut command = Command::new("erl");
-            command
-                .arg("-noshell")
-                .args(["-sname", &format!("{module}_{role}@localhost")])
-                .args(["-setcookie", "bench", "-start_epmd", "false"])
-                .args(["-erl_epmd_port", &port.to_string()])
-                .args(["-kernel", "inet_dist_use_interface", "{127,0,0,1}"])
-                .arg("-pa")
-                .arg(dir)
-                .args(if listens {
-                    &[][..]
-                } else {
-                    &["-dist_listen", "false"]
-                })
-                .args(["-eval", &eval])
-                .env("HOME", dir);
-            Process::start(command)
-        };
-        let keepers = node("keepers", true, "driver:keeper([]).".to_owned())?;
-        let eval = format!("driver:owner([{module}, '{module}_keepers@localhost']).");
-        let owner = node("owner", false, eval)?;
-        let paths = match module {
-            "plain" => &[Path::Erlang][..],
-            _ => &[Path::ErlangBatched],
-        };
-        Ok(Self {
-            paths,
-            processes: vec![owner, keepers],
-            servers: Vec::new(),
-        })
-    }
-
-    pub(crate) fn measure(&mut self, path: Path, in_flight: usize, wait: Duration) -> Res<Figures> {
+    pub(crate) fn measure(&mut self, path: Path, in_flight: usize, time: Duration) -> Res<Figures> {
         let allocations = self.allocations()?;
         let (cpu, wire) = (self.cpu_us()?, wire_bytes()?);
-        let nodes = if path.has_clients_everywhere() {
-            NODES.min(in_flight)
-        } else {
-            1
+        let nodes = match path.has_clients_everywhere() {
+            true => NODES.min(in_flight),
+            false => 1,
         };
-        let with_clients = &mut self.processes[..nodes];
-        for (index, process) in with_clients.iter_mut().enumerate() {
-            let share = (in_flight + index) / nodes;
-            process.tell(&format!(
-                "measure {} {share} {}",
-                path.order(),
-                wait.as_millis()
-            ))?;
+        for node in 0..nodes {
+            let (share, ms) = ((in_flight + node) / nodes, time.as_millis());
+            self.fleet[node].tell(&format!("measure {} {share} {ms}", path.name()))?;
         }
-        let mut sample: Sample = with_clients[0].answer()?.parse()?;
-        for process in &mut with_clients[1..] {
-            let other: Sample = process.answer()?.parse()?;
+        let mut sample: Sample = serde_json::from_str(&self.fleet[0].answer()?)?;
+        for node in 1..nodes {
+            let other: Sample = serde_json::from_str(&self.fleet[node].answer()?)?;
             sample.count += other.count;
             sample.uncounted += other.uncounted;
         }
@@ -188,12 +106,12 @@ impl System {
 
     pub(crate) fn check(&mut self) -> Res<()> {
         if self.paths.contains(&Path::Everywhere) {
-            for index in 1..NODES {
-                let given = self.processes[index].ask("given")?;
-                self.processes[0].order(&format!("given {given}"), "added")?;
+            for node in 1..NODES {
+                let given = self.fleet[node].ask("given")?;
+                self.fleet[0].order(&format!("add {given}"), "added")?;
             }
         }
-        match self.processes[0].ask("check")?.as_str() {
+        match self.fleet[0].ask("check")?.as_str() {
             "right" => Ok(()),
             wrong => Err(format!("{:?}: {wrong}", self.paths).into()),
         }
@@ -201,19 +119,72 @@ impl System {
 
     /// The allocations of all processes so far. None if they are not counted.
     fn allocations(&mut self) -> Res<Option<u64>> {
-        if self.paths.iter().any(|path| path.is_erlang()) {
+        if !allocator::IS_COUNTING {
             return Ok(None);
         }
-        let mut sum = Some(0);
-        for process in &mut self.processes {
-            let counted = process.ask("allocations")?.parse::<u64>().ok();
-            sum = sum.zip(counted).map(|(sum, counted)| sum + counted);
-        }
-        Ok(sum)
+        let counts: Vec<Option<u64>> = self.fleet.gather(|_| "allocations".into())?;
+        Ok(counts.into_iter().sum())
     }
 
     fn cpu_us(&self) -> Res<u64> {
-        let children = self.processes.iter().map(|it| &it.child);
-        children.chain(&self.servers).map(KillOnDrop::cpu_us).sum()
+        let servers: Res<u64> = self.servers.iter().map(KillOnDrop::cpu_us).sum();
+        Ok(self.fleet.cpu_us()? + servers?)
     }
+}
+
+/// Three statekeeper nodes with their players.
+fn nodes(backups: usize, threads: Option<usize>) -> Res<Fleet> {
+    let mut role = Role::new("cluster", backups);
+    role.threads = threads;
+    let mut fleet = Fleet::serving(role, NODES)?;
+    fleet.order_all(|node| format!("prepare {node}"), "ready")?;
+    Ok(fleet)
+}
+
+/// A process with the clients of Redis. This adds Redis and its replica to `servers`.
+fn redis(servers: &mut Vec<KillOnDrop>) -> Res<Fleet> {
+    let port = free_port()?;
+    let mut fleet = Fleet::start(Role::new("redis", port), 0)?;
+    servers.push(redis::server(fleet.dir(), port, None));
+    servers.push(redis::server(fleet.dir(), free_port()?, Some(port)));
+    fleet.add()?;
+    Ok(fleet)
+}
+
+/// ractor_cluster alone.
+fn naive() -> Res<Fleet> {
+    let mut fleet = Fleet::start(Role::new("naive", free_port()?), 0)?;
+    fleet.add_named("keepers")?;
+    fleet.add_named("owner")?;
+    fleet.nodes.reverse();
+    Ok(fleet)
+}
+
+/// One of the two Erlang programs.
+fn erlang(module: &str) -> Res<Fleet> {
+    let mut fleet = Fleet::start(Role::default(), 0)?;
+    let sources = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("benches/erlang");
+    let sources = ["driver", module].map(|it| sources.join(format!("{it}.erl")));
+    let mut erlc = Command::new("erlc");
+    erlc.arg("-o").arg(fleet.dir()).args(&sources);
+    if !erlc.status()?.success() {
+        return Err(format!("{sources:?} do not compile").into());
+    }
+    let port = free_port()?.to_string();
+    let owner = format!("driver:owner([{module}, '{module}_keepers@localhost']).");
+    for (name, eval) in [("keepers", "driver:keeper([])."), ("owner", &owner)] {
+        let mut erl = Command::new("erl");
+        erl.args(["-noshell", "-sname", &format!("{module}_{name}@localhost")])
+            .args(["-setcookie", "bench", "-start_epmd", "false"])
+            .args(["-erl_epmd_port", &port])
+            .args(["-kernel", "inet_dist_use_interface", "{127,0,0,1}"])
+            .args(["-eval", eval, "-pa"])
+            .arg(fleet.dir());
+        if name == "owner" {
+            erl.args(["-dist_listen", "false"]);
+        }
+        fleet.add_command(name, erl)?;
+    }
+    fleet.nodes.reverse();
+    Ok(fleet)
 }

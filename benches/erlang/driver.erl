@@ -1,9 +1,8 @@
 %% A closed-loop load generator for rewards, controlled by lines on its standard input:
-%%   measure PATH IN_FLIGHT MILLISECONDS  ->  sample COUNT UNCOUNTED ELAPSED_US P50 P99 P999
+%%   measure PATH IN_FLIGHT MILLISECONDS  ->  the Sample of harness/load.rs, in JSON
 %%   check                                ->  right, or wrong REASON
-%% Latencies are in microseconds. UNCOUNTED is the number of rewards that were answered before or
-%% after the measured interval. An argument names the module that implements the players (plain or
-%% batched). Their keepers are on another node.
+%% An argument names the module that implements the players (plain or batched). Their keepers are on
+%% another node.
 -module(driver).
 -export([owner/1, keeper/1]).
 
@@ -75,7 +74,8 @@ measure(Players, Given, InFlight, Ms) ->
     [receive {'DOWN', Ref, process, Pid, Reason} -> normal = Reason end || {Pid, Ref} <- Clients],
     Counts = [counters:get(Latencies, I) || I <- lists:seq(1, ?FINE + ?COARSE)],
     Count = lists:sum(Counts),
-    io:format("sample ~b ~b ~b ~b ~b ~b~n",
+    io:format("{\"count\":~b,\"uncounted\":~b,\"elapsed_us\":~b,"
+              "\"p50\":~b,\"p99\":~b,\"p999\":~b}~n",
               [Count, counters:get(Latencies, ?UNCOUNTED), Elapsed
                | [quantile(Counts, Count * Q, 0, 1) || Q <- [0.5, 0.99, 0.999]]]).
 

@@ -1,39 +1,123 @@
-//! A closed-loop load generator, and the commands by which the bench runs it in another process.
+//! Clients in a closed loop, each of which sends its next request when it has the answer. A role
+//! offers [`measure`] as this command:
 //!
 //! ```text
-//!   measure PATH IN_FLIGHT MILLISECONDS  ->  sample COUNT UNCOUNTED ELAPSED_US P50 P99 P999
-//!   check                                ->  right, or wrong REASON
-//!   allocations                          ->  how many there were so far, or -
+//!   measure WORKLOAD IN_FLIGHT MILLISECONDS  ->  Sample, in JSON
 //! ```
-//!
-//! Latencies are in microseconds. UNCOUNTED are the rewards that were answered before or after the
-//! measured time.
 
-use std::fmt;
-use std::str::FromStr;
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tokio::sync::Notify;
+use serde::{Deserialize, Serialize};
+use statekeeper::CallError;
+use tokio::task::JoinSet;
 
-use super::{Failed, Res};
+use super::Res;
 
-/// How many players each path has.
+/// How many actors the clients of a measurement call.
 pub(crate) const PLAYERS: usize = 10_000;
+/// A client's backoff after a failure.
+pub(crate) const BACKOFF: Duration = Duration::from_millis(5);
 /// How long the clients run before the measurement begins.
 const WARM_UP: Duration = Duration::from_millis(300);
 const HISTOGRAMS: usize = 16;
 /// The longest latency that is recorded exactly. Longer ones are clamped to it.
-const LATENCY_MAX_US: u64 = 60_000_000;
+const LATENCY_MAX_US: u64 = 600_000_000;
 
-/// The result of a measurement.
-#[derive(Clone, Copy, Debug)]
+/// The running clients of a process, with a task each.
+#[derive(Default)]
+pub(crate) struct Clients {
+    stop: Stop,
+    tasks: JoinSet<Res<()>>,
+}
+
+/// Tells a client to end its loop.
+#[derive(Clone, Default)]
+pub(crate) struct Stop(Arc<AtomicBool>);
+
+impl Stop {
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+}
+
+impl Clients {
+    /// Starts that many clients. Each gets its number.
+    pub(crate) fn start<F>(count: usize, client: impl Fn(usize, Stop) -> F) -> Self
+    where
+        F: Future<Output = Res<()>> + Send + 'static,
+    {
+        let stop = Stop::default();
+        let tasks = (0..count).map(|it| client(it, stop.clone())).collect();
+        Self { stop, tasks }
+    }
+
+    /// Waits until all clients have ended, or one has failed.
+    pub(crate) async fn join(&mut self) -> Res<()> {
+        while let Some(outcome) = self.tasks.join_next().await {
+            outcome??;
+        }
+        Ok(())
+    }
+
+    /// Stops the clients, each after its next answer.
+    pub(crate) async fn stop(&mut self) -> Res<()> {
+        self.stop.0.store(true, Relaxed);
+        self.join().await
+    }
+}
+
+/// Makes one call for each number, `in_flight` at a time. Returns the answers in any order.
+pub(crate) async fn call_each<T, F: Future<Output = Result<T, CallError>>>(
+    numbers: impl Iterator<Item = usize>,
+    in_flight: usize,
+    call: impl FnMut(usize) -> F,
+) -> Result<Vec<T>, CallError> {
+    let calls = stream::iter(numbers).map(call);
+    calls.buffer_unordered(in_flight).try_collect().await
+}
+
+/// Latencies in microseconds, striped over a few histograms. A histogram takes more than 100 KiB:
+/// if each client had one, the clients would spend the measured time on this memory.
+pub(crate) struct Latencies(Vec<Mutex<Histogram<u64>>>);
+
+impl Latencies {
+    pub(crate) fn new() -> Self {
+        Self((0..HISTOGRAMS).map(|_| Mutex::new(histogram())).collect())
+    }
+
+    /// Records a latency. `stripe` is the number of the caller, or of its thread.
+    pub(crate) fn record(&self, stripe: usize, us: u64) {
+        let stripe = self.0[stripe % HISTOGRAMS].lock();
+        stripe.expect("no panic").saturating_record(us.max(1));
+    }
+
+    /// Removes and returns the latencies so far.
+    pub(crate) fn take(&self) -> Res<Histogram<u64>> {
+        let mut sum = histogram();
+        for stripe in &self.0 {
+            let mut stripe = stripe.lock().expect("no panic");
+            sum.add(&*stripe)?;
+            stripe.reset();
+        }
+        Ok(sum)
+    }
+}
+
+fn histogram() -> Histogram<u64> {
+    Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).expect("valid bounds")
+}
+
+/// The result of a measurement. The latencies are in microseconds.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Sample {
     pub(crate) count: u64,
+    /// The requests that were answered before or after the measured time.
     pub(crate) uncounted: u64,
     pub(crate) elapsed_us: u64,
     pub(crate) p50: u64,
@@ -42,86 +126,46 @@ pub(crate) struct Sample {
 }
 
 impl Sample {
-    /// All rewards that the processes spent time and bytes on.
-    pub(crate) fn all(&self) -> f64 {
-        (self.count + self.uncounted) as f64
+    /// All requests that the processes spent time and bytes on.
+    pub(crate) fn all(&self) -> u64 {
+        self.count + self.uncounted
+    }
+
+    pub(crate) fn per_second(&self) -> f64 {
+        self.count as f64 * 1e6 / self.elapsed_us as f64
     }
 }
 
-impl fmt::Display for Sample {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            count,
-            uncounted,
-            elapsed_us,
-            p50,
-            p99,
-            p999,
-        } = self;
-        write!(
-            f,
-            "sample {count} {uncounted} {elapsed_us} {p50} {p99} {p999}"
-        )
-    }
+/// The requests of a measurement. The clients share one value of this type, so that a request has
+/// no other overhead.
+pub(crate) trait Workload: Send + Sync + 'static {
+    /// Calls the actor with that number.
+    fn request(&self, at: usize) -> impl Future<Output = Res<()>> + Send;
 }
 
-impl FromStr for Sample {
-    type Err = Failed;
-
-    fn from_str(line: &str) -> Res<Self> {
-        let numbers: Vec<u64> = line
-            .strip_prefix("sample ")
-            .ok_or_else(|| format!("no sample: {line}"))?
-            .split_whitespace()
-            .map(str::parse)
-            .collect::<Result<_, _>>()?;
-        let [count, uncounted, elapsed_us, p50, p99, p999] = numbers[..] else {
-            return Err(format!("no sample: {line}").into());
-        };
-        Ok(Self {
-            count,
-            uncounted,
-            elapsed_us,
-            p50,
-            p99,
-            p999,
-        })
-    }
-}
-
-/// Calls players for all clients of a path, and counts the points that it gives. The clients share
-/// one value of this type, so that a request has no other overhead.
-pub(crate) trait Give: Send + Sync + 'static {
-    /// Calls the player with that number.
-    fn give(&self, at: usize) -> impl Future<Output = Res<()>> + Send;
-}
-
-/// Runs `in_flight` clients that call random players. After a warm-up, counts the answers for the
-/// time `wait`.
-pub(crate) async fn closed_loop(
-    in_flight: usize,
-    wait: Duration,
-    give: Arc<impl Give>,
-) -> Res<Sample> {
-    let measurement = Arc::new(Measurement::new()?);
-    let clients: Vec<_> = (0..in_flight)
-        .map(|client| tokio::spawn(run_client(client, measurement.clone(), give.clone())))
-        .collect();
-    measurement.enter(WARMING);
+/// Runs `in_flight` clients that call random actors. After a warm-up, counts the answers for that
+/// many milliseconds.
+pub(crate) async fn measure(in_flight: usize, ms: u64, workload: impl Workload) -> Res<Sample> {
+    let shared = Arc::new(Measurement {
+        workload,
+        is_counting: AtomicBool::new(false),
+        latencies: Latencies::new(),
+        uncounted: AtomicU64::new(0),
+    });
+    let mut clients = Clients::start(in_flight, |number, stop| {
+        shared.clone().client(number, stop)
+    });
     tokio::time::sleep(WARM_UP).await;
     let start = Instant::now();
-    measurement.enter(COUNTING);
-    tokio::time::sleep(wait).await;
-    measurement.enter(OVER);
+    shared.is_counting.store(true, Relaxed);
+    tokio::time::sleep(Duration::from_millis(ms)).await;
+    shared.is_counting.store(false, Relaxed);
     let elapsed = start.elapsed();
-    let mut uncounted = 0;
-    for client in clients {
-        uncounted += client.await??;
-    }
-    let latency = measurement.sum()?;
+    clients.stop().await?;
+    let latency = shared.latencies.take()?;
     Ok(Sample {
         count: latency.len(),
-        uncounted,
+        uncounted: shared.uncounted.load(Relaxed),
         elapsed_us: u64::try_from(elapsed.as_micros())?,
         p50: latency.value_at_quantile(0.5),
         p99: latency.value_at_quantile(0.99),
@@ -129,95 +173,37 @@ pub(crate) async fn closed_loop(
     })
 }
 
-const WAITING: u8 = 0;
-const WARMING: u8 = 1;
-const COUNTING: u8 = 2;
-const OVER: u8 = 3;
-
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     /// The number of this thread among the threads that run clients.
-    static THREAD: usize = THREADS.fetch_add(1, Ordering::Relaxed);
+    static THREAD: usize = THREADS.fetch_add(1, Relaxed);
 }
 
-/// The data that the clients share: the phase of the measurement, and the latencies.
-struct Measurement {
-    phase: AtomicU8,
-    go: Notify,
-    /// One histogram for each thread, or for a few threads. A histogram takes 140 KiB: if each
-    /// client had one, the clients would spend the measured time on this memory.
-    latencies: Vec<Mutex<Histogram<u64>>>,
+/// The data that the clients of a measurement share.
+struct Measurement<W> {
+    workload: W,
+    is_counting: AtomicBool,
+    latencies: Latencies,
+    uncounted: AtomicU64,
 }
 
-impl Measurement {
-    fn new() -> Res<Self> {
-        let histogram = || Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).map(Mutex::new);
-        Ok(Self {
-            phase: AtomicU8::new(WAITING),
-            go: Notify::new(),
-            latencies: (0..HISTOGRAMS)
-                .map(|_| histogram())
-                .collect::<Result<_, _>>()?,
-        })
-    }
-
-    fn enter(&self, phase: u8) {
-        self.phase.store(phase, Ordering::Release);
-        self.go.notify_waiters();
-    }
-
-    fn phase(&self) -> u8 {
-        self.phase.load(Ordering::Acquire)
-    }
-
-    async fn started(&self) {
-        let go = self.go.notified();
-        if self.phase() == WAITING {
-            go.await;
+impl<W: Workload> Measurement<W> {
+    async fn client(self: Arc<Self>, number: usize, stop: Stop) -> Res<()> {
+        let mut rng = SmallRng::seed_from_u64(u64::from(std::process::id()) << 32 | number as u64);
+        let (mut asked, mut uncounted) = (Instant::now(), 0);
+        while !stop.is_set() {
+            self.workload.request(rng.random_range(0..PLAYERS)).await?;
+            let answered = Instant::now();
+            if self.is_counting.load(Relaxed) {
+                let us = u64::try_from((answered - asked).as_micros()).unwrap_or(u64::MAX);
+                self.latencies.record(THREAD.with(|thread| *thread), us);
+            } else {
+                uncounted += 1;
+            }
+            asked = answered;
         }
+        self.uncounted.fetch_add(uncounted, Relaxed);
+        Ok(())
     }
-
-    fn sum(&self) -> Res<Histogram<u64>> {
-        let mut sum = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3)?;
-        for latency in &self.latencies {
-            sum.add(&*latency.lock().expect("no client panicked"))?;
-        }
-        Ok(sum)
-    }
-}
-
-/// Runs one client. Returns how many of its answers came before or after the measured time.
-async fn run_client(
-    client: usize,
-    measurement: Arc<Measurement>,
-    give: Arc<impl Give>,
-) -> Res<u64> {
-    let mut rng = SmallRng::seed_from_u64(u64::from(std::process::id()) << 32 | client as u64);
-    let mut uncounted = 0;
-    measurement.started().await;
-    let mut asked = Instant::now();
-    while measurement.phase() != OVER {
-        give.give(rng.random_range(0..PLAYERS)).await?;
-        let answered = Instant::now();
-        if measurement.phase() == COUNTING {
-            let us = u64::try_from((answered - asked).as_micros()).unwrap_or(u64::MAX);
-            let latency = &measurement.latencies[THREAD.with(|thread| *thread) % HISTOGRAMS];
-            let mut latency = latency.lock().expect("no client panicked");
-            latency.saturating_record(us.max(1));
-        } else {
-            uncounted += 1;
-        }
-        asked = answered;
-    }
-    Ok(uncounted)
-}
-
-/// Parses `measure PATH IN_FLIGHT MILLISECONDS`.
-pub(crate) fn order(line: &str) -> Res<(&str, usize, Duration)> {
-    let words: Vec<&str> = line.split(' ').collect();
-    let ["measure", path, in_flight, ms] = words[..] else {
-        return Err(format!("not understood: {line}").into());
-    };
-    Ok((path, in_flight.parse()?, Duration::from_millis(ms.parse()?)))
 }

@@ -1,10 +1,13 @@
-//! The code that the benches share: processes that answer lines, clients in a closed loop, players,
-//! plots.
+//! The code that the benchmarks and `tests/budget` share.
 //!
 //! ```text
-//!   the bench ──lines──▶ Process: this executable again, in a role
-//!                          └── a statekeeper Node, players, clients
+//!   driver ──▶ Fleet ──lines──▶ a process: this executable again, in a Role
+//!                                 └── node::serve: a Node, the common commands, further ones
+//!                                       └── load::Clients, in a closed loop
 //! ```
+//!
+//! A benchmark has a driver. Unless the node of `player_node.rs` suits it, it also has a role, with
+//! its own actor types and commands.
 
 pub(crate) mod fleet;
 pub(crate) mod load;
@@ -14,36 +17,41 @@ pub(crate) mod node;
 pub(crate) mod options;
 pub(crate) mod pairs;
 pub(crate) mod player;
+pub(crate) mod player_fleet;
+pub(crate) mod player_node;
 pub(crate) mod plot;
 #[path = "../../tests/support/process.rs"]
+#[allow(dead_code, reason = "the tests use more of it")]
 pub(crate) mod process;
+pub(crate) mod report;
 pub(crate) mod timeline;
-pub(crate) mod vitals;
 
-use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::env;
+use std::process::ExitCode;
+use std::time::SystemTime;
 
 pub(crate) use process::{Failed, Res};
 
-/// The variable that tells a process of a bench its role.
-pub(crate) const ROLE: &str = "STATEKEEPER_BENCH_ROLE";
+/// The variable that tells a process its role.
+const ROLE: &str = "STATEKEEPER_BENCH_ROLE";
 /// The argument that makes this executable the guardian of a node.
-pub(crate) const GUARDIAN: &str = "--guardian";
+const GUARDIAN: &str = "--guardian";
 
-/// Runs the bench or, if this process has a role, that role.
-pub(crate) fn main<F, G>(run_role: F, drive: impl FnOnce() -> Res<()>) -> ExitCode
-where
-    F: FnOnce(String) -> G,
-    G: Future<Output = Res<()>>,
-{
-    if std::env::args().nth(1).as_deref() == Some(GUARDIAN) {
+/// Runs the driver or, if this process has a role, that role, which is given as words.
+pub(crate) fn main(
+    run_role: impl AsyncFnOnce(&[&str]) -> Res<()>,
+    drive: impl FnOnce() -> Res<()>,
+) -> ExitCode {
+    if env::args().nth(1).as_deref() == Some(GUARDIAN) {
         statekeeper::guardian::watch();
         return ExitCode::SUCCESS;
     }
-    let outcome = match std::env::var(ROLE) {
-        Ok(role) => tokio::runtime::Runtime::new()
-            .map_err(Into::into)
-            .and_then(|runtime| runtime.block_on(run_role(role))),
+    let outcome = match env::var(ROLE) {
+        Ok(role) => {
+            let words = Vec::from_iter(role.split_whitespace());
+            let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+            runtime.block_on(run_role(&words))
+        }
         Err(_) => drive(),
     };
     match outcome {
@@ -55,49 +63,25 @@ where
     }
 }
 
-/// Whether a program can be run. If not, this prints that its measurements are skipped.
+/// Whether a program exists. If not, this prints that its measurements are skipped.
 pub(crate) fn is_installed(program: &str) -> bool {
-    let is_there = Command::new(program).arg("--version").output().is_ok();
+    let path = env::var_os("PATH").unwrap_or_default();
+    let is_there = env::split_paths(&path).any(|dir| dir.join(program).is_file());
     if !is_there {
         eprintln!("SKIPPED: {program}, which is not installed");
     }
     is_there
 }
 
-/// Prints whether a target is met.
-pub(crate) fn verdict(is_met: bool, target: &str) {
-    println!("{:<8}{target}", if is_met { "met" } else { "MISSED" });
+/// The wall-clock time in microseconds, which all processes share.
+pub(crate) fn now_us() -> u64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    since.map_or(0, |since| {
+        u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
+    })
 }
 
-/// The command that starts this same executable in a role.
-pub(crate) fn this(role: &str) -> Res<Command> {
-    Ok(in_role(&std::env::current_exe()?, role))
-}
-
-/// The command that starts a bench in a role.
-fn in_role(program: &Path, role: &str) -> Command {
-    let mut command = Command::new(program);
-    command.env(ROLE, role);
-    // The binary sets this, too.
-    command.env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
-    command
-}
-
-/// The command that starts a statekeeper node in that role. The node has its files in `dir`, and so
-/// discovers only the nodes there. Without `threads`, it has one thread per processor.
-pub(crate) fn node(role: &str, dir: &Path, threads: Option<usize>) -> Res<Command> {
-    Ok(node_of(&std::env::current_exe()?, role, dir, threads))
-}
-
-/// The command that starts such a node from the bench `program`.
-pub(crate) fn node_of(program: &Path, role: &str, dir: &Path, threads: Option<usize>) -> Command {
-    let mut command = in_role(program, role);
-    command
-        .env("STATEKEEPER_DATA", dir.join("run"))
-        .env("HOME", dir);
-    if let Some(threads) = threads {
-        // Tokio reads this variable.
-        command.env("TOKIO_WORKER_THREADS", threads.to_string());
-    }
-    command
+/// A value as one word of a line: JSON has no spaces outside of its strings.
+pub(crate) fn json(value: &impl serde::Serialize) -> Res<String> {
+    Ok(serde_json::to_string(value)?)
 }

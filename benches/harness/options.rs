@@ -1,33 +1,36 @@
-//! The arguments of a bench.
+//! The arguments of a benchmark.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::str::FromStr;
+use std::time::Duration;
 
-use super::{Failed, Res};
+use super::Res;
+
+/// The name of the benchmark, and then its options.
+pub(crate) fn arguments() -> impl Iterator<Item = String> {
+    // Cargo passes `--bench` to every benchmark.
+    std::env::args().skip(1).filter(|it| it != "--bench")
+}
 
 /// The given options, by name. A flag has an empty value.
 pub(crate) struct Options(BTreeMap<String, String>);
 
 impl Options {
-    /// Reads the arguments of this process: the options that take a value, and the flags.
-    pub(crate) fn parse(values: &[&str], flags: &[&str]) -> Res<Self> {
-        let mut given = BTreeMap::new();
-        let mut arguments = std::env::args().skip(1);
-        while let Some(argument) = arguments.next() {
-            if argument == "--bench" {
-                continue; // Cargo passes this to every benchmark.
-            }
-            let value = if values.contains(&argument.as_str()) {
-                arguments
-                    .next()
-                    .ok_or(format!("{argument} takes a value"))?
-            } else if flags.contains(&argument.as_str()) {
+    /// Reads the options of this process. `values` names those that take a value and `flags` the
+    /// others, separated by spaces.
+    pub(crate) fn parse(values: &str, flags: &str) -> Res<Self> {
+        let (mut given, mut arguments) = (BTreeMap::new(), arguments().skip(1));
+        while let Some(name) = arguments.next() {
+            let is_among = |names: &str| names.split_whitespace().any(|it| it == name);
+            let value = if is_among(values) {
+                arguments.next().ok_or(format!("{name} takes a value"))?
+            } else if is_among(flags) {
                 String::new()
             } else {
-                let known = [values, flags].concat().join(", ");
-                return Err(format!("unknown argument {argument}; there are {known}").into());
+                return Err(format!("unknown argument {name}; there are {values} {flags}").into());
             };
-            given.insert(argument, value);
+            given.insert(name, value);
         }
         Ok(Self(given))
     }
@@ -40,32 +43,26 @@ impl Options {
         self.0.get(name).map(String::as_str)
     }
 
-    pub(crate) fn value<T: FromStr<Err: Into<Failed>>>(&self, name: &str, default: T) -> Res<T> {
-        match self.0.get(name) {
-            Some(text) => text
-                .parse()
-                .map_err(|e: T::Err| failed(name, text, e.into())),
-            None => Ok(default),
-        }
+    pub(crate) fn value<T: FromStr<Err: Display>>(&self, name: &str, default: T) -> Res<T> {
+        self.text(name).map_or(Ok(default), |it| parse(name, it))
+    }
+
+    pub(crate) fn seconds(&self, name: &str, default: f64) -> Res<Duration> {
+        Ok(Duration::try_from_secs_f64(self.value(name, default)?)?)
     }
 
     /// Reads an option whose values are separated by commas.
-    pub(crate) fn list<T: FromStr<Err: Into<Failed>> + Clone>(
-        &self,
-        name: &str,
-        default: &[T],
-    ) -> Res<Vec<T>> {
-        let Some(text) = self.0.get(name) else {
-            return Ok(default.to_vec());
-        };
-        let parse = |item: &str| {
-            item.parse()
-                .map_err(|e: T::Err| failed(name, text, e.into()))
-        };
-        text.split(',').map(parse).collect()
+    pub(crate) fn list<T>(&self, name: &str, default: &[T]) -> Res<Vec<T>>
+    where
+        T: FromStr<Err: Display> + Clone,
+    {
+        match self.text(name) {
+            Some(text) => text.split(',').map(|item| parse(name, item)).collect(),
+            None => Ok(default.to_vec()),
+        }
     }
 }
 
-fn failed(name: &str, text: &str, error: Failed) -> Failed {
-    format!("{name} {text}: {error}").into()
+fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Res<T> {
+    Ok(text.parse().map_err(|e| format!("{name} {text}: {e}"))?)
 }

@@ -6,43 +6,38 @@
 //! both. On two cores, equal clusters differ by a tenth or more, depending on how their threads
 //! happen to wake each other.
 
-use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
-use super::Res;
-use super::fleet::{Fleet, Mode};
+use super::fleet::{Fleet, NODES, Role};
 use super::options::Options;
-use super::timeline::now_us;
-
-pub(crate) const NODES: usize = 3;
+use super::report::quantile;
+use super::{Res, now_us};
 
 /// After this time all changes are on disk.
 pub(crate) const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// The options of a comparison.
-pub(crate) const OPTIONS: [&str; 4] = ["--pairs", "--players", "--in-flight", "--seconds"];
+pub(crate) const OPTIONS: &str = "--pairs --players --in-flight --seconds";
 
 /// Prints the cost of the second kind relative to the first, which lacks `what`.
-pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()> {
+pub(crate) fn compare(options: &Options, roles: [Role; 2], what: &str) -> Res<()> {
     keep_to_one_core()?;
-    let modes = [modes[0], modes[usize::from(!options.has("--control"))]];
+    let roles = [&roles[0], &roles[usize::from(!options.has("--control"))]];
     let players = options.value("--players", 10_000)?;
     let in_flights = options.list("--in-flight", &[64, 1_024])?;
-    let time = Duration::from_secs(options.value("--seconds", 2)?);
+    let time = options.seconds("--seconds", 2.0)?;
     let (mut cpu, mut memory) = (vec![Vec::new(); in_flights.len()], Vec::new());
     for pair in 0..options.value("--pairs", 20)? {
-        let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
         // Alternate which kind starts first.
-        let start = |which: usize| filled(dirs[which].path(), modes[which], players);
+        let start = |which: usize| filled(roles[which].clone(), players);
         let mut fleets = [start(pair % 2)?, start(1 - pair % 2)?];
         fleets.rotate_left(pair % 2);
         sleep(CATCH_UP);
-        let resident = |fleet: &Fleet| Res::Ok(fleet.resident()?.iter().sum::<u64>() as f64);
-        memory.push(resident(&fleets[1])? / resident(&fleets[0])?);
+        memory.push(fleets[1].resident()? as f64 / fleets[0].resident()? as f64);
         for (in_flight, ratios) in in_flights.iter().zip(&mut cpu) {
             let [without, with] = costs(&mut fleets, in_flight / NODES, players, time)?;
             eprintln!(
@@ -52,19 +47,20 @@ pub(crate) fn compare(options: &Options, modes: [Mode; 2], what: &str) -> Res<()
         }
     }
     for (in_flight, ratios) in in_flights.iter().zip(cpu) {
-        println!(
-            "processor time, {in_flight} in flight: {}",
-            quartiles(ratios, what)
+        print_quartiles(
+            &format!("processor time, {in_flight} in flight"),
+            &ratios,
+            what,
         );
     }
-    println!("memory: {}", quartiles(memory, what));
+    print_quartiles("memory", &memory, what);
     Ok(())
 }
 
 /// A new cluster with that many players.
-pub(crate) fn filled(dir: &Path, mode: Mode, players: usize) -> Res<Fleet> {
-    let mut fleet = Fleet::start(dir.to_owned(), NODES, mode)?;
-    fleet.make(players, 1)?;
+pub(crate) fn filled(role: Role, players: usize) -> Res<Fleet> {
+    let mut fleet = Fleet::serving(role, NODES)?;
+    fleet.make(players)?;
     Ok(fleet)
 }
 
@@ -103,8 +99,7 @@ fn keep_to_one_core() -> Res<()> {
     Ok(sched_setaffinity(Pid::from_raw(0), &cores)?)
 }
 
-fn quartiles(mut ratios: Vec<f64>, what: &str) -> String {
-    ratios.sort_by(f64::total_cmp);
-    let [low, median, high] = [1, 2, 3].map(|quarter| ratios[ratios.len() * quarter / 4]);
-    format!("{median:.3} times as much with {what} (quartiles {low:.3} to {high:.3})")
+fn print_quartiles(cost: &str, ratios: &[f64], what: &str) {
+    let [low, median, high] = [0.25, 0.5, 0.75].map(|share| quantile(ratios, share));
+    println!("{cost}: {median:.3} times as much with {what} (quartiles {low:.3} to {high:.3})");
 }

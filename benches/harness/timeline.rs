@@ -2,34 +2,21 @@
 //! number of answers and the longest latency. All processes of a bench count the slots from the
 //! same wall-clock time.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
 
-use hdrhistogram::Histogram;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use statekeeper::Node;
-use tokio::task::JoinHandle;
 
-use super::Res;
+use super::load::{BACKOFF, Latencies, Stop};
 use super::player::{Call, Player, name};
+use super::{Res, now_us};
 
 const SLOT_US: u64 = 10_000;
 /// The slots of half an hour. Later answers count in the last slot.
 const SLOTS: usize = 180_000;
-const HISTOGRAMS: usize = 16;
-const LATENCY_MAX_US: u64 = 600_000_000;
-/// A client's backoff after a failure.
-const PAUSE: Duration = Duration::from_millis(5);
-
-/// The wall-clock time in microseconds.
-pub(crate) fn now_us() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| {
-        u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
-    })
-}
 
 #[derive(Default)]
 struct Slot {
@@ -38,23 +25,22 @@ struct Slot {
 }
 
 /// The players that the clients of one node call.
-#[derive(Clone, Copy, Debug)]
 pub(crate) struct Targets {
-    /// The players of this node: from, to.
-    pub(crate) own: (usize, usize),
+    /// The players of this node.
+    pub(crate) own: Range<usize>,
     /// One request in this many is for any player.
     pub(crate) any_player_one_in: u32,
     pub(crate) all: usize,
 }
 
-/// The clients of one node.
+/// The results of the clients of one node.
 pub(crate) struct Timeline {
+    targets: Targets,
     start_us: u64,
-    stop: AtomicBool,
     slots: Vec<Slot>,
-    failed: AtomicU64,
-    reason: Mutex<String>,
-    latencies: Vec<Mutex<Histogram<u64>>>,
+    /// How many requests failed, and the last reason.
+    pub(crate) failures: Mutex<(u64, String)>,
+    pub(crate) latencies: Latencies,
 }
 
 /// The results of a window of time.
@@ -67,37 +53,24 @@ pub(crate) struct Window {
 }
 
 impl Timeline {
-    /// Starts the clients.
-    pub(crate) fn start(
-        node: &Node,
-        in_flight: usize,
-        targets: Targets,
-        start_us: u64,
-    ) -> Res<(Arc<Self>, Vec<JoinHandle<()>>)> {
-        let histogram = || Histogram::new_with_bounds(1, LATENCY_MAX_US, 3).map(Mutex::new);
-        let timeline = Arc::new(Self {
+    pub(crate) fn new(targets: Targets, start_us: u64) -> Self {
+        Self {
+            targets,
             start_us,
-            stop: AtomicBool::new(false),
             slots: (0..SLOTS).map(|_| Slot::default()).collect(),
-            failed: AtomicU64::new(0),
-            reason: Mutex::default(),
-            latencies: (0..HISTOGRAMS)
-                .map(|_| histogram())
-                .collect::<Result<_, _>>()?,
-        });
-        let client = |number| tokio::spawn(timeline.clone().client(node.clone(), number, targets));
-        let clients = (0..in_flight).map(client).collect();
-        Ok((timeline, clients))
+            failures: Mutex::default(),
+            latencies: Latencies::new(),
+        }
     }
 
-    async fn client(self: Arc<Self>, node: Node, number: usize, targets: Targets) {
-        let mut rng = SmallRng::seed_from_u64(number as u64);
+    pub(crate) async fn client(self: Arc<Self>, node: Node, number: usize, stop: Stop) -> Res<()> {
+        let (targets, mut rng) = (&self.targets, SmallRng::seed_from_u64(number as u64));
         let mut asked = now_us();
-        while !self.stop.load(Relaxed) {
+        while !stop.is_set() {
             let player = if rng.random_ratio(1, targets.any_player_one_in) {
                 rng.random_range(0..targets.all)
             } else {
-                rng.random_range(targets.own.0..targets.own.1)
+                rng.random_range(targets.own.clone())
             };
             let answer = node
                 .server::<Player>(&name("player", player))
@@ -107,13 +80,13 @@ impl Timeline {
             match answer {
                 Ok(_) => self.record(number, answered, answered.saturating_sub(asked)),
                 Err(reason) => {
-                    self.failed.fetch_add(1, Relaxed);
-                    *self.reason.lock().expect("no client panicked") = reason.to_string();
-                    tokio::time::sleep(PAUSE).await;
+                    self.record_failure(reason.to_string());
+                    tokio::time::sleep(BACKOFF).await;
                 }
             }
             asked = now_us();
         }
+        Ok(())
     }
 
     fn record(&self, client: usize, answered: u64, us: u64) {
@@ -123,26 +96,17 @@ impl Timeline {
         if self.slots[slot].worst_us.load(Relaxed) < short {
             self.slots[slot].worst_us.fetch_max(short, Relaxed);
         }
-        let mut latency = self.latencies[client % HISTOGRAMS]
-            .lock()
-            .expect("no client panicked");
-        latency.saturating_record(us.max(1));
+        self.latencies.record(client, us);
+    }
+
+    fn record_failure(&self, reason: String) {
+        let mut failures = self.failures.lock().expect("no panic");
+        *failures = (failures.0 + 1, reason);
     }
 
     fn slot(&self, at_us: u64) -> usize {
         let slot = at_us.saturating_sub(self.start_us) / SLOT_US;
         usize::try_from(slot).unwrap_or(SLOTS).min(SLOTS - 1)
-    }
-
-    /// Stops the clients, each after its next answer.
-    pub(crate) fn stop(&self) {
-        self.stop.store(true, Relaxed);
-    }
-
-    /// How many requests failed, and the last reason.
-    pub(crate) fn failed(&self) -> (u64, String) {
-        let reason = self.reason.lock().expect("no client panicked");
-        (self.failed.load(Relaxed), reason.clone())
     }
 
     /// The results of the slots in that time.
@@ -153,16 +117,5 @@ impl Timeline {
             worst_us: sum.worst_us.max(slot.worst_us.load(Relaxed).into()),
             us: sum.us + SLOT_US,
         })
-    }
-
-    /// The p50 and p99 latency since the last call.
-    pub(crate) fn latency(&self) -> Res<(u64, u64)> {
-        let mut sum = Histogram::new_with_bounds(1, LATENCY_MAX_US, 3)?;
-        for latency in &self.latencies {
-            let mut latency = latency.lock().expect("no client panicked");
-            sum.add(&*latency)?;
-            latency.reset();
-        }
-        Ok((sum.value_at_quantile(0.5), sum.value_at_quantile(0.99)))
     }
 }

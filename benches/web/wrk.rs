@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use super::servers::{Servers, TOKEN};
 use crate::harness::Res;
 use crate::harness::load::PLAYERS;
-use crate::servers::{Servers, TOKEN};
 
 /// The requests of one group of clients.
 pub(crate) struct Load {

@@ -251,10 +251,7 @@ fn imports_have_no_cycle() {
         ("src", "lib"),
         (PROTOCOL, "lib"),
         ("src/bin/statekeeper", "main"),
-        ("benches/balance", "main"),
-        ("benches/capacity", "main"),
-        ("benches/cluster", "main"),
-        ("benches/harness", "main"),
+        ("benches", "main"),
     ] {
         let mut left = uses(&root().join(dir), main);
         assert!(left.len() > 2, "there are modules");

@@ -5,7 +5,7 @@
 //! ```text
 //!   allocations   two node processes with a counting allocator; their idle allocations are
 //!                 measured first, and subtracted
-//!   wire          the same two nodes; rounds with other loopback traffic do not count
+//!   wire          the counters of the two nodes' own sockets, which `ss` reads
 //! ```
 //!
 //! Batching differs from round to round, and noise only adds, so the best of several rounds counts.
@@ -21,61 +21,44 @@ mod depth;
 #[allow(dead_code, reason = "the benches use more of it")]
 mod harness;
 mod node;
+#[path = "../../crates/protocol/tests/support/skipped.rs"]
+mod skipped;
 
-use std::alloc::System;
-use std::process::ExitCode;
+use std::net::SocketAddr;
+use std::process::{Command, ExitCode};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use depth::at_depth;
-use harness::process::{Process, wire_bytes};
-use harness::timeline::now_us;
-use harness::{Res, this};
-use stats_alloc::StatsAlloc;
-
-#[global_allocator]
-static ALLOCATOR: StatsAlloc<System> = StatsAlloc::system();
+use harness::fleet::{Fleet, Role};
+use harness::{Res, is_installed};
+use skipped::skipped;
 
 /// The most that one reward may cost: the measured value plus a tenth.
 struct Budget {
     /// Allocations on the owner, which has the client, and on the keeper: with one request in
     /// flight, and with 64.
-    alone_owner: f64,
-    alone_keeper: f64,
-    many_owner: f64,
-    many_keeper: f64,
+    alone: [f64; 2],
+    many: [f64; 2],
     /// Bytes on loopback with all headers, in both directions, with 1024 requests in flight.
     wire: f64,
 }
 
 const BUDGET: Budget = Budget {
-    alone_owner: 6.8,
-    alone_keeper: 2.2,
-    many_owner: 3.9,
-    many_keeper: 0.25,
+    alone: [6.8, 2.2],
+    many: [3.9, 0.25],
     wire: 37.0,
 };
 
 /// How many times each figure is measured.
 const ROUNDS: usize = 5;
-/// The most attempts to get enough undisturbed rounds for the wire.
-const TRIES: usize = 30;
-/// The share of a round's bytes that may be other traffic.
-const DISTURBED: f64 = 0.02;
-/// How long loopback is monitored for other traffic.
-const LISTEN: Duration = Duration::from_millis(100);
 /// How long the idle allocations of the nodes are counted.
 const IDLE: Duration = Duration::from_secs(2);
+/// The headers of IPv4 and TCP, with the timestamp option.
+const HEADER_BYTES: u64 = 52;
 
 fn main() -> ExitCode {
-    harness::main(run_role, judge)
-}
-
-async fn run_role(role: String) -> Res<()> {
-    match role.split(' ').collect::<Vec<_>>()[..] {
-        ["node", name] => node::run(name).await,
-        _ => Err(format!("no such role: {role}").into()),
-    }
+    harness::main(node::run, judge)
 }
 
 fn judge() -> Res<()> {
@@ -87,182 +70,129 @@ fn judge() -> Res<()> {
     {
         return Ok(());
     }
-    let dir = tempfile::tempdir()?;
-    let start = |name: &str| {
-        let mut command = this(&format!("node {name}"))?;
-        command
-            .env("STATEKEEPER_DATA", dir.path().join("run"))
-            .env("HOME", dir.path());
-        Process::start(command)
+    // All players live on the first node, with the clients.
+    let fleet = &mut Fleet::serving(Role::new("budget", ""), 2)?;
+    fleet[0].order("prepare", "ready")?;
+    give(fleet, 2_000, 64)?;
+
+    let mut above = Vec::new();
+    for (rewards, in_flight, budget) in [(5_000, 1, BUDGET.alone), (20_000, 64, BUDGET.many)] {
+        let figures = allocations(fleet, rewards, in_flight, budget)?;
+        for (node, name) in ["owner", "keeper"].iter().enumerate() {
+            let what = format!("allocations at the {name}, {in_flight} at a time");
+            above.extend(compare(what, figures[node], budget[node]));
+        }
+    }
+    let what = "bytes on the wire, 1024 at a time";
+    if is_installed("ss") {
+        let bytes = wire(fleet, 20_000, 1_024)?;
+        above.extend(compare(what.to_owned(), bytes, BUDGET.wire));
+    } else {
+        skipped(what, "there is no `ss` (Debian: iproute2)");
+    }
+    if above.is_empty() {
+        return Ok(());
+    }
+    let above = above.join(", ");
+    Err(
+        format!("a reward costs more than it may: {above}; see BUDGET in tests/budget/main.rs")
+            .into(),
+    )
+}
+
+/// Prints a figure. Returns its name if it is above its budget.
+fn compare(what: String, figure: f64, budget: f64) -> Option<String> {
+    let verdict = if figure > budget {
+        "ABOVE ITS BUDGET"
+    } else if figure < budget * 0.7 {
+        "well below: lower the budget"
+    } else {
+        "within"
     };
-    let mut pair = Pair {
-        owner: start("owner")?,
-        keeper: start("keeper")?,
-    };
-    pair.owner.order("connect keeper", "connected")?;
-    pair.owner.order("prepare", "ready")?;
-
-    let mut judged = Judged::default();
-    pair.give(2_000, 64)?;
-    let alone = (BUDGET.alone_owner, BUDGET.alone_keeper);
-    let alone = pair.allocations(5_000, 1, alone)?;
-    judged.figure(
-        "allocations at the owner, one at a time",
-        alone.0,
-        BUDGET.alone_owner,
-    );
-    judged.figure(
-        "allocations at the keeper, one at a time",
-        alone.1,
-        BUDGET.alone_keeper,
-    );
-    let many = (BUDGET.many_owner, BUDGET.many_keeper);
-    let many = pair.allocations(20_000, 64, many)?;
-    judged.figure(
-        "allocations at the owner, 64 at a time",
-        many.0,
-        BUDGET.many_owner,
-    );
-    judged.figure(
-        "allocations at the keeper, 64 at a time",
-        many.1,
-        BUDGET.many_keeper,
-    );
-    match pair.wire(20_000, 1_024)? {
-        Some(bytes) => judged.figure("bytes on the wire, 1024 at a time", bytes, BUDGET.wire),
-        None => println!("bytes on the wire: not measured, others use loopback all the time"),
-    }
-    judged.verdict()
+    println!("{what:<44}{figure:>10.1} per reward, budget {budget:>10.1}: {verdict}");
+    (figure > budget).then_some(what)
 }
 
-/// The figures so far, and which of them are too high.
-#[derive(Default)]
-struct Judged {
-    above: Vec<&'static str>,
+fn give(fleet: &mut Fleet, rewards: u64, in_flight: usize) -> Res<()> {
+    fleet[0].order(&format!("give {rewards} {in_flight}"), "given")
 }
 
-impl Judged {
-    fn figure(&mut self, what: &'static str, figure: f64, budget: f64) {
-        let verdict = if figure > budget {
-            self.above.push(what);
-            "ABOVE ITS BUDGET"
-        } else if figure < budget * 0.7 {
-            "well below: lower the budget"
-        } else {
-            "within"
-        };
-        println!("{what:<44}{figure:>10.1} per reward, budget {budget:>10.1}: {verdict}");
-    }
-
-    fn verdict(self) -> Res<()> {
-        if self.above.is_empty() {
-            return Ok(());
+/// The allocations of each node per reward, less its idle allocations.
+fn allocations(
+    fleet: &mut Fleet,
+    rewards: u64,
+    in_flight: usize,
+    budget: [f64; 2],
+) -> Res<[f64; 2]> {
+    let (idle, idle_time) = allocated(fleet, |_| {
+        thread::sleep(IDLE);
+        Ok(())
+    })?;
+    let mut best = [f64::INFINITY; 2];
+    for _ in 0..ROUNDS {
+        let (all, time) = allocated(fleet, |fleet| give(fleet, rewards, in_flight))?;
+        let share = time.div_duration_f64(idle_time);
+        let each = |node: usize| (all[node] - idle[node] * share) / rewards as f64;
+        best = [0, 1].map(|node| best[node].min(each(node)));
+        if is_enough(best[0], budget[0]) && is_enough(best[1], budget[1]) {
+            break;
         }
-        Err(format!(
-            "a reward costs more than it may: {}; see BUDGET in tests/budget/main.rs",
-            self.above.join(", ")
-        )
-        .into())
     }
+    Ok(best)
 }
 
-/// Two nodes of one cluster. All players live on the first, with the clients.
-struct Pair {
-    owner: Process,
-    keeper: Process,
+/// The allocations of each node during some work, and its duration.
+fn allocated(
+    fleet: &mut Fleet,
+    work: impl FnOnce(&mut Fleet) -> Res<()>,
+) -> Res<([f64; 2], Duration)> {
+    let count = |fleet: &mut Fleet| fleet.gather::<f64>(|_| "allocations".into());
+    let (before, begun) = (count(fleet)?, Instant::now());
+    work(fleet)?;
+    let after = count(fleet)?;
+    Ok(([0, 1].map(|it| after[it] - before[it]), begun.elapsed()))
 }
 
-impl Pair {
-    fn give(&mut self, rewards: u64, in_flight: usize) -> Res<()> {
-        self.owner
-            .order(&format!("give {rewards} {in_flight}"), "given")
-    }
-
-    fn count(&mut self) -> Res<(f64, f64)> {
-        Ok((
-            self.owner.ask("allocations")?.parse()?,
-            self.keeper.ask("allocations")?.parse()?,
-        ))
-    }
-
-    /// The allocations of each node per reward, less its idle allocations.
-    fn allocations(
-        &mut self,
-        rewards: u64,
-        in_flight: usize,
-        budget: (f64, f64),
-    ) -> Res<(f64, f64)> {
-        let idle = self.allocated(|_| {
-            thread::sleep(IDLE);
-            Ok(())
-        })?;
-        let mut best = (f64::INFINITY, f64::INFINITY);
-        for _ in 0..ROUNDS {
-            let round = self.allocated(|pair| pair.give(rewards, in_flight))?;
-            let share = round.us / idle.us;
-            let each = |all: f64, idle: f64| (all - idle * share) / rewards as f64;
-            best.0 = best.0.min(each(round.owner, idle.owner));
-            best.1 = best.1.min(each(round.keeper, idle.keeper));
-            if is_enough(best.0, budget.0) && is_enough(best.1, budget.1) {
-                break;
-            }
+/// The bytes between the nodes per reward.
+fn wire(fleet: &mut Fleet, rewards: u64, in_flight: usize) -> Res<f64> {
+    let addresses: Vec<SocketAddr> = fleet.gather(|_| "address".into())?;
+    let mut best = f64::INFINITY;
+    for _ in 0..ROUNDS {
+        let before = bytes_sent(&addresses)?;
+        give(fleet, rewards, in_flight)?;
+        let bytes = bytes_sent(&addresses)?.saturating_sub(before);
+        if bytes < rewards {
+            return Err(format!("`ss` has missed the link: {bytes} bytes in all").into());
         }
-        Ok(best)
-    }
-
-    fn allocated(&mut self, work: impl FnOnce(&mut Self) -> Res<()>) -> Res<Allocated> {
-        let (before, start) = (self.count()?, now_us());
-        work(self)?;
-        let (after, end) = (self.count()?, now_us());
-        Ok(Allocated {
-            owner: after.0 - before.0,
-            keeper: after.1 - before.1,
-            us: (end - start) as f64,
-        })
-    }
-
-    /// The bytes on loopback per reward. None if there was always other traffic.
-    fn wire(&mut self, rewards: u64, in_flight: usize) -> Res<Option<f64>> {
-        let (mut best, mut rounds) = (None, 0);
-        for _ in 0..TRIES {
-            let quiet_before = bytes_per_us(|| {
-                thread::sleep(LISTEN);
-                Ok(())
-            })?;
-            let before = wire_bytes()?;
-            let rate = bytes_per_us(|| self.give(rewards, in_flight))?;
-            let each = (wire_bytes()? - before) as f64 / rewards as f64;
-            let quiet_after = bytes_per_us(|| {
-                thread::sleep(LISTEN);
-                Ok(())
-            })?;
-            if quiet_before.max(quiet_after) > rate * DISTURBED {
-                continue;
-            }
-            best = Some(best.map_or(each, |best: f64| best.min(each)));
-            rounds += 1;
-            if rounds == ROUNDS || is_enough(each, BUDGET.wire) {
-                break;
-            }
+        best = best.min(bytes as f64 / rewards as f64);
+        if is_enough(best, BUDGET.wire) {
+            break;
         }
-        Ok(best)
     }
+    Ok(best)
+}
+
+/// The bytes that both ends of the connections to these addresses have sent, with their headers.
+fn bytes_sent(addresses: &[SocketAddr]) -> Res<u64> {
+    let ends = addresses.iter().map(|it| format!("src {it} or dst {it}"));
+    let mut ss = Command::new("ss");
+    ss.args(["--tcp", "--info", "--numeric", "state", "established"]);
+    let output = ss.arg(Vec::from_iter(ends).join(" or ")).output()?;
+    if !output.status.success() {
+        return Err(format!("`ss` has failed: {output:?}").into());
+    }
+    let mut sum = 0;
+    for word in String::from_utf8(output.stdout)?.split_whitespace() {
+        match word.split_once(':') {
+            Some(("bytes_sent", bytes)) => sum += bytes.parse::<u64>()?,
+            Some(("segs_out", segments)) => sum += HEADER_BYTES * segments.parse::<u64>()?,
+            _ => {}
+        }
+    }
+    Ok(sum)
 }
 
 /// Whether no further round is needed to pass.
 fn is_enough(figure: f64, budget: f64) -> bool {
     at_depth(figure <= budget, false, false)
-}
-
-/// The allocations during an interval.
-struct Allocated {
-    owner: f64,
-    keeper: f64,
-    us: f64,
-}
-
-fn bytes_per_us(work: impl FnOnce() -> Res<()>) -> Res<f64> {
-    let (before, start) = (wire_bytes()?, now_us());
-    work()?;
-    Ok((wire_bytes()? - before) as f64 / (now_us() - start).max(1) as f64)
 }

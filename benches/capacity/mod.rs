@@ -11,7 +11,7 @@
 //! given as shares of one node's limit.
 //!
 //! ```text
-//!   cargo bench --bench capacity [-- --sizes BYTES,BYTES] [--reserve false,true] [--limit MIB]
+//!   cargo bench -- capacity [--sizes BYTES,BYTES] [--reserve false,true] [--limit MIB]
 //!     [--clients N] [--disk] [--verbose] [--sizing]
 //! ```
 //!
@@ -19,25 +19,19 @@
 //! `--sizing` checks the sizing formula instead: see `sizing.rs`.
 
 mod cluster;
-#[allow(dead_code, reason = "the other benches use more of it")]
-#[path = "../harness/mod.rs"]
-mod harness;
-mod node;
+pub(crate) mod node;
 mod sizing;
 
-use std::process::ExitCode;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, KEYS_PER_NODE, NODES};
-use harness::options::Options;
-use harness::{Res, verdict};
-use node::MIB;
-use node::Settings;
+use cluster::{Cluster, KEYS_PER_NODE};
+use node::{MIB, Settings};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::harness::Res;
+use crate::harness::fleet::NODES;
+use crate::harness::options::Options;
+use crate::harness::report::{print_table, verdict};
 
 const SIZES: [usize; 4] = [100, 10_000, 200_000, 3_000_000];
 /// The clients of a node have about this many bytes in flight, unless `--clients` is given.
@@ -48,10 +42,6 @@ const LARGE_BYTES: usize = 10_000;
 /// After how long without progress repair counts as stuck: on the survivors, and with a new node.
 const STALL: Duration = Duration::from_secs(5);
 const STALL_WITH_NEW_NODE: Duration = Duration::from_secs(20);
-
-fn main() -> ExitCode {
-    harness::main(node::run_role, drive)
-}
 
 struct Row {
     settings: Settings,
@@ -77,11 +67,9 @@ enum Repair {
     Never,
 }
 
-fn drive() -> Res<()> {
-    let options = Options::parse(
-        &["--sizes", "--reserve", "--limit", "--clients"],
-        &["--disk", "--verbose", "--sizing"],
-    )?;
+pub(crate) fn run() -> Res<()> {
+    let values = "--sizes --reserve --limit --clients";
+    let options = Options::parse(values, "--disk --verbose --sizing")?;
     let mut sizes = Vec::new();
     for state_bytes in options.list("--sizes", &SIZES)? {
         let clients = IN_FLIGHT_BYTES
@@ -116,7 +104,8 @@ fn drive() -> Res<()> {
             }
         }
     }
-    print_table(&rows);
+    print_table(rows.iter().map(Row::cells));
+    println!();
     print_targets(&rows);
     match broken {
         0 => Ok(()),
@@ -193,37 +182,34 @@ impl Row {
     fn payload_percent(&self) -> f64 {
         self.percent(self.states * self.settings.state_bytes as u64)
     }
-}
 
-fn print_table(rows: &[Row]) {
-    println!(
-        "| state | reserve | states | payload | alarm first | peak, filling | peak | VmHWM | readable | replicated | with a new node |"
-    );
-    println!("{}|", "| --- ".repeat(11));
-    for row in rows {
-        let alarm = match row.alarm_lead_s {
+    fn cells(&self) -> [(&'static str, String); 11] {
+        let percent = |bytes: u64| format!("{:.0} %", self.percent(bytes));
+        let yes_if = |is_so: bool| String::from(if is_so { "yes" } else { "no" });
+        let alarm = match self.alarm_lead_s {
             Some(lead) if lead > 0.0 => format!("yes, by {lead:.2} s"),
             Some(lead) => format!("no, {:.2} s after", -lead),
             None => "no".to_owned(),
         };
-        let repair = match row.repair {
-            Repair::BySurvivors => "yes | ".to_owned(),
-            Repair::WithNewNode(time) => format!("no | after {time:.1?}"),
-            Repair::Never => "no | no".to_owned(),
+        let with_new_node = match self.repair {
+            Repair::BySurvivors => String::new(),
+            Repair::WithNewNode(time) => format!("after {time:.1?}"),
+            Repair::Never => "no".to_owned(),
         };
-        println!(
-            "| {} B | {} | {} | {:.0} % | {alarm} | {:.0} % | {:.0} % | {:.0} % | {} | {repair} |",
-            row.settings.state_bytes,
-            if row.settings.reserves { "yes" } else { "no" },
-            row.states,
-            row.payload_percent(),
-            row.percent(row.peak_filling),
-            row.percent(row.peak),
-            row.percent(row.peak_resident),
-            row.readable,
-        );
+        [
+            ("state", format!("{} B", self.settings.state_bytes)),
+            ("reserve", yes_if(self.settings.reserves)),
+            ("states", self.states.to_string()),
+            ("payload", format!("{:.0} %", self.payload_percent())),
+            ("alarm first", alarm),
+            ("peak, filling", percent(self.peak_filling)),
+            ("peak", percent(self.peak)),
+            ("VmHWM", percent(self.peak_resident)),
+            ("readable", self.readable.to_string()),
+            ("replicated", yes_if(self.repair == Repair::BySurvivors)),
+            ("with a new node", with_new_node),
+        ]
     }
-    println!();
 }
 
 fn print_targets(rows: &[Row]) {

@@ -14,34 +14,28 @@
 //! The bench needs `wrk`. It skips nginx if that is missing, and Restate unless `RESTATE_SERVER`
 //! names its binary (npm: `@restatedev/restate-server`).
 //!
-//! `cargo bench --bench web [-- --seconds N] [--repeat N] [--connections N,N] [--plot FILE.svg]`
+//! `cargo bench -- web [--seconds N] [--repeat N] [--connections N,N] [--plot FILE.svg]`
 
-#[path = "../harness/mod.rs"]
-#[allow(dead_code, reason = "the other benches use more of it")]
-mod harness;
 mod servers;
 mod wrk;
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 
-use harness::Res;
-use harness::options::Options;
-use harness::plot::{self, Chart};
 use servers::System;
+
+use crate::harness::options::Options;
+use crate::harness::plot::{self, Chart};
+use crate::harness::report::median;
+use crate::harness::{Res, is_installed};
 
 /// The rates of the rounds, by system, whether the clients are spread, and connections.
 type Rates = BTreeMap<(System, bool), BTreeMap<usize, Vec<f64>>>;
 
-fn main() -> ExitCode {
-    harness::main(async |_| Err("this bench has no roles".into()), drive)
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(&["--seconds", "--repeat", "--connections", "--plot"], &[])?;
+pub(crate) fn run() -> Res<()> {
+    let options = Options::parse("--seconds --repeat --connections --plot", "")?;
     let seconds = options.value("--seconds", 3)?;
     let connections = options.list("--connections", &[1, 64, 256])?;
-    if !harness::is_installed("wrk") {
+    if !is_installed("wrk") {
         return Ok(());
     }
     let systems = Vec::from_iter(System::ALL.into_iter().filter(|it| it.is_available()));
@@ -121,10 +115,4 @@ fn report(rates: &Rates, connections: &[usize]) {
 fn name_of((system, is_spread): &(System, bool)) -> String {
     let clients = if *is_spread { ", any node" } else { "" };
     format!("{}{clients}", system.name())
-}
-
-fn median(rates: &[f64]) -> f64 {
-    let mut rates = rates.to_vec();
-    rates.sort_by(f64::total_cmp);
-    rates[rates.len() / 2]
 }

@@ -13,43 +13,28 @@
 //! acknowledged to the clients.
 //!
 //! ```text
-//!   cargo bench --bench balance [-- --scenes even,sticky] [--actors N] [--in-flight N]
-//!     [--threads N] [--shared] [--after S] [--never] [--pause S] [--away S] [--seconds S]
-//!     [--hold S]
+//!   cargo bench -- balance [--scenes even,sticky] [--actors N] [--in-flight N] [--threads N]
+//!     [--shared] [--after S] [--never] [--pause S] [--away S] [--seconds S] [--hold S]
 //! ```
 //!
 //! `--in-flight` and `--threads` are per node. `--after` is `rebalance_after`, and `--never` is
 //! `never_rebalance`. `--pause` is the time before each restart, and `--away` the time for which n0
 //! is away. A watch ends when the goal has held for `--hold`, or is missed after `--seconds`.
 
-#[allow(dead_code, reason = "the other benches use more of it")]
-#[path = "../harness/mod.rs"]
-mod harness;
-mod node;
+pub(crate) mod node;
 mod watch;
 
 use std::ops::Range;
-use std::process::ExitCode;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use harness::fleet::{Fleet, Mode};
-use harness::options::Options;
-use harness::process::Process;
-use harness::{Res, verdict};
 use node::{Settings, Tally};
-use tempfile::TempDir;
 use watch::{Goal, Span, watch};
 
-/// The allocator of the binary.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-const NODES: usize = 3;
-
-fn main() -> ExitCode {
-    harness::main(node::run_role, drive)
-}
+use crate::harness::fleet::{Fleet, NODES, Role, share};
+use crate::harness::options::Options;
+use crate::harness::report::verdict;
+use crate::harness::{Res, json};
 
 #[derive(Clone, Copy)]
 struct Plan {
@@ -61,29 +46,10 @@ struct Plan {
     span: Span,
 }
 
-impl Plan {
-    /// The range of actors that belongs to one of `nodes` nodes.
-    fn share(&self, node: usize, nodes: usize) -> Range<usize> {
-        self.actors * node / nodes..self.actors * (node + 1) / nodes
-    }
-}
-
-fn drive() -> Res<()> {
-    let options = Options::parse(
-        &[
-            "--scenes",
-            "--actors",
-            "--in-flight",
-            "--threads",
-            "--after",
-            "--pause",
-            "--away",
-            "--seconds",
-            "--hold",
-        ],
-        &["--shared", "--never"],
-    )?;
-    let seconds = |name, default| options.value(name, default).map(Duration::from_secs);
+pub(crate) fn run() -> Res<()> {
+    let values = "--scenes --actors --in-flight --threads --after --pause --away --seconds --hold";
+    let options = Options::parse(values, "--shared --never")?;
+    let after = options.seconds("--after", 0.0)?;
     let threads = (thread::available_parallelism()?.get() / NODES).max(1);
     let plan = Plan {
         actors: options.value("--actors", 100_000)?.max(NODES),
@@ -92,13 +58,13 @@ fn drive() -> Res<()> {
             in_flight: options.value("--in-flight", 64)?,
             shared: options.has("--shared"),
             never_rebalances: options.has("--never"),
-            rebalance_after: options.has("--after").then_some(seconds("--after", 0)?),
+            rebalance_after: options.has("--after").then_some(after),
         },
-        pause: seconds("--pause", 3)?,
-        away: seconds("--away", 10)?,
+        pause: options.seconds("--pause", 3.0)?,
+        away: options.seconds("--away", 10.0)?,
         span: Span {
-            limit: seconds("--seconds", 90)?,
-            hold: seconds("--hold", 15)?,
+            limit: options.seconds("--seconds", 90.0)?,
+            hold: options.seconds("--hold", 15.0)?,
         },
     };
     for scene in options.text("--scenes").unwrap_or("even,sticky").split(',') {
@@ -122,13 +88,8 @@ fn even(plan: Plan) -> Res<()> {
         started = cluster.add(node)?;
         cluster.load(node, 0..plan.actors)?;
     }
-    let moves = cluster.moves_of_departed
-        + cluster
-            .fleet
-            .vitals()?
-            .iter()
-            .map(|it| it.moves)
-            .sum::<u64>();
+    let moves: u64 = cluster.fleet.vitals()?.iter().map(|it| it.moves).sum();
+    let moves = moves + cluster.moves_of_departed;
     watch(&mut cluster.fleet, Goal::Balance, started, plan.span)?;
     verdict(
         moves == 0,
@@ -145,7 +106,7 @@ fn even(plan: Plan) -> Res<()> {
 fn sticky(plan: Plan) -> Res<()> {
     println!("\n## Sticky calls: after n0 has returned\n");
     let mut cluster = Cluster::start(plan)?;
-    let own = |node| plan.share(node, NODES);
+    let own = |node| share(plan.actors, NODES, node);
     (0..NODES).try_for_each(|node| cluster.load(node, own(node)))?;
     sleep(plan.pause);
     cluster.depart(0)?;
@@ -164,23 +125,18 @@ struct Cluster {
     /// The final counts of the nodes that have left.
     departed: Vec<Tally>,
     moves_of_departed: u64,
-    _dir: TempDir,
 }
 
 impl Cluster {
     /// Three nodes, each of which owns a third of the actors.
     fn start(plan: Plan) -> Res<Self> {
-        let dir = tempfile::tempdir()?;
-        let mode = Mode {
-            threads: Some(plan.threads),
-            ..Mode::default()
-        };
+        let mut role = Role::new("balance", json(&plan.settings)?);
+        role.threads = Some(plan.threads);
         let mut cluster = Self {
-            fleet: Fleet::empty(dir.path().to_owned(), mode),
+            fleet: Fleet::start(role, 0)?,
             plan,
             departed: Vec::new(),
             moves_of_departed: 0,
-            _dir: dir,
         };
         for node in 0..NODES {
             cluster.add(node)?;
@@ -192,8 +148,7 @@ impl Cluster {
     /// Starts a node, and waits until all copies are in place. Returns when it was started.
     fn add(&mut self, node: usize) -> Res<Instant> {
         let started = Instant::now();
-        let role = format!("{node} {}", serde_json::to_string(&self.plan.settings)?);
-        self.fleet.add_as(format!("n{node}"), &role)?;
+        self.fleet.add_named(&format!("n{node}"))?;
         if self.fleet.nodes.len() > 1 {
             self.fleet.join()?;
             self.fleet.settle()?;
@@ -204,25 +159,22 @@ impl Cluster {
 
     /// Stops the clients of a node, makes it leave, and ends its process.
     fn depart(&mut self, node: usize) -> Res<()> {
-        self.process(node)?.order("stop", "null")?;
-        let tally = serde_json::from_str(&self.process(node)?.ask("tally")?)?;
+        let at = self.fleet.position(&format!("n{node}"))?;
+        let tally = serde_json::from_str(&self.fleet[at].ask("stop")?)?;
         self.departed.push(tally);
-        let position = self.position(node)?;
-        self.moves_of_departed += self.fleet.vitals()?[position].moves;
-        self.process(node)?.order("depart", "departed")?;
-        self.fleet.nodes.remove(position);
-        Ok(())
+        self.moves_of_departed += self.fleet.vitals()?[at].moves;
+        let mut leaver = self.fleet.nodes.remove(at).process;
+        leaver.order("depart", "departed")
     }
 
-    fn load(&mut self, node: usize, actors: Range<usize>) -> Res<()> {
-        let order = format!("load {} {}", actors.start, actors.end);
-        self.process(node)?.order(&order, "null")
+    fn load(&mut self, node: usize, Range { start, end }: Range<usize>) -> Res<()> {
+        let at = self.fleet.position(&format!("n{node}"))?;
+        self.fleet[at].order(&format!("load {start} {end}"), "loading")
     }
 
     /// Stops the clients, and compares the acknowledged points with those of the actors.
     fn finish(mut self) -> Res<()> {
-        self.fleet.gather::<()>(|_| "stop".to_owned())?;
-        let mut tallies: Vec<Tally> = self.fleet.gather(|_| "tally".to_owned())?;
+        let mut tallies: Vec<Tally> = self.fleet.gather(|_| "stop".into())?;
         tallies.append(&mut self.departed);
         let all = |count: fn(&Tally) -> u64| tallies.iter().map(count).sum::<u64>();
         let (failed, answers) = (all(|it| it.failed), all(|it| it.answers));
@@ -233,11 +185,8 @@ impl Cluster {
         for reason in tallies.iter().filter_map(|it| it.reason.as_ref()) {
             println!("        {reason}");
         }
-        let (points, in_doubt, found) = (
-            all(|it| it.points),
-            all(|it| it.points_in_doubt),
-            self.sum()?,
-        );
+        let (points, in_doubt) = (all(|it| it.points), all(|it| it.points_in_doubt));
+        let found = self.sum()?;
         verdict(
             (points..=points + in_doubt).contains(&found),
             &format!(
@@ -251,21 +200,9 @@ impl Cluster {
     fn sum(&mut self) -> Res<u64> {
         let (plan, nodes) = (self.plan, self.fleet.nodes.len());
         let sums: Vec<u64> = self.fleet.gather(|node| {
-            let Range { start, end } = plan.share(node, nodes);
+            let Range { start, end } = share(plan.actors, nodes, node);
             format!("sum {start} {end}")
         })?;
         Ok(sums.iter().sum())
-    }
-
-    fn process(&mut self, node: usize) -> Res<&mut Process> {
-        let position = self.position(node)?;
-        Ok(&mut self.fleet.nodes[position].process)
-    }
-
-    fn position(&self, node: usize) -> Res<usize> {
-        let mut names = self.fleet.nodes.iter().map(|it| &it.name);
-        Ok(names
-            .position(|it| *it == format!("n{node}"))
-            .ok_or("no such node")?)
     }
 }

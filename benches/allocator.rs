@@ -1,0 +1,71 @@
+//! The global allocator: mimalloc, as in the binary, or one that counts allocations.
+//!
+//! Counting costs time, since all threads contend for the same counters. So a variable chooses the
+//! allocator at compile time. When it changes, cargo rebuilds only this program.
+
+use std::alloc::System;
+use std::process::Command;
+
+use mimalloc::MiMalloc;
+use stats_alloc::StatsAlloc;
+
+/// If this variable is set during the build, allocations are counted.
+pub(crate) const SWITCH: &str = "STATEKEEPER_BENCH_COUNTS";
+pub(crate) const IS_COUNTING: bool = option_env!("STATEKEEPER_BENCH_COUNTS").is_some();
+
+#[global_allocator]
+static ALLOCATOR: <Counting<IS_COUNTING> as Choice>::Allocator = Counting::<IS_COUNTING>::NEW;
+
+/// The number of allocations so far, if they are counted.
+pub(crate) fn count() -> Option<usize> {
+    Counting::<IS_COUNTING>::count(&ALLOCATOR)
+}
+
+/// The command that builds this program with the counting allocator, and runs the benchmark
+/// `allocations`. Further arguments are its options.
+pub(crate) fn counting_build() -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["bench", "--quiet", "--", "allocations"]);
+    cargo
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .env(SWITCH, "1");
+    // Cargo has set these for this process. The build script of ring watches them, so they would
+    // rebuild the library.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
+    cargo
+}
+
+/// Maps a constant to a type, since `cfg` cannot read a variable.
+trait Choice {
+    type Allocator;
+    const NEW: Self::Allocator;
+
+    fn count(allocator: &Self::Allocator) -> Option<usize>;
+}
+
+struct Counting<const IS_ON: bool>;
+
+impl Choice for Counting<false> {
+    type Allocator = MiMalloc;
+    const NEW: MiMalloc = MiMalloc;
+
+    fn count(_: &MiMalloc) -> Option<usize> {
+        None
+    }
+}
+
+impl Choice for Counting<true> {
+    type Allocator = StatsAlloc<System>;
+    #[allow(clippy::declare_interior_mutable_const, reason = "one static uses it")]
+    const NEW: StatsAlloc<System> = StatsAlloc::system();
+
+    fn count(allocator: &StatsAlloc<System>) -> Option<usize> {
+        let stats = allocator.stats();
+        Some(stats.allocations + stats.reallocations)
+    }
+}
