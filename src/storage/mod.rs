@@ -21,7 +21,8 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `store/` | the log: appends, fsyncs, reads and replaces its files |
+//! | `store/` | the log: appends to its files, fsyncs and replaces them |
+//! | `files.rs`, `read.rs` | lists the log files; scans them, and reports corruption |
 //! | `file.rs`, `batch.rs` | the format of a log file, and of its entries |
 //! | `store_dir.rs`, `layout.rs` | finds and locks the directory `NAME.disk`, and what it contains |
 //! | `newest.rs`, `refusal.rs` | marker files that reveal a missing log file, or a missing checkpoint |
@@ -35,9 +36,11 @@ mod batch;
 mod dir;
 mod error;
 mod file;
+mod files;
 mod layout;
 mod limit;
 mod newest;
+mod read;
 mod refusal;
 mod restores;
 mod stopped;
@@ -50,10 +53,11 @@ pub(crate) use batch::{StoreEntry, WriteBatch};
 pub(crate) use error::Error;
 pub(crate) use layout::old_stores;
 pub(crate) use limit::Limit;
+pub(crate) use read::{Contents, Damage};
 pub(crate) use refusal::RefusedMarker;
 pub(crate) use restores::{store_of_old_name, unused_stores};
 pub(crate) use stopped::{find_stores, id_of_store, read_store};
-pub(crate) use store::{Contents, Damage, Store};
+pub(crate) use store::Store;
 pub(crate) use store_dir::StoreDir;
 
 /// The advice for getting records that were set aside back into their cluster. Only the stores of

@@ -8,7 +8,7 @@ use super::dir::modified;
 use super::error::Error;
 use super::layout::{LABEL, Label, RECORDS, is_locked, old_stores, previous_stores};
 use super::newest::{self, Newest};
-use super::store::{files, read};
+use super::{files, read};
 use crate::protocol::durability::MemberEntry;
 use crate::protocol::types::NodeName;
 

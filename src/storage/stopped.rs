@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use super::batch::StoreEntry;
 use super::error::{Error, at};
+use super::files;
 use super::layout::{Label, is_locked};
-use super::store::{Contents, files, read};
+use super::read::{self, Contents};
 use crate::protocol::types::StoreId;
 
 /// Every directory of records in `path`, in the order of their names.

@@ -14,9 +14,9 @@ use std::time::{Duration, SystemTime};
 
 use super::dir::{create, is_file_of, modified, private_file};
 use super::error::{Error, at};
+use super::files;
 use super::layout::{LABEL, LOCK, Label, RECORDS, delete_store};
 use super::restores::{check_unmixed, is_unknown_to_others};
-use super::store::files;
 use crate::protocol::types::{NodeName, StoreId};
 
 /// The maximum number of store directories of one name.

@@ -1,15 +1,7 @@
 //! The append-only log: appends batches to the newest file, fsyncs it, rotates files, and deletes
 //! old ones after a compaction. Each process starts a new file, so a torn tail is never in the
-//! middle of a file.
-//!
-//! | file | job |
-//! | --- | --- |
-//! | `files.rs` | the names and lengths of the live log files |
-//! | `read.rs` | scans them, and reports corruption |
-//! | `replace.rs` | replaces a store atomically |
+//! middle of a file. `replace.rs` replaces a store atomically.
 
-pub(super) mod files;
-pub(super) mod read;
 mod replace;
 
 use std::fs::{self, File};
@@ -21,14 +13,13 @@ use super::batch::{StoreEntry, WriteBatch};
 use super::dir::{delete, is_file_of, private_file, sync_dir};
 use super::error::{Error, at};
 use super::file::{self, FRAME_HEADER_LEN, FileHeader, FrameStamp, HEADER_LEN};
+use super::files::{self, Files};
 use super::limit::Limit;
 use super::newest::Newest;
+use super::read::{self, Contents, Damage};
 use super::refusal::RefusedMarker;
 use super::store_dir::StoreDir;
 use crate::util::clock;
-use files::Files;
-
-pub(crate) use read::{Contents, Damage};
 
 /// Log rotation: a file of this size gets no more batches.
 const ROTATE_AT_BYTES: u64 = 64 << 20;

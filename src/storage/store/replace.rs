@@ -17,13 +17,13 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use super::files::{self, Files};
 use super::{Store, create_file, stamp};
 use crate::protocol::durability::Manifest;
 use crate::storage::batch::WriteBatch;
 use crate::storage::dir::{create, remove, rename};
 use crate::storage::error::{Error, at};
 use crate::storage::file::{self, FRAME_HEADER_LEN, FileHeader, HEADER_LEN};
+use crate::storage::files::{self, Files};
 use crate::storage::layout::{ASIDE, PREVIOUS, TRASH, delete_store, move_to_next, previous_stores};
 use crate::storage::newest::Newest;
 

@@ -10,15 +10,15 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
+use super::batch::{self, StoreEntry};
+use super::error::{Error, at};
+use super::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
 use super::files::{Files, numbers, path};
+use super::newest::Newest;
+use super::refusal::RefusedMarker;
 use crate::protocol::codec;
 use crate::protocol::durability::StoreSummary;
 use crate::protocol::types::Epoch;
-use crate::storage::batch::{self, StoreEntry};
-use crate::storage::error::{Error, at};
-use crate::storage::file::{self, Extent, FileHeader, HEADER_LEN, HeaderError, Window};
-use crate::storage::newest::Newest;
-use crate::storage::refusal::RefusedMarker;
 
 /// A file with an unreadable block is read in blocks of this size.
 const BLOCK_LEN: usize = 4_096;
@@ -82,15 +82,15 @@ impl fmt::Display for Damage {
 
 /// A log file, as far as its first bytes describe it.
 #[derive(Clone, Copy, Debug)]
-pub(in super::super) struct ListedFile {
-    pub(in super::super) number: u64,
+pub(super) struct ListedFile {
+    pub(super) number: u64,
     /// None if the header is truncated or damaged.
-    pub(in super::super) head: Option<FileHeader>,
-    pub(in super::super) has_frames: bool,
+    pub(super) head: Option<FileHeader>,
+    pub(super) has_frames: bool,
 }
 
 /// Passes all intact entries of the store in `dir` to `take`, oldest first.
-pub(in super::super) fn all(
+pub(super) fn all(
     dir: &Path,
     mut take: impl FnMut(&StoreEntry<'_>),
 ) -> Result<(Files, Contents), Error> {
@@ -146,7 +146,7 @@ pub(in super::super) fn all(
 }
 
 /// All files in `dir`, in order.
-pub(in super::super) fn list(dir: &Path) -> Result<Vec<ListedFile>, Error> {
+pub(super) fn list(dir: &Path) -> Result<Vec<ListedFile>, Error> {
     let look = |number| {
         let (path, mut bytes) = (path(dir, number), Vec::new());
         let read = File::open(&path).map(|file| file.take(HEADER_LEN as u64 + 1));

@@ -5,13 +5,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::storage::error::{Error, at};
+use super::error::{Error, at};
 
 const SUFFIX: &str = ".records";
 
 /// The live log files.
 #[derive(Debug)]
-pub(in super::super) struct Files {
+pub(super) struct Files {
     /// The log id for the headers of new files. It is never 0.
     pub(super) store: u64,
     /// The number of the first file.
@@ -73,12 +73,12 @@ impl Files {
 
 /// The path of file `number`. The number is zero-padded, so that directory listings show the files
 /// in order.
-pub(in super::super) fn path(dir: &Path, number: u64) -> PathBuf {
+pub(super) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:010}{SUFFIX}"))
 }
 
 /// The numbers of all files, in order.
-pub(in super::super) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
+pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, Error> {
     let mut numbers = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(numbers),
