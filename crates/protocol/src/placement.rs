@@ -174,6 +174,11 @@ impl Placement {
         self.active().position(|a| a == id)
     }
 
+    /// The active member at `position`: the inverse of [`position`](Self::position).
+    pub fn at(&self, position: u32) -> Option<&NodeId> {
+        Some(&self.active.get(position as usize)?.id)
+    }
+
     /// The rank of the member at `position`, for the key with this hash.
     pub fn rank(&self, hash: u64, position: usize) -> usize {
         if self.is_uneven {

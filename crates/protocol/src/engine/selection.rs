@@ -36,8 +36,8 @@ pub struct Page {
     /// The backups of the range. None if they are not wanted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Option<Vec<ListedBackup>>,
-    /// Whether unavailable keys may have been omitted. The scanning node knows this from the view,
-    /// so it is not sent.
+    /// Whether unavailable keys may have been omitted. The scanning node sets this from its view,
+    /// after it has joined the pages. The page of a member has false, which takes no bytes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_incomplete: bool,
 }

@@ -51,6 +51,7 @@ pub use interface::{
 };
 pub use machine::Members;
 pub use messages::{Hello, JoinRefusal, Msg, Pong, Role};
+pub use recovery::outages::open as open_outage;
 
 mod cluster_config;
 mod commands;

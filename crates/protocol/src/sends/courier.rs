@@ -208,14 +208,20 @@ impl Courier {
             let pairs = backlog.pairs.iter();
             pairs.map(move |(to, pair)| (from, to, pair))
         });
-        let mut pairs = Vec::from_iter(pairs);
-        let waiting = pairs.iter().map(|(.., pair)| pair.count).sum();
-        pairs.sort_by_cached_key(|(.., pair)| pair.since_ms);
-        let listed = pairs.iter().take(REPORTED_MAX);
+        let mut pairs = Vec::from_iter(pairs.enumerate());
+        let waiting = pairs.iter().map(|(_, (.., pair))| pair.count).sum();
+        let order = |&(index, (.., pair)): &(usize, (_, _, &PairProgress))| (pair.since_ms, index);
+        // A driver asks at every tick, so only the reported pairs are sorted.
+        if pairs.len() > REPORTED_MAX {
+            pairs.select_nth_unstable_by_key(REPORTED_MAX, order);
+            pairs.truncate(REPORTED_MAX);
+        }
+        pairs.sort_unstable_by_key(order);
+        let listed = pairs.into_iter().map(|(_, it)| it);
         CourierReport {
             counts: self.counts,
             waiting,
-            pairs: Vec::from_iter(listed.map(|&(from, to, pair)| WaitingPair {
+            pairs: Vec::from_iter(listed.map(|(from, to, pair)| WaitingPair {
                 from: from.clone(),
                 to: to.clone(),
                 count: pair.count,

@@ -126,8 +126,7 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
 
 /// Checks that an active member has that position.
 fn is_position(layout: &Layout, what: &str, position: u32) -> Result<(), String> {
-    let member = layout.placement().active().nth(position as usize);
-    member.map(drop).ok_or_else(|| {
+    layout.placement().at(position).map(drop).ok_or_else(|| {
         format!("got {what} for position {position}; expected the position of an active member")
     })
 }

@@ -214,8 +214,7 @@ impl Engine {
                 owner,
                 reply,
             } => {
-                let owner = self.cx.layout.placement().active().nth(owner as usize);
-                if let Some(owner) = owner.cloned() {
+                if let Some(owner) = self.cx.layout.placement().at(owner).cloned() {
                     self.reply(&owner, token, CallAnswer::Reply(reply), out);
                 }
             }

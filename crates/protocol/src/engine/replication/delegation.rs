@@ -73,11 +73,7 @@ pub(crate) fn caller_of<'a>(
     rec: Option<&Rec>,
 ) -> Option<&'a NodeId> {
     let is_kept = rec.is_some_and(|rec| rec.gen_ == delegated.gen_ && rec.ver >= delegated.ver);
-    let caller = cx
-        .layout
-        .placement()
-        .active()
-        .nth(delegated.caller as usize);
+    let caller = cx.layout.placement().at(delegated.caller);
     caller.filter(|_| is_kept || cx.planted.has(Defect::DelegatedUnkept))
 }
 

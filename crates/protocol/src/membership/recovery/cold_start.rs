@@ -229,17 +229,14 @@ impl ColdStart {
     /// Whether the view's wait can end only through an operator, or through the return of members
     /// that were lost while others ran.
     pub(crate) fn refuses(&self, stores: VisibleStores<'_>) -> bool {
-        let refuses = |plan: RecoveryPlan<'_>| {
-            plan.is_lossy() && (plan.has_survivor() || self.awaited_in(&plan).is_empty())
+        if !stores.facts.view.waits() || self.is_accepted {
+            return false;
+        }
+        let Some(plan) = stores.plan() else {
+            return stores.reading().next().is_none();
         };
-        let facts = stores.facts;
-        let is_strict = facts.config.on_possible_loss() == OnPossibleLoss::Refuse;
-        facts.view.waits()
-            && !self.is_accepted
-            && match stores.plan() {
-                Some(plan) => is_strict && refuses(plan),
-                None => stores.reading().next().is_none(),
-            }
+        needs_acceptance(&plan, stores.facts.config.on_possible_loss())
+            && (plan.has_survivor() || self.awaited_in(&plan).is_empty())
     }
 
     /// The restored view, once the installed view awaits no further store.
@@ -251,8 +248,7 @@ impl ColdStart {
             return None;
         }
         let plan = stores.plan_where(view.cluster, |id, it| view.contains(id) && is_in(view, it));
-        let is_strict = view.cluster_config.on_possible_loss == OnPossibleLoss::Refuse;
-        let refuses = plan.is_empty() || is_strict && plan.is_lossy();
+        let refuses = needs_acceptance(&plan, view.cluster_config.on_possible_loss);
         let waits = !self.awaited_in(&plan).is_empty() && !planted.has(Defect::FirstStoresRestore);
         let is_outdated = stores.plan_for(view.cluster).latest() > plan.latest();
         if (waits || refuses || is_outdated) && !self.is_accepted {
@@ -410,6 +406,11 @@ pub(crate) fn incarnations_of(stores: VisibleStores<'_>, name: &NodeName) -> Vec
         .chain(outdated)
         .filter(|incarnation| incarnation.name == *name);
     incarnations.cloned().collect()
+}
+
+/// Whether a cluster may restore from these stores only after the loss is accepted.
+fn needs_acceptance(plan: &RecoveryPlan<'_>, policy: OnPossibleLoss) -> bool {
+    plan.is_empty() || policy == OnPossibleLoss::Refuse && plan.is_lossy()
 }
 
 /// Whether the hello was sent in `view`. An earlier hello may be stale.

@@ -161,7 +161,7 @@ impl LossCommand {
 /// The outage that begins with the view `next`. The `rankings` are those since the barrier of
 /// `base`, and `manifest` is the proposer's manifest. None if the proposer cannot determine which
 /// keys are affected.
-pub(crate) fn open<'a>(
+pub fn open<'a>(
     next: &View,
     (base, rankings): (Epoch, &[Ranking]),
     vanished: impl Iterator<Item = &'a NodeId>,

@@ -1,7 +1,8 @@
 //! One state of the views and the manifests, and its transitions. Nothing here depends on an actor.
 
 use statekeeper_protocol::defect::Defect;
-use statekeeper_protocol::durability::{MemberEntry, RecoveryPlan};
+use statekeeper_protocol::durability::RecoveryPlan;
+use statekeeper_protocol::membership;
 use statekeeper_protocol::outage::{Absent, Outage, Ranking};
 use statekeeper_protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper_protocol::view::View;
@@ -252,43 +253,14 @@ impl Cluster {
         self.install(next, events);
     }
 
-    /// Does what `outages::open` does. None if the whole cluster has to wait.
+    /// The outage that begins with `next`. None if the whole cluster has to wait.
     fn open_outage(&self, config: &Config, next: &View) -> Option<Outage> {
         let (base, mut rankings) = self.history.clone()?;
         if config.planted.has(Defect::FirstRankingOnly) {
             rankings.truncate(1);
         }
-        let entries = &self.proposer().store_info().manifest().entries;
-        let absent = |incarnation: &NodeId| {
-            let entry = entries
-                .iter()
-                .find(|entry| entry.incarnation == *incarnation)?;
-            Some(Absent {
-                incarnation: incarnation.clone(),
-                store: entry.store,
-                changes: entry.changes,
-                until: entry.until,
-                is_forgotten: false,
-                back: None,
-                has_all: false,
-            })
-        };
-        let absent: Vec<Absent> = self.vanished.iter().map(absent).collect::<Option<_>>()?;
-        let is_covered = |entry: &MemberEntry| {
-            next.members.iter().any(|it| it.store == entry.store)
-                || absent.iter().any(|it| it.store == entry.store)
-        };
-        if !entries.iter().all(is_covered) {
-            return None;
-        }
-        let outage = Outage {
-            since: next.epoch,
-            base,
-            rankings,
-            absent,
-        };
-        outage
-            .narrowed()
+        let manifest = self.proposer().store_info().manifest();
+        membership::open_outage(next, (base, &rankings), self.vanished.iter(), manifest)
             .filter(|_| self.vanished.len() < next.members.len())
     }
 

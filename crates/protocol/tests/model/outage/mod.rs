@@ -13,7 +13,7 @@
 //! | shipped | abstract |
 //! | --- | --- |
 //! | `Proof`, `Placement` | the engine, with owners, keepers, passivation, the barrier and tombstones: `actor.rs` |
-//! | `Outage`, `View` | `CopyTracker`, `Losses::judge`, `membership/recovery/outages.rs` and `ColdStart::next_view`, reimplemented in `cluster.rs` |
+//! | `Outage`, `View`, `open_outage` | `CopyTracker`, `Losses::judge`, `Outages::next_view` and `ColdStart::next_view`, reimplemented in `cluster.rs` |
 //! | `RecoveryPlan`, with the view that it restores | the agreement and the barrier, which take one step each |
 //! | `Durability` on each node, with its manifests, sync rounds and GC | the store and its previous stores: `node.rs` |
 //!
