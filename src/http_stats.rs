@@ -4,8 +4,9 @@
 use std::array;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::log::throttle::Throttle;
 use crate::log::{info, warn};
 use crate::util::sync::lock;
 
@@ -25,8 +26,8 @@ const DAY_S: u64 = 24 * 60 * 60;
 pub struct HttpStats {
     /// By status.
     responses: Box<[AtomicU64; 600]>,
-    /// By [`CloseReason`]: how many, and when that was last logged.
-    closed: Mutex<[(u64, Option<Instant>); CloseReason::ALL.len()]>,
+    /// By [`CloseReason`]: counts the connections, and limits the log lines about them.
+    closed: [Throttle; CloseReason::ALL.len()],
     certificate: Mutex<Option<CertificateValidity>>,
 }
 
@@ -60,7 +61,7 @@ impl Default for HttpStats {
     fn default() -> Self {
         Self {
             responses: Box::new(array::from_fn(|_| AtomicU64::new(0))),
-            closed: Mutex::default(),
+            closed: array::from_fn(|_| Throttle::every(LOG_INTERVAL)),
             certificate: Mutex::default(),
         }
     }
@@ -82,15 +83,10 @@ impl HttpStats {
 
     /// Counts a connection that the server has closed, and logs it unless another was just logged.
     pub fn count_closed(&self, reason: CloseReason) {
-        let mut closed = lock(&self.closed);
-        let (total, logged) = &mut closed[reason as usize];
-        *total += 1;
-        if logged.is_some_and(|at| at.elapsed() < LOG_INTERVAL) {
+        if self.closed[reason as usize].pass().is_none() {
             return;
         }
-        *logged = Some(Instant::now());
-        let (total, why) = (*total, reason.explanation());
-        drop(closed);
+        let (total, why) = (self.closed(reason), reason.explanation());
         match reason {
             CloseReason::Limit => warn!(target: TARGET, total, "closed an HTTP connection: {why}"),
             _ => info!(target: TARGET, total, "closed an HTTP connection: {why}"),
@@ -99,7 +95,7 @@ impl HttpStats {
 
     /// How many connections were closed for that reason.
     pub fn closed(&self, reason: CloseReason) -> u64 {
-        lock(&self.closed)[reason as usize].0
+        self.closed[reason as usize].total()
     }
 
     /// Records the certificate in use.

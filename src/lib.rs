@@ -144,7 +144,7 @@ pub use statekeeper_protocol as protocol;
 pub use supervisor::{Restart, RestartKind};
 pub use trace::CallLayer;
 #[doc(hidden)]
-pub use util::advice::set_program;
+pub use util::advice::{set_program, shell_word};
 pub use vitals::{Alarm, AlarmKind, CallCounts, LargestState, Vitals};
 
 /// The examples of the README, compiled.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use statekeeper::http_stats::log_reload;
 use statekeeper::secret_file::{self, GroupAccess, SecretFileError};
+use statekeeper::shell_word;
 use subtle::ConstantTimeEq;
 use tokio::sync::RwLock;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -164,7 +165,7 @@ impl fmt::Debug for Token {
 }
 
 fn read(path: &Path) -> Result<Vec<String>, String> {
-    let file = path.display();
+    let file = shell_word(path);
     let making = format!("(umask 077; openssl rand -hex 16 > {file}) makes one");
     let unreadable = |error| match error {
         SecretFileError::Io(error) if error.kind() == io::ErrorKind::NotFound => {

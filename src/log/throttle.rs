@@ -1,17 +1,18 @@
-//! A log rate limiter: at most one line per second, whatever its text. Use it for lines that others
-//! can trigger at will with varying text, so that a hostile peer cannot fill the log. For lasting
-//! conditions, use [`Repeats`](super::repeats::Repeats).
+//! A log rate limiter: at most one line per interval, whatever its text. Use it for lines that
+//! others can trigger at will, so that a hostile peer cannot fill the log. For lasting conditions,
+//! use [`Repeats`](super::repeats::Repeats).
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// The minimum interval between two lines.
+/// The default for the minimum interval between two lines.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The rate limiter for one kind of log line.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     start: Instant,
+    interval_ms: u64,
     /// When the next line may be logged, in milliseconds since `start`.
     next_ms: AtomicU64,
     suppressed: AtomicU64,
@@ -20,16 +21,22 @@ pub(crate) struct Throttle {
 
 impl Default for Throttle {
     fn default() -> Self {
+        Self::every(INTERVAL_MIN)
+    }
+}
+
+impl Throttle {
+    /// A limiter that passes one line per `interval`.
+    pub(crate) fn every(interval: Duration) -> Self {
         Self {
             start: Instant::now(),
+            interval_ms: interval.as_millis() as u64,
             next_ms: AtomicU64::new(0),
             suppressed: AtomicU64::new(0),
             total: AtomicU64::new(0),
         }
     }
-}
 
-impl Throttle {
     /// The number of lines so far, logged or suppressed.
     pub(crate) fn total(&self) -> u64 {
         self.total.load(Relaxed)
@@ -44,12 +51,7 @@ impl Throttle {
         if now < next
             || self
                 .next_ms
-                .compare_exchange(
-                    next,
-                    now + INTERVAL_MIN.as_millis() as u64,
-                    Relaxed,
-                    Relaxed,
-                )
+                .compare_exchange(next, now + self.interval_ms, Relaxed, Relaxed)
                 .is_err()
         {
             self.suppressed.fetch_add(1, Relaxed);

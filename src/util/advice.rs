@@ -20,7 +20,7 @@ pub(crate) fn program() -> String {
 }
 
 /// Escapes a path as one shell word. It uses no quotes, because messages put commands in quotes.
-pub(crate) fn shell_word(path: &Path) -> String {
+pub fn shell_word(path: &Path) -> String {
     let mut word = String::new();
     for char in path.to_string_lossy().chars() {
         if !char.is_alphanumeric() && !"/._-@".contains(char) {

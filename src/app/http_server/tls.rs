@@ -4,11 +4,10 @@
 use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use statekeeper::http_stats::{CertificateValidity, log_reload};
-use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
@@ -26,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Tls {
     cert: PathBuf,
     key: PathBuf,
-    current: watch::Sender<TlsIdentity>,
+    current: Mutex<TlsIdentity>,
 }
 
 /// A certificate with its key.
@@ -40,18 +39,18 @@ impl Tls {
     /// Reads two PEM files. An error names the file, and says what to do.
     pub(super) fn read(cert: &Path, key: &Path) -> Result<Self, String> {
         Ok(Self {
-            current: watch::Sender::new(identity(cert, key)?),
+            current: Mutex::new(identity(cert, key)?),
             cert: cert.to_owned(),
             key: key.to_owned(),
         })
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
-        self.current.borrow().acceptor.clone()
+        self.current().acceptor.clone()
     }
 
     pub(super) fn validity(&self) -> Option<CertificateValidity> {
-        self.current.borrow().validity.clone()
+        self.current().validity.clone()
     }
 
     /// Follows the files until the future is dropped, and calls `polled` before each check. The
@@ -70,13 +69,19 @@ impl Tls {
                 Ok(Some((contents, read))) => {
                     failure = read.as_ref().err().cloned();
                     if let Ok(identity) = read {
-                        self.current.send_replace(identity);
-                        seen.inspect(|_| log_reload(&what, Ok(())));
+                        *self.current() = identity;
+                        if seen.is_some() {
+                            log_reload(&what, Ok(()));
+                        }
                     }
                     seen = contents;
                 }
                 // The two files are not replaced at once, so only a failure that lasts is logged.
-                _ => drop(failure.take().inspect(|why| log_reload(&what, Err(why)))),
+                Ok(None) | Err(_) => {
+                    if let Some(why) = failure.take() {
+                        log_reload(&what, Err(&why));
+                    }
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -88,6 +93,10 @@ impl Tls {
         if let Some(warning) = self.validity().and_then(|it| it.warning(now_s)) {
             tracing::warn!(target: "statekeeper::http", "{warning}");
         }
+    }
+
+    fn current(&self) -> MutexGuard<'_, TlsIdentity> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -139,8 +139,8 @@ async fn import_all(
         if batch.is_empty() {
             return Ok(());
         }
-        let parse = |it: ActorText| Some((it.line, line::read(&it.text, it.line).transpose()?));
-        let read = run_blocking(move || Vec::from_iter(batch.into_iter().filter_map(parse))).await;
+        let parse = |it: ActorText| (it.line, line::read(&it.text, it.line));
+        let read = run_blocking(move || Vec::from_iter(batch.into_iter().map(parse))).await;
         let mut open = Vec::new();
         for (number, server) in read {
             match server {
@@ -272,8 +272,8 @@ impl<'a> LineReader<'a> {
             self.read_more().await?;
         }
         let next = self.ready.pop_front();
-        if let Some(text @ [_, ..]) = next.as_ref().map(|it| line::trimmed(&it.text)) {
-            self.check.add(text);
+        if let Some(actor) = &next {
+            self.check.add(&actor.text);
         }
         Ok(next)
     }

@@ -14,9 +14,6 @@ use super::mail::{ExportMark, ExportSend, ExportStream};
 use super::marks::Marks;
 use crate::http::json;
 
-/// Windows begins some files with this.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// The longest name of a type or of an actor.
 const NAME_BYTES_MAX: usize = 1_024;
 
@@ -136,18 +133,8 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
     Ok(())
 }
 
-/// A line without a byte-order mark and the white space around it.
-pub(super) fn trimmed(text: &[u8]) -> &[u8] {
-    let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text);
-    text.trim_ascii()
-}
-
-/// Parses the text of an actor, which begins in line `first`. None if it is empty.
-pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
-    let text = trimmed(text);
-    if text.is_empty() {
-        return Ok(None);
-    }
+/// Parses the text of an actor, which begins in line `first`.
+pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
     if text.contains(&0) || str::from_utf8(text).is_err() {
         return Err("it is not UTF-8 text; unpack the file, or save it as UTF-8".to_owned());
     }
@@ -234,12 +221,12 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Option<Saved>, String> {
                 .to_owned(),
         );
     }
-    Ok(Some(Saved {
+    Ok(Saved {
         server,
         key,
         version,
         content,
-    }))
+    })
 }
 
 /// Parses a line that another tool has written: its values are converted, and null stands for a
@@ -307,9 +294,7 @@ mod tests {
         for text in texts {
             let mut again = Vec::new();
             for line in text.lines() {
-                let saved = read(line.as_bytes(), 1)
-                    .expect("it is read")
-                    .expect("an actor");
+                let saved = read(line.as_bytes(), 1).expect("it is read");
                 write(saved, Marks::default(), &mut again).expect("it is written");
             }
             assert_eq!(String::from_utf8_lossy(&again), text);
@@ -317,22 +302,18 @@ mod tests {
     }
 
     #[test]
-    fn a_line_needs_only_type_key_and_state_and_may_come_from_windows() {
-        let line = read(
-            b"\xef\xbb\xbf{\"state\": 5, \"key\": \"ann\", \"type\": \"player\"}\r\n",
-            1,
-        );
+    fn a_line_needs_only_type_key_and_state() {
+        let line = read(br#"{"state": 5, "key": "ann", "type": "player"}"#, 1);
         let Saved {
             server,
             key,
             content,
             ..
-        } = line.expect("it is read").expect("an actor");
+        } = line.expect("it is read");
         assert_eq!(
             (&*server, &*key, &*content.state),
             ("player", "ann", &[5][..])
         );
-        assert_eq!(read(b" \r\n", 1), Ok(None));
     }
 
     #[test]

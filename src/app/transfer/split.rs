@@ -4,7 +4,11 @@
 //! line decides: if it begins with `[`, or is only `{`, an actor ends with its closing bracket.
 //! Otherwise it ends with its line, so that a damaged line does not affect the next.
 
-/// The text of one actor.
+/// Windows begins some files with this. The decoder removes only the first one, and an import may
+/// consist of several files.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// The text of one actor, without a byte-order mark and the white space around it. It is not empty.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct ActorText {
     /// The number of its first line, from 1.
@@ -69,12 +73,20 @@ impl Splitter {
 
     /// Ends the input. Returns the last actor, if it has begun, and whether an array is still open.
     pub(super) fn finish(&mut self) -> (Option<ActorText>, bool) {
-        (self.open.take(), self.is_in_array)
+        (self.close(), self.is_in_array)
     }
 
     fn text(&mut self) -> &mut Vec<u8> {
         let (line, text) = (self.lines + 1, Vec::new());
         &mut self.open.get_or_insert(ActorText { line, text }).text
+    }
+
+    /// Ends the actor that has begun. None if there is none, or if its text is blank.
+    fn close(&mut self) -> Option<ActorText> {
+        let ActorText { line, text } = self.open.take()?;
+        let text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&text);
+        let text = text.trim_ascii().to_vec();
+        (!text.is_empty()).then_some(ActorText { line, text })
     }
 
     fn end_line(&mut self) -> Option<ActorText> {
@@ -83,7 +95,7 @@ impl Splitter {
             return None;
         }
         self.layout = TextLayout::Lines;
-        self.open.take()
+        self.close()
     }
 
     /// Takes one byte of the layout with brackets.
@@ -96,7 +108,7 @@ impl Splitter {
                 b',' | b' ' | b'\t' | b'\r' | b'\n' => {}
                 _ => return self.append(byte),
             }
-            return self.open.take();
+            return self.close();
         }
         self.append(byte)
     }
@@ -112,7 +124,7 @@ impl Splitter {
             b'}' | b']' if at.depth > 1 => at.depth -= 1,
             b'}' | b']' => {
                 at.depth = 0;
-                return self.open.take();
+                return self.close();
             }
             _ => {}
         }
@@ -147,6 +159,12 @@ mod tests {
     fn a_damaged_line_does_not_affect_the_next() {
         let actors = split("\r\n{\"a\":\r\n \n[\n{\"b\":1}");
         assert_eq!(actors, [r#"2:{"a":"#, "4:[", r#"5:{"b":1}"#]);
+    }
+
+    #[test]
+    fn each_of_several_files_from_windows_may_have_a_byte_order_mark() {
+        let actors = split("{}\r\n\u{feff}\r\n\u{feff}{}\r\n\u{feff}");
+        assert_eq!(actors, ["1:{}", "3:{}"]);
     }
 
     #[test]
