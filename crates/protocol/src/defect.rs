@@ -381,6 +381,9 @@ impl Planted {
     }
 }
 
+#[cfg(not(debug_assertions))]
+const _: () = assert!(size_of::<Planted>() == 0);
+
 #[cfg(debug_assertions)]
 impl From<Defect> for Planted {
     fn from(defect: Defect) -> Self {
@@ -402,11 +405,5 @@ mod tests {
         }
         let unknown = "None".parse::<Defect>().map_err(|e| e.to_string());
         assert!(unknown.is_err_and(|e| e.starts_with("no defect is called 'None'; there are [NoBarrier, ")));
-    }
-
-    #[test]
-    #[cfg(not(debug_assertions))]
-    fn a_release_build_has_no_room_for_a_defect() {
-        assert_eq!(size_of::<Planted>(), 0);
     }
 }

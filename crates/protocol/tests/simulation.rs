@@ -372,8 +372,9 @@ fn workflows_show_false_quarantines_forgotten_replies_and_hung_disks() {
 #[test]
 fn each_defect_is_found() {
     let only = std::env::var("SIM_DEFECT").ok();
-    let wanted = |defect: &&Defect| match &only {
-        Some(name) => format!("{defect:?}") == *name,
+    let only = only.map(|name| name.parse::<Defect>().expect("SIM_DEFECT names a defect"));
+    let wanted = |defect: &&Defect| match only {
+        Some(only) => **defect == only,
         None => !UNSEEN.contains(defect) && OF_WORKFLOWS.iter().all(|it| it.0 != **defect),
     };
     let mut unseen = Vec::new();

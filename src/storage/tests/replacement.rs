@@ -100,6 +100,8 @@ fn a_store_at_its_limit_is_cured_by_a_replacement() -> Result<(), Error> {
     run(&data, &[("a", &"x".repeat(2 << 20))]);
     let mut store = data.store(Limit::MIN);
     store.open()?;
+    let refused = store.write(&mut batch(&[("b", "1")]));
+    assert!(matches!(refused, Err(Error::AtLimit(_))));
     store.replace(&manifest(1), false)?;
     write(&mut store, &[("b", "1")]);
     Ok(())

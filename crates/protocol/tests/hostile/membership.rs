@@ -1,7 +1,6 @@
 //! Three membership state machines in virtual time on a randomized network, and a non-member that
 //! knows the cookie.
 
-use serde::{Deserialize, Serialize};
 use statekeeper_protocol::agreement::{self, Ballot};
 use statekeeper_protocol::durability::{self, DiskProgress, Manifest, StoreInfo, StoreSummary};
 use statekeeper_protocol::membership::{
@@ -34,7 +33,6 @@ pub(crate) struct World {
 }
 
 /// What a hostile peer does to one node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Attack {
     to: usize,
     from: NodeId,

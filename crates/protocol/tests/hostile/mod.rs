@@ -3,7 +3,8 @@
 //! limits, or corrupt its accounting of pending requests.
 //!
 //! Each seed runs a cluster of state machines, whose valid traffic is the source of the hostile
-//! messages. `HOSTILE_SEED=17 cargo test --test rules hostile::` runs one seed.
+//! messages. `HOSTILE_SEED=17 cargo test --test rules hostile::` runs one seed. A bug that a seed
+//! finds gets a unit test beside its rule, since any change of a message changes the runs.
 
 mod membership;
 mod mutate;
@@ -11,11 +12,7 @@ mod shards;
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::support::depth::at_depth;
 
@@ -40,34 +37,6 @@ fn for_seeds(what: &str, run: impl Fn(u64)) {
         }
     }
     eprintln!("{what}: {seeds} seeds");
-}
-
-/// Saves the attacks that a node did not survive. Add the file to `tests/corpus`, which every run
-/// replays.
-fn keep<T: Serialize>(what: &str, seed: u64, attacks: &[T]) {
-    let bytes = postcard::to_stdvec(attacks).expect("an encoding");
-    let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{what}-{seed}"));
-    std::fs::write(&file, bytes).expect("a file");
-    eprintln!("kept in {}; it belongs into tests/corpus", file.display());
-}
-
-/// The attacks on `what` that are saved in the corpus.
-fn kept<T: DeserializeOwned>(what: &str) -> Vec<Vec<T>> {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/corpus");
-    let mut files: Vec<_> = std::fs::read_dir(corpus)
-        .expect("the corpus")
-        .map(|entry| entry.expect("a file").path())
-        .filter(|path| {
-            path.file_name()
-                .is_some_and(|n| n.to_string_lossy().starts_with(what))
-        })
-        .collect();
-    files.sort();
-    let read = |path: &PathBuf| {
-        let bytes = std::fs::read(path).expect("a file");
-        postcard::from_bytes(&bytes).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
-    };
-    files.iter().map(read).collect()
 }
 
 #[test]
@@ -95,35 +64,16 @@ fn no_message_of_a_peer_crashes_a_shard_or_makes_it_hold_more_than_its_limit() {
     let (refused, seeds) = (Cell::new(0), Cell::new(0));
     for_seeds("no_message_of_a_peer", |seed| {
         let mut world = shards::World::new(seed);
-        let mut attacks: Vec<shards::Attack> = Vec::new();
-        let run = catch_unwind(AssertUnwindSafe(|| {
-            for _ in 0..1_500 {
-                world.random_step();
-                if let Some(attack) = world.attack() {
-                    attacks.push(attack.clone());
-                    world.deliver_attack(&attack);
-                }
+        for _ in 0..1_500 {
+            world.random_step();
+            if let Some(attack) = world.attack() {
+                world.deliver_attack(&attack);
             }
-        }));
-        if run.is_err() {
-            keep("parts", seed, &attacks);
         }
-        assert!(run.is_ok());
         refused.set(refused.get() + world.refused.values().sum::<u64>());
         seeds.set(seeds.get() + 1);
     });
     assert!(refused.get() > seeds.get(), "hardly anything was refused");
-}
-
-#[test]
-fn what_was_kept_of_attacks_on_shards_does_no_harm() {
-    for attacks in kept::<shards::Attack>("parts") {
-        let mut world = shards::World::new(1);
-        for attack in attacks {
-            world.random_step();
-            world.deliver_attack(&attack);
-        }
-    }
 }
 
 #[test]
@@ -133,35 +83,15 @@ fn no_message_of_a_peer_ends_a_membership_or_makes_it_grow_without_bound() {
         let mut world = membership::World::new(seed);
         assert!(world.united(), "the cluster forms");
         assert_eq!(world.refused, 0, "honest nodes are believed");
-        let mut attacks: Vec<membership::Attack> = Vec::new();
-        let run = catch_unwind(AssertUnwindSafe(|| {
-            for _ in 0..300 {
-                world.random_step();
-                if let Some(attack) = world.attack() {
-                    attacks.push(attack.clone());
-                    world.deliver_attack(&attack);
-                }
+        for _ in 0..300 {
+            world.random_step();
+            if let Some(attack) = world.attack() {
+                world.deliver_attack(&attack);
             }
-            world.check_sizes();
-        }));
-        if run.is_err() {
-            keep("members", seed, &attacks);
         }
-        assert!(run.is_ok());
+        world.check_sizes();
         refused.set(refused.get() + world.refused);
         seeds.set(seeds.get() + 1);
     });
     assert!(refused.get() > seeds.get(), "hardly anything was refused");
-}
-
-#[test]
-fn what_was_kept_of_attacks_on_memberships_does_no_harm() {
-    for attacks in kept::<membership::Attack>("members") {
-        let mut world = membership::World::new(1);
-        for attack in attacks {
-            world.random_step();
-            world.deliver_attack(&attack);
-        }
-        world.check_sizes();
-    }
 }

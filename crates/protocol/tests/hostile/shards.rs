@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::fmt::Debug;
 
-use serde::{Deserialize, Serialize};
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Request};
 use statekeeper_protocol::shard::{
@@ -42,7 +41,6 @@ struct Packet {
 }
 
 /// What a hostile peer does to one node.
-#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Attack {
     to: usize,
     from: NodeId,
@@ -102,13 +100,8 @@ fn shard(me: &NodeId, view: View) -> Shard {
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
         let first = View {
-            recovery: None,
-            cluster: ClusterId(1),
-            epoch: Epoch(1),
             members: (0..3).map(|n| member(&id(n, 1))).collect(),
-            leaving: Vec::new(),
-            cluster_config: Default::default(),
-            later: Default::default(),
+            ..View::alone(ClusterId(1), member(&id(0, 1)))
         };
         let node = |n: usize| Node {
             id: id(n, 1),
@@ -261,8 +254,6 @@ impl World {
         let request = Request {
             id,
             payload: Blob::from(vec![7; length]),
-            again: false,
-            once: false,
             ..Request::default()
         };
         self.nodes[n].open.insert(token, key.clone());

@@ -15,8 +15,9 @@ use statekeeper_protocol::history::{
 };
 use statekeeper_protocol::sends::QueuedSend;
 use statekeeper_protocol::types::Key;
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Model, Property};
 
+use super::search::check_within;
 use crate::support::depth::at_depth;
 
 const ORDERED: &str = "each event that is read follows the one before";
@@ -305,10 +306,7 @@ fn model(events: u8, events_per_page: usize, kept: Option<u64>, faults: u8) -> H
 
 /// Explores every state, and asserts their exact number and that none violates a property.
 fn check(model: Histories, states: usize) {
-    let checker = model.checker().finish_when(HasDiscoveries::AnyFailures);
-    let checker = checker.spawn_bfs().join();
-    checker.assert_properties();
-    assert_eq!(checker.unique_state_count(), states);
+    check_within(model, states, usize::MAX);
 }
 
 #[test]
@@ -327,6 +325,8 @@ fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses()
 fn each_planted_defect_of_histories_is_found() {
     use statekeeper_protocol::defect::Defect;
 
+    use super::search::assert_violates;
+
     for (defect, model, property) in [
         (Defect::PositionReused, model(3, 4, None, 1), ORDERED),
         (Defect::PositionUnchecked, model(3, 4, None, 1), ORDERED),
@@ -334,9 +334,7 @@ fn each_planted_defect_of_histories_is_found() {
         (Defect::OutboxUnread, model(3, 1, None, 1), HONEST),
         (Defect::DeletionOvertakes, model(3, 1, None, 1), CLEAN),
     ] {
-        let (planted, until) = (defect.into(), HasDiscoveries::AnyOf([property].into()));
-        let model = Histories { planted, ..model };
-        let checker = model.checker().finish_when(until);
-        checker.spawn_bfs().join().assert_any_discovery(property);
+        let planted = defect.into();
+        assert_violates(Histories { planted, ..model }, property);
     }
 }

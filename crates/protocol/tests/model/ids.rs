@@ -11,12 +11,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::search::{FIRST, check};
 use crate::support::depth::at_depth;
 use statekeeper_protocol::codec;
 use statekeeper_protocol::dedup::{DEDUP_WINDOW_LEN, DedupResult, DedupWindow, Ids, Issuer};
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::types::{NodeId, RequestId};
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Checker, Model, Property};
 
 const ONCE: &str = "I3: no request is applied twice";
 const KNOWN: &str = "the reply of what may be asked for again is known";
@@ -241,23 +242,6 @@ const TWO: Config = Config {
     ..ONE
 };
 
-/// This many states are visited at `TEST_DEPTH=quick`, and all at the other depths.
-const FIRST: usize = 3_000;
-
-/// Explores every state, and asserts their exact number and that none violates a property.
-fn check(config: Config, states: usize) {
-    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
-    let checker = config.checker().threads(2).target_state_count(states_max);
-    let checker = checker.spawn_bfs().join();
-    if states_max == usize::MAX {
-        checker.assert_properties();
-        assert_eq!(checker.unique_state_count(), states);
-    } else {
-        checker.assert_no_discovery(ONCE);
-        checker.assert_no_discovery(KNOWN);
-    }
-}
-
 #[test]
 fn what_one_node_forwards_is_applied_once() {
     check(ONE, 488_001);
@@ -446,15 +430,11 @@ mod defects {
     use statekeeper_protocol::defect::Defect;
 
     use super::*;
+    use crate::model::search::assert_violates;
 
     fn is_caught(defect: Defect, property: &'static str) {
-        let config = Config {
-            planted: defect.into(),
-            ..ONE
-        };
-        let checker = config.checker();
-        let checker = checker.finish_when(HasDiscoveries::AnyFailures);
-        checker.spawn_bfs().join().assert_any_discovery(property);
+        let planted = defect.into();
+        assert_violates(Config { planted, ..ONE }, property);
     }
 
     #[test]
@@ -474,20 +454,16 @@ mod defects {
             dedup_len: 1,
             ..ONE
         };
-        let checker = config.checker().finish_when(HasDiscoveries::AnyFailures);
-        checker.spawn_bfs().join().assert_any_discovery(KNOWN);
+        assert_violates(config, KNOWN);
     }
 
     #[test]
     fn an_id_that_others_push_out_does_not_count() {
         let planted = Defect::IdForgottenEarly.into();
-        let checker = clients::Clients {
+        let model = clients::Clients {
             planted,
             ..clients::FEW
         };
-        let checker = checker.checker();
-        let checker = checker.finish_when(HasDiscoveries::AnyFailures);
-        let checker = checker.spawn_bfs().join();
-        checker.assert_any_discovery(clients::IN_TIME);
+        assert_violates(model, clients::IN_TIME);
     }
 }

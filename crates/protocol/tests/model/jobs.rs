@@ -11,8 +11,9 @@ use statekeeper_protocol::jobs::{
     AttemptId, JobChange, JobId, JobReply, JobTable, RetryPolicy, StoredJob,
 };
 use statekeeper_protocol::types::{Epoch, NodeId};
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Model, Property};
 
+use super::search::check_within;
 use crate::support::depth::at_depth;
 
 const ONCE: &str = "the end of a job counts once";
@@ -330,21 +331,17 @@ impl Model for Jobs {
     }
 }
 
-/// Explores every state, and asserts their exact number and that none violates a property.
-fn check(starts: u8, faults: u8, states: usize) {
-    let planted = Planted::NONE;
-    let checker = Jobs {
+fn model(starts: u8, faults: u8, planted: Planted) -> Jobs {
+    Jobs {
         starts,
         faults,
         planted,
     }
-    .checker();
-    let checker = checker
-        .finish_when(HasDiscoveries::AnyFailures)
-        .spawn_bfs()
-        .join();
-    checker.assert_properties();
-    assert_eq!(checker.unique_state_count(), states);
+}
+
+/// Explores every state, and asserts their exact number and that none violates a property.
+fn check(starts: u8, faults: u8, states: usize) {
+    check_within(model(starts, faults, Planted::NONE), states, usize::MAX);
 }
 
 #[test]
@@ -361,6 +358,8 @@ fn a_job_ends_once_through_crashes_moves_and_power_losses() {
 fn each_planted_defect_of_jobs_is_found() {
     use statekeeper_protocol::defect::Defect;
 
+    use super::search::assert_violates;
+
     for (defect, starts, faults, property) in [
         (Defect::StaleAttemptAccepted, 1, 1, FENCED),
         (Defect::ReplacedJobAccepted, 2, 0, FENCED),
@@ -368,14 +367,6 @@ fn each_planted_defect_of_jobs_is_found() {
         (Defect::JobLossUncounted, 1, 3, POISON),
         (Defect::LostJobDropped, 1, 3, TOLD),
     ] {
-        let (planted, until) = (defect.into(), HasDiscoveries::AnyOf([property].into()));
-        let checker = Jobs {
-            starts,
-            faults,
-            planted,
-        }
-        .checker()
-        .finish_when(until);
-        checker.spawn_bfs().join().assert_any_discovery(property);
+        assert_violates(model(starts, faults, defect.into()), property);
     }
 }

@@ -1,5 +1,5 @@
 //! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of
-//! states.
+//! states. A search for a planted defect runs until it finds one; long ones are ignored as slow.
 
 mod attempts;
 mod data;
@@ -11,6 +11,8 @@ mod jobs;
 mod lease;
 pub(crate) mod loose;
 mod outage;
+mod roster;
+mod search;
 mod sends;
 mod shard;
 mod views;

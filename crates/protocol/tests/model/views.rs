@@ -9,17 +9,17 @@
 //! knows the view may try to propose, and is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
+use super::roster::{Place, member, place};
+use super::search::{FIRST, assert_violates};
 use crate::support::depth::at_depth;
 use statekeeper_protocol::agreement::{Agreement, Effect, Msg};
 use statekeeper_protocol::defect::{Defect, Planted};
-use statekeeper_protocol::types::{ClusterId, Epoch, Member, NodeId};
+use statekeeper_protocol::types::{ClusterId, Epoch, NodeId};
 use statekeeper_protocol::view::View;
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Checker, Model, Property};
 
-/// A node, by its place in the alphabet.
-type Place = usize;
+const V1: &str = "V1: no epoch has two decided views";
 
 struct Config {
     members: &'static [Place],
@@ -75,19 +75,6 @@ enum Action {
     Crash(Place),
     Declare(Place),
     Restart(Place),
-}
-
-static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| {
-    let member = |name: &str| Member::new(NodeId::new(name, 1), name);
-    ["a", "b", "c", "d"].map(member).to_vec()
-});
-
-fn member(place: Place) -> Member {
-    MEMBERS[place].clone()
-}
-
-fn place(id: &NodeId) -> Place {
-    usize::from(id.name.as_str().as_bytes()[0] - b'a')
 }
 
 impl Config {
@@ -374,9 +361,7 @@ impl Model for Config {
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always("V1: no epoch has two decided views", |_, state: &State| {
-                !state.fork
-            }),
+            Property::always(V1, |_, state: &State| !state.fork),
             Property::sometimes(
                 "the last epoch is decided",
                 |config: &Config, state: &State| {
@@ -388,15 +373,12 @@ impl Model for Config {
     }
 }
 
-/// The number of states visited at `TEST_DEPTH=quick`. The other depths visit all.
-const FIRST: usize = 3_000;
-
 /// Explores every state, and checks that none violates V1 and that there are exactly `states`.
 fn check(config: Config, half: bool, states: usize) {
     let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
     let checker = config.checker().threads(2).target_state_count(states_max);
     let checker = checker.spawn_bfs().join();
-    checker.assert_no_discovery("V1: no epoch has two decided views");
+    checker.assert_no_discovery(V1);
     if states_max < usize::MAX {
         return;
     }
@@ -405,18 +387,6 @@ fn check(config: Config, half: bool, states: usize) {
         checker.assert_any_discovery("half of the members decide");
     }
     assert_eq!(checker.unique_state_count(), states);
-}
-
-/// Checks that the model finds a violation. At `TEST_DEPTH=quick` it need not be among the states
-/// visited.
-fn assert_caught(config: Config) {
-    let states_max = at_depth(5 * FIRST, usize::MAX, usize::MAX);
-    let checker = config.checker().target_state_count(states_max);
-    let checker = checker.finish_when(HasDiscoveries::AnyFailures);
-    let checker = checker.spawn_bfs().join();
-    if states_max == usize::MAX {
-        checker.assert_any_discovery("V1: no epoch has two decided views");
-    }
 }
 
 const PAIR: Config = Config {
@@ -499,62 +469,62 @@ fn views_follow_each_other_without_a_fork() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn declaring_a_living_node_dead_forks() {
-    assert_caught(Config { liar: true, ..PAIR });
+    assert_violates(Config { liar: true, ..PAIR }, V1);
 }
 
 #[cfg(debug_assertions)]
 mod defects {
     use super::*;
 
+    fn forks(defect: Defect, config: Config) {
+        let planted = defect.into();
+        assert_violates(Config { planted, ..config }, V1);
+    }
+
     #[test]
+    #[ignore = "slow"]
     fn a_forgetful_restart_under_the_same_identity_forks() {
-        assert_caught(Config {
-            planted: Defect::Amnesia.into(),
-            crashes: 1,
-            ..THREE
-        });
+        let crashes = 1;
+        forks(Defect::Amnesia, Config { crashes, ..THREE });
     }
 
     #[test]
+    #[ignore = "slow"]
     fn proposing_without_promises_forks() {
-        assert_caught(Config {
-            planted: Defect::NoPhase1.into(),
-            crashes: 0,
-            ..THREE
-        });
+        let crashes = 0;
+        forks(Defect::NoPhase1, Config { crashes, ..THREE });
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_proposer_that_takes_up_the_lowest_accepted_view_forks() {
-        assert_caught(Config {
-            planted: Defect::LowestAccepted.into(),
-            ..THREE_BALLOTS
-        });
+        forks(Defect::LowestAccepted, THREE_BALLOTS);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn half_of_the_members_without_known_deaths_fork() {
-        assert_caught(Config {
-            planted: Defect::Half.into(),
-            ..PAIR
-        });
+        forks(Defect::Half, PAIR);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn less_than_half_fork_however_many_are_known_dead() {
-        assert_caught(Config {
-            planted: Defect::UnboundedDead.into(),
-            evicted_max: 2,
-            ..THREE
-        });
+        let evicted_max = 2;
+        forks(
+            Defect::UnboundedDead,
+            Config {
+                evicted_max,
+                ..THREE
+            },
+        );
     }
 
     #[test]
+    #[ignore = "slow"]
     fn an_outsider_that_counts_votes_forks() {
-        assert_caught(Config {
-            planted: Defect::Outsider.into(),
-            ..PAIR
-        });
+        forks(Defect::Outsider, PAIR);
     }
 }

@@ -71,33 +71,7 @@ impl FrameWriter for Page {
 impl Page {
     /// What the receiver reads.
     pub fn read(&self) -> impl Iterator<Item = Result<FrameMessage<'_>, String>> {
-        self.0.iter().map(|msg| {
-            let is_hold = matches!(msg, Msg::Hold { .. });
-            Ok(match msg {
-                Msg::Put {
-                    key,
-                    gen_,
-                    ver,
-                    data,
-                }
-                | Msg::Hold {
-                    key,
-                    gen_,
-                    ver,
-                    data,
-                } => {
-                    let (gen_, ver) = (*gen_, *ver);
-                    let copied = Copied {
-                        is_hold,
-                        gen_,
-                        ver,
-                        data,
-                    };
-                    FrameMessage::Copy(key.borrowed(), copied)
-                }
-                other => FrameMessage::Other(other.clone()),
-            })
-        })
+        self.0.iter().map(|msg| Ok(msg.into()))
     }
 }
 

@@ -538,7 +538,8 @@ mod tests {
         let mut other = Fixture::of("c@h");
         other.ask(1, request(1));
         let key = other.key.clone();
-        other.hear("a@h", Msg::Full { key });
-        other.engine.audit().expect("the audit passes");
+        let effects = other.hear("a@h", Msg::Full { key });
+        assert_eq!(answers(&effects), [(1, CallAnswer::Full)]);
+        assert_eq!(other.engine.into_pending_tokens(), []);
     }
 }

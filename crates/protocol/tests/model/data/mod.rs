@@ -30,6 +30,7 @@ use std::time::Instant;
 use crate::model::data::harness::checks::{ARRIVES, READABLE, arrives, is_readable, recovers};
 use crate::model::data::harness::net::Set;
 use crate::model::data::harness::world::{Action, Cfg, World};
+use crate::model::search::selected;
 use crate::support::depth::at_depth;
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Path};
 
@@ -119,8 +120,9 @@ const STEPS: usize = 6;
 /// invariant that `counts` selects.
 fn explore(cfg: &Cfg, states_max: usize, counts: impl Fn(&str) -> bool) -> Explored {
     let start = Instant::now();
+    let is_quick = at_depth(states_max < usize::MAX, false, false);
     // The liveness check takes longer than everything else.
-    let live_every = cfg.live_every * at_depth(8, 1, 1);
+    let live_every = cfg.live_every * if is_quick { 8 } else { 1 };
     let cfg = Cfg {
         live_every,
         ..cfg.clone()
@@ -139,7 +141,7 @@ fn explore(cfg: &Cfg, states_max: usize, counts: impl Fn(&str) -> bool) -> Explo
         .checker()
         .threads(1)
         .target_state_count(states_max)
-        .target_max_depth(at_depth(STEPS, usize::MAX, usize::MAX))
+        .target_max_depth(if is_quick { STEPS } else { usize::MAX })
         .finish_when(HasDiscoveries::AnyOf(invariants.clone()))
         .spawn_bfs()
         .join();
@@ -196,16 +198,9 @@ fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
     assert_eq!(explored.states, states, "the number of states changed");
 }
 
-/// The same for each configuration of the table, or for the one whose index is in `ONLY`; for every
-/// fourth one at `TEST_DEPTH=quick`.
+/// The same for the [`selected`] configurations of the table.
 fn all_hold(table: &[(Cfg, usize)], states_max: usize) {
-    let only: Option<usize> = std::env::var("ONLY").ok().and_then(|n| n.parse().ok());
-    for (_, (cfg, states)) in table
-        .iter()
-        .enumerate()
-        .filter(|(n, _)| only.is_none_or(|only| only == *n))
-        .step_by(at_depth(4, 1, 1))
-    {
+    for (cfg, states) in selected(table) {
         holds_within(cfg, *states, states_max);
     }
 }

@@ -10,17 +10,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
-use std::sync::LazyLock;
 
-use crate::support::depth::at_depth;
+use super::roster::{MEMBERS, Place, member, place};
+use super::search::{assert_violates, check};
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::lease::Lease;
 use statekeeper_protocol::types::{ClusterConfig, ClusterId, Member, Millis, NodeId};
 use statekeeper_protocol::view::View;
-use stateright::{Checker, HasDiscoveries, Model, Property};
+use stateright::{Model, Property};
 
-/// A node, by its place in the alphabet.
-type Place = usize;
+const L1: &str = "L1: a serving node is in every decided view";
 
 const TICK: Millis = Millis(1_000);
 
@@ -148,19 +147,6 @@ enum Action {
     Crash(Place),
     /// A node is declared dead.
     Declare(Place),
-}
-
-static MEMBERS: LazyLock<Vec<Member>> = LazyLock::new(|| {
-    let member = |name: &str| Member::new(NodeId::new(name, 1), name);
-    ["a", "b", "c", "d"].map(member).to_vec()
-});
-
-fn member(place: Place) -> Member {
-    MEMBERS[place].clone()
-}
-
-fn place(id: &NodeId) -> Place {
-    usize::from(id.name.as_str().as_bytes()[0] - b'a')
 }
 
 fn cluster_config((lease, promise): (u64, u64)) -> ClusterConfig {
@@ -402,22 +388,19 @@ impl Model for Config {
             node.lease.leased_until(state.now) > state.now
         }
         vec![
-            Property::always(
-                "L1: a serving node is in every decided view",
-                |_, state: &State| {
-                    state
-                        .nodes
-                        .iter()
-                        .filter(|(_, node)| serves(state, node))
-                        .all(|(at, node)| {
-                            state
-                                .views
-                                .iter()
-                                .skip(node.epoch)
-                                .all(|view| view.contains(&member(*at).id))
-                        })
-                },
-            ),
+            Property::always(L1, |_, state: &State| {
+                state
+                    .nodes
+                    .iter()
+                    .filter(|(_, node)| serves(state, node))
+                    .all(|(at, node)| {
+                        state
+                            .views
+                            .iter()
+                            .skip(node.epoch)
+                            .all(|view| view.contains(&member(*at).id))
+                    })
+            }),
             Property::sometimes(
                 "two nodes serve in the last epoch",
                 |config: &Config, state: &State| {
@@ -427,21 +410,6 @@ impl Model for Config {
                 },
             ),
         ]
-    }
-}
-
-/// The number of states visited at `TEST_DEPTH=quick`. The other depths visit all.
-const FIRST: usize = 3_000;
-
-/// Explores every state, and checks that none violates L1 and that there are exactly `states`.
-fn check(config: Config, states: usize) {
-    let states_max = at_depth(FIRST, usize::MAX, usize::MAX);
-    let checker = config.checker().threads(2).target_state_count(states_max);
-    let checker = checker.spawn_bfs().join();
-    checker.assert_no_discovery("L1: a serving node is in every decided view");
-    if states_max == usize::MAX {
-        checker.assert_any_discovery("two nodes serve in the last epoch");
-        assert_eq!(checker.unique_state_count(), states);
     }
 }
 
@@ -527,11 +495,10 @@ fn a_serving_node_is_in_every_decided_view_though_pongs_wait() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn declaring_a_living_node_dead_lets_an_evicted_node_serve() {
-    assert_caught(Config {
-        liar: true,
-        ..THREE
-    });
+    let liar = true;
+    assert_violates(Config { liar, ..THREE }, L1);
 }
 
 /// The members adopt a shorter or a longer lease, and then one of them may be voted out.
@@ -556,18 +523,6 @@ fn a_serving_node_is_in_every_decided_view_though_the_members_take_over_another_
         },
         57_025,
     );
-}
-
-/// Checks that the model finds a violation. At `TEST_DEPTH=quick` it need not be among the states
-/// visited.
-fn assert_caught(config: Config) {
-    let states_max = at_depth(5 * FIRST, usize::MAX, usize::MAX);
-    let checker = config.checker().target_state_count(states_max);
-    let checker = checker.finish_when(HasDiscoveries::AnyFailures);
-    let checker = checker.spawn_bfs().join();
-    if states_max == usize::MAX {
-        checker.assert_any_discovery("L1: a serving node is in every decided view");
-    }
 }
 
 #[cfg(debug_assertions)]

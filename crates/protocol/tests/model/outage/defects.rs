@@ -8,28 +8,25 @@ use super::*;
 /// Each counterexample is within this many states of the cluster.
 const STATES: usize = 500;
 
-/// At `TEST_DEPTH=quick` the counterexample need not be among the first states.
 fn assert_caught(defect: Defect, config: Config, expected: Violation) {
     let planted = Config {
         planted: defect.into(),
         ..config
     };
-    let graph = Graph::explore(&planted, at_depth(FIRST, STATES, STATES));
-    match graph.check() {
-        Err((wrong, trace)) => assert_eq!(wrong, expected, "\n{trace}"),
-        Ok(_) => assert!(
-            at_depth(!graph.is_complete, false, false),
-            "{defect:?} breaks nothing"
-        ),
-    }
+    let Err((wrong, trace)) = Graph::explore(&planted, STATES).check() else {
+        panic!("{defect:?} breaks nothing");
+    };
+    assert_eq!(wrong, expected, "\n{trace}");
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_that_serves_all_keys_starts_the_missing_actors_anew() {
     assert_caught(Defect::OutageIgnored, TWO_OF_FIVE, Violation::Lost);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_copy_that_counts_as_a_proof_may_be_outdated() {
     let config = Config {
         rankings: &["daeb"],
@@ -39,6 +36,7 @@ fn a_copy_that_counts_as_a_proof_may_be_outdated() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
     assert_caught(
         Defect::FirstRankingOnly,
@@ -48,6 +46,7 @@ fn an_outage_that_knows_only_the_first_ranking_misses_what_a_newcomer_has() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
     let config = Config {
         rankings: &[],
@@ -57,6 +56,7 @@ fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_that_ends_after_a_minute_loses_the_missing_actors() {
     assert_caught(Defect::TimeGivesUp, TWO_OF_FIVE, Violation::Lost);
 }

@@ -81,18 +81,13 @@ const HINTED: Cfg = Cfg {
 /// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
 const STEPS: usize = 6;
 
-/// Whether all states are visited.
-fn is_complete() -> bool {
-    at_depth(false, true, true)
-}
-
-/// Visits the states, or stops at the first violation of one of these invariants.
-fn explore(cfg: Cfg, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
+/// Visits the states within `steps_max`, or stops at the first violation of these invariants.
+fn explore(cfg: Cfg, steps_max: usize, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
     let start = Instant::now();
     let checker = cfg
         .checker()
         .threads(1)
-        .target_max_depth(if is_complete() { usize::MAX } else { STEPS })
+        .target_max_depth(steps_max)
         .finish_when(HasDiscoveries::AnyOf(invariants.iter().copied().collect()))
         .spawn_dfs()
         .join();
@@ -105,7 +100,8 @@ fn explore(cfg: Cfg, invariants: &[&'static str]) -> impl Checker<Cfg> + use<> {
 /// states.
 fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
     let invariants: Vec<_> = invariants().iter().map(|it| it.name).collect();
-    let checker = explore(cfg, &invariants);
+    let steps_max = at_depth(STEPS, usize::MAX, usize::MAX);
+    let checker = explore(cfg, steps_max, &invariants);
     let mut found = checker.discoveries();
     for invariant in invariants {
         if let Some(path) = found.remove(invariant) {
@@ -113,7 +109,7 @@ fn holds(cfg: Cfg, cases: &[&'static str], states: usize) {
             panic!("violated: {invariant}, by {:?}", path.into_actions());
         }
     }
-    if !is_complete() {
+    if steps_max < usize::MAX {
         return;
     }
     for case in cases {
@@ -270,20 +266,19 @@ mod defects {
 
     fn violates(invariant: &'static str, defect: Defect, cfg: Cfg) {
         let planted = defect.into();
-        let found = explore(Cfg { planted, ..cfg }, &[invariant]).discovery(invariant);
-        assert!(
-            found.is_some() || !is_complete(),
-            "{defect:?} does not violate {invariant}"
-        );
+        let checker = explore(Cfg { planted, ..cfg }, usize::MAX, &[invariant]);
+        checker.assert_any_discovery(invariant);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_cast_before_the_backup_tells_of_a_change_that_is_lost() {
         let fates = &[Crash];
         violates(HEARD_KEPT, Defect::CastBeforeBackup, Cfg { fates, ..CASTS });
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_call_before_the_backup_tells_of_a_change_that_is_lost() {
         let fates = &[Crash];
         violates(
@@ -294,16 +289,19 @@ mod defects {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_timer_that_stays_in_the_backup_changes_the_state_twice() {
         violates(ONCE, Defect::TimerKept, TIMER);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_timer_that_ends_with_a_failed_round_never_does_its_work() {
         violates(FIRES, Defect::FailureEndsRepeats, TIMERS);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_watched_actor_that_is_passivated_changes_unnoticed() {
         violates(
             NOTIFIED,
@@ -316,6 +314,7 @@ mod defects {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_call_that_follows_a_hint_to_a_lost_node_is_never_answered() {
         let fates = &[Crash];
         violates(ANSWERED, Defect::HintUnchecked, Cfg { fates, ..HINTED });

@@ -5,6 +5,7 @@ mod harness;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use crate::model::search::selected;
 use crate::model::whole::harness::choices::Action;
 use crate::model::whole::harness::world::{Budget, Cfg, World, checks, goals};
 use crate::support::depth::at_depth;
@@ -425,13 +426,10 @@ fn everything_that_fits() {
             2_144_498,
         ),
     ];
-    let only: Option<usize> = std::env::var("ONLY").ok().and_then(|n| n.parse().ok());
-    for (n, (budget, cfg, states)) in table.into_iter().enumerate().step_by(at_depth(4, 1, 1)) {
-        if only.is_none_or(|only| only == n) {
-            let cfg = Cfg { budget, ..cfg };
-            let states_max = at_depth(FIRST / 4, FIRST, usize::MAX);
-            holds_within(&cfg, &[goals::ANSWERED], states, states_max);
-        }
+    let states_max = at_depth(FIRST / 4, FIRST, usize::MAX);
+    for &(budget, cfg, states) in selected(&table) {
+        let cfg = Cfg { budget, ..cfg };
+        holds_within(&cfg, &[goals::ANSWERED], states, states_max);
     }
 }
 
