@@ -529,6 +529,21 @@ mod tests {
         }
     }
 
+    fn ballot(round: u64, node: &str) -> Ballot {
+        let node = id(node);
+        Ballot { round, node }
+    }
+
+    fn prepare(ballot: &Ballot, out: &[&str]) -> Msg {
+        let (ballot, out) = (ballot.clone(), out.iter().map(|name| id(name)).collect());
+        Msg::Prepare { ballot, out }
+    }
+
+    fn accept(ballot: &Ballot, names: &str) -> Msg {
+        let (ballot, view) = (ballot.clone(), view(names));
+        Msg::Accept { ballot, view }
+    }
+
     /// One [`Agreement`] for each of `names`, of which the first `up` run. Every message arrives,
     /// in order.
     struct Net {
@@ -639,27 +654,10 @@ mod tests {
     #[test]
     fn a_view_that_may_be_decided_is_proposed_again() {
         let mut net = Net::new("abc", 3);
-        let ballot = Ballot {
-            round: 1,
-            node: id("c"),
-        };
+        let ballot = ballot(1, "c");
         // c's proposal reached b, and c died.
-        net.deliver(
-            &id("c"),
-            1,
-            &Msg::Prepare {
-                ballot: ballot.clone(),
-                out: vec![id("a")],
-            },
-        );
-        net.deliver(
-            &id("c"),
-            1,
-            &Msg::Accept {
-                ballot,
-                view: view("bc"),
-            },
-        );
+        net.deliver(&id("c"), 1, &prepare(&ballot, &["a"]));
+        net.deliver(&id("c"), 1, &accept(&ballot, "bc"));
         net.up = 2;
         net.propose(0, &view("ab"));
         assert_eq!(
@@ -675,66 +673,25 @@ mod tests {
     #[test]
     fn a_promise_keeps_lower_ballots_out() {
         let mut net = Net::new("abc", 3);
-        let low = Ballot {
-            round: 1,
-            node: id("a"),
-        };
-        net.deliver(
-            &id("c"),
-            1,
-            &Msg::Prepare {
-                ballot: Ballot {
-                    round: 2,
-                    node: id("c"),
-                },
-                out: vec![],
-            },
-        );
-        net.deliver(
-            &id("a"),
-            1,
-            &Msg::Accept {
-                ballot: low,
-                view: view("ab"),
-            },
-        );
+        let low = ballot(1, "a");
+        net.deliver(&id("c"), 1, &prepare(&ballot(2, "c"), &[]));
+        net.deliver(&id("a"), 1, &accept(&low, "ab"));
         assert_eq!(net.nodes[1].accepted, None);
     }
 
     #[test]
     fn a_vote_waits_for_the_promises_to_those_it_evicts() {
         let mut b = Agreement::new(id("b"), &view("abc"));
-        let ballot = Ballot {
-            round: 1,
-            node: id("a"),
-        };
+        let ballot = ballot(1, "a");
         let guard = |out: &[NodeId]| !out.contains(&id("c"));
-        for step in [
-            Msg::Prepare {
-                ballot: ballot.clone(),
-                out: vec![id("c")],
-            },
-            Msg::Accept {
-                ballot: ballot.clone(),
-                view: view("ab"),
-            },
-        ] {
+        for step in [prepare(&ballot, &["c"]), accept(&ballot, "ab")] {
             let mut effects = Vec::new();
             b.receive(&id("a"), step, &[], guard, &mut effects);
             assert_eq!(effects, [Effect::Wait]);
             assert!(!b.voted());
         }
         let mut effects = Vec::new();
-        b.receive(
-            &id("a"),
-            Msg::Accept {
-                ballot,
-                view: view("abc"),
-            },
-            &[],
-            guard,
-            &mut effects,
-        );
+        b.receive(&id("a"), accept(&ballot, "abc"), &[], guard, &mut effects);
         assert!(b.voted());
     }
 
@@ -743,30 +700,19 @@ mod tests {
         let mut b = Agreement::new(id("b"), &view("abc"));
         let fresh = b.clone();
         let mut effects = Vec::new();
-        let ballot = |round, node| Ballot {
-            round,
-            node: id(node),
-        };
         for (from, ballot) in [
             ("x", ballot(1, "x")),
             ("a", ballot(1, "c")),
             ("a", ballot(u64::MAX, "a")),
         ] {
-            let prepare = Msg::Prepare {
-                ballot: ballot.clone(),
-                out: vec![],
-            };
-            b.receive(&id(from), prepare, &[], |_| true, &mut effects);
             b.receive(
                 &id(from),
-                Msg::Accept {
-                    ballot,
-                    view: view("b"),
-                },
+                prepare(&ballot, &[]),
                 &[],
                 |_| true,
                 &mut effects,
             );
+            b.receive(&id(from), accept(&ballot, "b"), &[], |_| true, &mut effects);
         }
         assert_eq!((b, effects), (fresh, vec![]));
     }
@@ -777,16 +723,12 @@ mod tests {
         let mut effects = Vec::new();
         a.propose(view("ab"), &mut effects);
         a.propose(view("ac"), &mut effects);
-        let ballot = |round| Ballot {
-            round,
-            node: id("a"),
-        };
         let promise = |round| Msg::Promise {
-            ballot: ballot(round),
+            ballot: ballot(round, "a"),
             accepted: None,
         };
         let accepted = |round| Msg::Accepted {
-            ballot: ballot(round),
+            ballot: ballot(round, "a"),
         };
         for (late, current) in [(promise(1), promise(2)), (accepted(1), accepted(2))] {
             let mut receive = |from: &str, msg: &Msg| {
@@ -803,17 +745,16 @@ mod tests {
     #[test]
     fn one_ballot_gets_no_vote_for_a_second_view() {
         let mut b = Agreement::new(id("b"), &view("abc"));
-        let ballot = Ballot {
-            round: 1,
-            node: id("a"),
-        };
+        let ballot = ballot(1, "a");
         for (desired, votes) in [("ab", 1), ("bc", 0), ("ab", 1)] {
-            let accept = Msg::Accept {
-                ballot: ballot.clone(),
-                view: view(desired),
-            };
             let mut effects = Vec::new();
-            b.receive(&id("a"), accept, &[], |_| true, &mut effects);
+            b.receive(
+                &id("a"),
+                accept(&ballot, desired),
+                &[],
+                |_| true,
+                &mut effects,
+            );
             assert_eq!(effects.len(), votes, "{desired}");
         }
         assert_eq!(b.accepted, Some((ballot, view("ab"))));

@@ -393,6 +393,17 @@ impl From<Defect> for Planted {
     }
 }
 
+/// Checks that a rule holds, and that the defect breaks it.
+#[cfg(test)]
+pub(crate) fn breaks(defect: Defect, holds: impl Fn(Planted) -> bool) {
+    assert!(
+        holds(Planted::NONE),
+        "the rule against {defect:?} does not hold"
+    );
+    #[cfg(debug_assertions)]
+    assert!(!holds(defect.into()), "{defect:?} breaks nothing");
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -505,6 +505,21 @@ mod tests {
         )
     }
 
+    /// Asserts that one side has refused for that reason, and that the other side was told.
+    #[track_caller]
+    fn assert_refusal<A, B>(
+        refusing: Result<A, HandshakeError>,
+        refused: Result<B, HandshakeError>,
+        reason: &HandshakeRefusal,
+    ) {
+        match (refusing.err(), refused.err()) {
+            (Some(HandshakeError::Refusing(sent)), Some(HandshakeError::Refused(received))) => {
+                assert_eq!([&sent, &received], [reason; 2]);
+            }
+            ends => panic!("{ends:?}"),
+        }
+    }
+
     const YES: HandshakeVerdict = HandshakeVerdict::ACCEPT;
 
     fn hello() -> Vec<u8> {
@@ -536,20 +551,7 @@ mod tests {
             (cookie(), bob(), YES),
         )
         .await;
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
-            ),
-            "{proposal:?}"
-        );
-        assert!(
-            matches!(
-                peer,
-                Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
-            ),
-            "{peer:?}"
-        );
+        assert_refusal(peer, proposal, &HandshakeRefusal::Cookie);
     }
 
     #[tokio::test]
@@ -584,20 +586,7 @@ mod tests {
             receive(&mut two, HandshakeKind::Go).await
         };
         let (proposal, reported) = tokio::join!(connect(one, cookie(), alice(), None), impostor);
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
-            ),
-            "{proposal:?}"
-        );
-        assert!(
-            matches!(
-                reported,
-                Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
-            ),
-            "{reported:?}"
-        );
+        assert_refusal(proposal, reported, &HandshakeRefusal::Cookie);
     }
 
     /// If we believed such a refusal, a program that has taken a node's port could make us forget
@@ -674,76 +663,27 @@ mod tests {
             receive(&mut two, HandshakeKind::Go).await
         };
         let (proposal, reported) = tokio::join!(connect(one, cookie(), alice(), None), acceptor);
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refusing(HandshakeRefusal::Cookie))
-            ),
-            "{proposal:?}"
-        );
-        assert!(matches!(
-            reported,
-            Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
-        ));
+        assert_refusal(proposal, reported, &HandshakeRefusal::Cookie);
     }
 
     #[tokio::test]
     async fn a_refusing_verdict_reaches_the_initiator() {
         let no = HandshakeVerdict::Refuse(HandshakeRefusal::Stale(9));
         let (proposal, peer) = both((cookie(), alice(), None), (cookie(), bob(), no)).await;
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refused(HandshakeRefusal::Stale(9)))
-            ),
-            "{proposal:?}"
-        );
-        assert!(
-            matches!(
-                peer,
-                Err(HandshakeError::Refusing(HandshakeRefusal::Stale(9)))
-            ),
-            "{peer:?}"
-        );
+        assert_refusal(peer, proposal, &HandshakeRefusal::Stale(9));
     }
 
     #[tokio::test]
     async fn a_node_that_dials_itself_is_told_so() {
         let (proposal, peer) = both((cookie(), alice(), None), (cookie(), alice(), YES)).await;
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refused(HandshakeRefusal::Myself))
-            ),
-            "{proposal:?}"
-        );
-        assert!(
-            matches!(
-                peer,
-                Err(HandshakeError::Refusing(HandshakeRefusal::Myself))
-            ),
-            "{peer:?}"
-        );
+        assert_refusal(peer, proposal, &HandshakeRefusal::Myself);
     }
 
     #[tokio::test]
     async fn two_processes_of_one_name_refuse_each_other() {
         let other = identity("alice@h", 3);
         let (proposal, peer) = both((cookie(), alice(), None), (cookie(), other, YES)).await;
-        assert!(
-            matches!(
-                proposal,
-                Err(HandshakeError::Refused(HandshakeRefusal::NameInUse))
-            ),
-            "{proposal:?}"
-        );
-        assert!(
-            matches!(
-                peer,
-                Err(HandshakeError::Refusing(HandshakeRefusal::NameInUse))
-            ),
-            "{peer:?}"
-        );
+        assert_refusal(peer, proposal, &HandshakeRefusal::NameInUse);
     }
 
     #[tokio::test]

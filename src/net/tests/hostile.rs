@@ -14,7 +14,7 @@ use crate::net::auth::halves::{ReadHalf, WriteHalf, split};
 use crate::net::auth::handshake::{
     ConnectionPurpose, HandshakeAcceptance, NodeIdentity, go, propose, refuse,
 };
-use crate::net::auth::noise::{self, Binding, Channel};
+use crate::net::auth::noise::{self, Channel};
 use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
 use crate::net::framing::frames::{Form, Frame};
 use crate::net::*;
@@ -66,28 +66,34 @@ pub(super) async fn is_closed(stream: &mut TcpStream) -> bool {
         .is_ok()
 }
 
-/// Connects, and encrypts the connection.
-pub(super) async fn encrypted(net: &Net) -> (Channel<TcpStream>, Binding) {
+/// Runs the initiator's handshake up to the verdict.
+pub(super) async fn proposed_with(
+    net: &Net,
+    cookie: &Cookie,
+    identity: &NodeIdentity,
+    purpose: ConnectionPurpose,
+) -> Result<(Channel<TcpStream>, HandshakeAcceptance), HandshakeError> {
     let socket = TcpStream::connect(net.local_addr()).await.unwrap();
-    noise::connect(socket).await.unwrap()
+    let (mut stream, binding) = noise::connect(socket).await.unwrap();
+    let proposal = propose(&mut stream, &cookie.on(binding), identity, None, purpose).await?;
+    Ok((stream, proposal))
 }
 
-/// Runs the handshake of a peer that knows the cookie, up to the verdict.
+/// The same for a link, by a peer that knows the cookie.
 async fn proposed(
     net: &Net,
     identity: &NodeIdentity,
 ) -> Result<(Channel<TcpStream>, HandshakeAcceptance), HandshakeError> {
-    let (mut stream, binding) = encrypted(net).await;
-    let cookie = cookie();
-    let proposal = propose(
-        &mut stream,
-        &cookie.on(binding),
-        identity,
-        None,
-        ConnectionPurpose::Link,
-    )
-    .await?;
-    Ok((stream, proposal))
+    proposed_with(net, &cookie(), identity, ConnectionPurpose::Link).await
+}
+
+/// Why the node has refused a handshake.
+#[track_caller]
+pub(super) fn refusal<T>(ended: Result<T, HandshakeError>) -> HandshakeRefusal {
+    match ended.err() {
+        Some(HandshakeError::Refused(reason)) => reason,
+        other => panic!("it is not refused: {other:?}"),
+    }
 }
 
 /// The end of a link at which a test sends arbitrary records.
@@ -160,35 +166,15 @@ async fn unauthenticated_clients_and_misbehaving_peers_do_no_harm() {
     drop(silent);
 
     // A peer with another cookie is refused.
-    let (mut stream, binding) = encrypted(&net).await;
     let other = Cookie::of(b"other");
-    let ended = propose(
-        &mut stream,
-        &other.on(binding),
-        &mallory(6, 2),
-        None,
-        ConnectionPurpose::Link,
-    )
-    .await;
-    assert!(
-        matches!(
-            ended,
-            Err(HandshakeError::Refused(HandshakeRefusal::Cookie))
-        ),
-        "{ended:?}"
-    );
+    let ended = proposed_with(&net, &other, &mallory(6, 2), ConnectionPurpose::Link).await;
+    assert_eq!(refusal(ended), HandshakeRefusal::Cookie);
     until(&net, "cookie", |counters| counters.refused_cookie == 1).await;
 
     // A stale incarnation is refused. (Incarnation 6 above was not authenticated, and is not
     // remembered.)
     let ended = proposed(&net, &mallory(5, 3)).await;
-    assert!(
-        matches!(
-            ended,
-            Err(HandshakeError::Refused(HandshakeRefusal::Stale(5)))
-        ),
-        "{ended:?}"
-    );
+    assert_eq!(refusal(ended), HandshakeRefusal::Stale(5));
     until(&net, "stale", |counters| counters.refused_stale == 1).await;
 
     // A linked peer sends an invalid frame. This ends the link, and nothing else.
@@ -292,10 +278,7 @@ async fn no_incarnation_locks_its_name_out() {
     for (boot, absurd) in [(1, u64::MAX), (2, 1 << 62)] {
         let identity = mallory(absurd, boot);
         let ended = proposed(&net, &identity).await;
-        assert!(
-            matches!(ended, Err(HandshakeError::Refused(HandshakeRefusal::Clock))),
-            "{ended:?}"
-        );
+        assert_eq!(refusal(ended), HandshakeRefusal::Clock);
     }
 
     // The greatest credible incarnation leaves room for the next one.

@@ -8,12 +8,12 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::net::auth::handshake::ConnectionPurpose;
-use crate::net::auth::handshake::{
-    HandshakeVerdict, answer, go, propose, ready, receive_request, refuse,
-};
+use crate::net::auth::handshake::{HandshakeVerdict, answer, go, ready, receive_request, refuse};
 use crate::net::auth::noise::{self, Channel, MARK, PLAIN_MAX};
 use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
-use crate::net::tests::hostile::{LIMIT, Peer, cookie, encrypted, is_closed, mallory, start};
+use crate::net::tests::hostile::{
+    LIMIT, Peer, cookie, is_closed, mallory, proposed_with, refusal, start,
+};
 use crate::net::*;
 
 const PERMITS: usize = 2;
@@ -34,16 +34,8 @@ fn echo(net: &Net, asked: &Arc<AtomicUsize>) -> Arc<Answerer> {
 
 /// Runs the initiator's handshake for a proxied request.
 async fn asking(net: &Net) -> Result<Channel<TcpStream>, HandshakeError> {
-    let (mut channel, binding) = encrypted(net).await;
-    let (cookie, us) = (cookie(), mallory(5, 1));
-    propose(
-        &mut channel,
-        &cookie.on(binding),
-        &us,
-        None,
-        ConnectionPurpose::Ask,
-    )
-    .await?;
+    let us = mallory(5, 1);
+    let (mut channel, _) = proposed_with(net, &cookie(), &us, ConnectionPurpose::Ask).await?;
     go(&mut channel).await?;
     Ok(channel)
 }
@@ -53,10 +45,7 @@ async fn an_invalid_request_is_not_executed_and_holds_no_permit_for_long() {
     let (net, _events) = start().await;
     let asked = Arc::default();
     let refused = asking(&net).await;
-    assert!(matches!(
-        refused,
-        Err(HandshakeError::Refused(HandshakeRefusal::NoAdminSocket))
-    ));
+    assert_eq!(refusal(refused), HandshakeRefusal::NoAdminSocket);
     let answerer = echo(&net, &asked);
     let permits = || answerer.permits.available_permits();
 
@@ -104,10 +93,7 @@ async fn an_invalid_request_is_not_executed_and_holds_no_permit_for_long() {
     // While no permit is free, other clients are refused as busy.
     let all = answerer.permits.acquire_many(PERMITS as u32).await.unwrap();
     let refused = asking(&net).await;
-    assert!(matches!(
-        refused,
-        Err(HandshakeError::Refused(HandshakeRefusal::Busy))
-    ));
+    assert_eq!(refusal(refused), HandshakeRefusal::Busy);
     drop(all);
 
     assert_eq!(asked.load(SeqCst), 0, "nothing was carried out");

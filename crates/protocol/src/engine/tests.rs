@@ -5,7 +5,9 @@ use super::calls::backpressure::KEY_SHARE;
 use super::{BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Ran, Report, Request};
 use crate::blob::Blob;
 use crate::placement::Placement;
-use crate::types::{ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, RequestId};
+use crate::types::{
+    ActorKind, ClusterId, Epoch, Hosts, Key, Member, NodeId, PROTOCOL_LEVEL, RequestId,
+};
 use crate::view::View;
 
 pub(super) const PENDING_MAX: usize = 4 * KEY_SHARE;
@@ -35,6 +37,15 @@ pub(super) fn leaving(epoch: u64, members: &[&str], leaving: &[&str]) -> View {
         cluster_config: Default::default(),
         later: Default::default(),
     }
+}
+
+/// A view whose members all have the current protocol level.
+pub(super) fn upgraded(epoch: u64, members: &[&str]) -> View {
+    let mut view = view(epoch, members);
+    for member in &mut view.members {
+        member.level = PROTOCOL_LEVEL;
+    }
+    view
 }
 
 /// A view of a, b and c, in which only `hosts` host an actor type.
@@ -67,11 +78,20 @@ pub(super) fn data(text: &'static str) -> Blob {
 pub(super) fn request(n: u128) -> Request {
     Request {
         id: Some(RequestId(n)),
-        payload: Blob::EMPTY,
-        again: false,
-        once: false,
         ..Request::default()
     }
+}
+
+/// The request `n`, which was sent or handled before.
+pub(super) fn retried(n: u128) -> Request {
+    Request {
+        again: true,
+        ..request(n)
+    }
+}
+
+pub(super) fn done(heard: bool, clean: bool) -> Msg {
+    Msg::Done { heard, clean }
 }
 
 /// A shard under test, with the key that the test is about.
@@ -96,6 +116,20 @@ impl Fixture {
             token,
             request,
         }
+    }
+
+    /// The home's answer to a claim of the key, if `owner` has it.
+    pub(super) fn owner_is(&self, owner: &str) -> Msg {
+        let (key, owner) = (self.key.clone(), id(owner));
+        Msg::OwnerIs { key, owner }
+    }
+
+    /// The shard of c, which has forwarded its client's request 7 to the owner b, with the token 1.
+    pub(super) fn forwarder() -> Self {
+        let mut shard = Self::of("c@h");
+        shard.ask(7, request(1));
+        shard.hear("a@h", shard.owner_is("b@h"));
+        shard
     }
 
     /// The shard of b, which keeps `keys` keys that a owns. The key of the test is one of them.
@@ -144,6 +178,16 @@ impl Fixture {
         })
     }
 
+    pub(super) fn cancel(&mut self, token: u64) -> Vec<Effect> {
+        let key = self.key.clone();
+        self.step(Input::Cancel { key, token })
+    }
+
+    pub(super) fn locate(&mut self, token: u64) -> Vec<Effect> {
+        let key = self.key.clone();
+        self.step(Input::Locate { token, key })
+    }
+
     pub(super) fn hear(&mut self, from: &str, msg: Msg) -> Vec<Effect> {
         let epoch = self.engine.epoch();
         self.step(Input::Message {
@@ -176,16 +220,15 @@ impl Fixture {
 
     /// The actor handles its oldest request. `state` is the new state, if it changes.
     pub(super) fn ran(&mut self, reply: &'static str, state: Option<&'static str>) -> Vec<Effect> {
-        let gen_ = self.engine.owns(&self.key).expect("the key is owned");
-        let ran = Ran::Done {
-            reply: data(reply),
-            data: state.map(data),
-        };
-        self.step(Input::Ran {
-            key: self.key.clone(),
-            gen_,
-            ran,
-        })
+        let (reply, data) = (data(reply), state.map(data));
+        self.ran_with(Ran::Done { reply, data })
+    }
+
+    /// The actor handles its oldest request, with this outcome.
+    pub(super) fn ran_with(&mut self, ran: Ran) -> Vec<Effect> {
+        let key = self.key.clone();
+        let gen_ = self.engine.owns(&key).expect("the key is owned");
+        self.step(Input::Ran { key, gen_, ran })
     }
 
     /// A member sends its report for the key recovery.
@@ -238,15 +281,7 @@ impl Fixture {
     pub(super) fn done_by(&mut self, names: &[&str]) -> Vec<Effect> {
         names
             .iter()
-            .flat_map(|name| {
-                self.hear(
-                    name,
-                    Msg::Done {
-                        heard: true,
-                        clean: true,
-                    },
-                )
-            })
+            .flat_map(|name| self.hear(name, done(true, true)))
             .collect()
     }
 
@@ -365,6 +400,17 @@ pub(super) fn grants(effects: &[Effect]) -> usize {
         _ => None,
     });
     sent.filter(|msg| matches!(msg, Msg::Grant { .. })).count()
+}
+
+/// How many claims were sent to the node `name`.
+pub(super) fn claims_to(name: &str, effects: &[Effect]) -> usize {
+    let sent = sent_to(name, effects).into_iter();
+    sent.filter(|msg| matches!(msg, Msg::Claim { .. })).count()
+}
+
+/// Whether the only effect is the refusal of a message.
+pub(super) fn is_refusal(effects: &[Effect]) -> bool {
+    matches!(effects, [Effect::Refused { .. }])
 }
 
 /// The reason why the shard has refused a message. The refusal must be the only effect.

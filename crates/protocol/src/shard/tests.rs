@@ -2,6 +2,7 @@
 //! in which a shard does things.
 
 use super::super::blob::Blob;
+use super::super::defect::breaks;
 use super::super::types::{ActorKind, ClusterId, Member};
 use super::*;
 
@@ -185,7 +186,7 @@ fn a_shard_with_nothing_on_probation_passes_its_turn_on_once() {
 
 #[test]
 fn a_move_tells_the_watchers_to_ask_again() {
-    let notifies = |planted| {
+    breaks(Defect::MoveForgetsWatchers, |planted| {
         let mut pair = Pair::new();
         pair.owner.settings.planted = planted;
         let (key, to) = (pair.key.clone(), pair.keeper.me.clone());
@@ -194,8 +195,5 @@ fn a_move_tells_the_watchers_to_ask_again() {
         assert!(pair.passivates());
         pair.settle();
         effects(&mut pair.keeper).contains(&Effect::Changed(pair.key))
-    };
-    assert!(notifies(crate::defect::Planted::NONE));
-    #[cfg(debug_assertions)]
-    assert!(!notifies(Defect::MoveForgetsWatchers.into()));
+    });
 }

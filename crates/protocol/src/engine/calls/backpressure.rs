@@ -107,7 +107,7 @@ mod tests {
     //! Tests which requests a shard accepts.
 
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Engine, Input, Msg, Request};
+    use crate::engine::{CallAnswer, Engine, Msg, Request};
 
     #[test]
     fn requests_beyond_the_bound_are_refused_as_overloaded() {
@@ -121,22 +121,15 @@ mod tests {
             [(99, CallAnswer::Overloaded)]
         );
         // Each request that ends makes room for another one.
-        shard.step(Input::Cancel {
-            key: shard.key.clone(),
-            token: 0,
-        });
+        shard.cancel(0);
         assert_eq!(answers(&shard.ask(100, request(100))), []);
     }
 
     #[test]
     fn a_retry_of_what_is_still_in_hand_takes_its_place() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        let retry = Request {
-            again: true,
-            ..request(1)
-        };
-        assert_eq!(shard.ask(2, retry.clone()), []);
-        let forward = shard.forward(5, retry);
+        assert_eq!(shard.ask(2, retried(1)), []);
+        let forward = shard.forward(5, retried(1));
         assert_eq!(shard.hear("c@h", forward), []);
         // There is only one answer, and it goes to the origin of the latest attempt.
         let effects = shard.acked("b@h", 1);
@@ -225,16 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn one_key_does_not_use_up_the_whole_shard() {
-        let names = ["a@h", "b@h", "c@h"];
-        let mut shard = Fixture::of("a@h");
-        shard.engine = Engine::new(id("a@h"), view(1, &names), 1, 1_600, 0);
-        let asked = (0..200).map(|token| answers(&shard.ask(token, request(token.into()))).len());
-        assert_eq!(asked.sum::<usize>(), 100, "a sixteenth may wait");
-    }
-
-    #[test]
-    fn one_key_without_an_owner_does_not_use_up_the_whole_shard_either() {
+    fn one_key_with_or_without_an_owner_does_not_use_up_the_whole_shard() {
         let names = ["a@h", "b@h", "c@h"];
         for me in ["a@h", "c@h"] {
             let mut shard = Fixture::of(me);

@@ -390,21 +390,11 @@ mod tests {
         shard.ask(
             1,
             Request {
-                id: None,
                 payload: data("x"),
-                again: false,
-                once: false,
                 ..Request::default()
             },
         );
-        let key = shard.key.clone();
-        let effects = shard.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key,
-                owner: id("b@h"),
-            },
-        );
+        let effects = shard.hear("a@h", shard.owner_is("b@h"));
         assert!(matches!(
             sent_to("b@h", &effects)[..],
             [Msg::Forward {
@@ -417,23 +407,15 @@ mod tests {
                 ..
             }]
         ));
-        let without = Request {
-            id: None,
-            ..request(5)
-        };
-        let forward = shard.forward(5, without);
+        let forward = shard.forward(5, Request::default());
         let effects = shard.hear("b@h", forward);
-        assert!(matches!(effects[..], [Effect::Refused { .. }]));
+        assert!(is_refusal(&effects));
     }
 
     /// Makes the shard forward a request without an id to b. Returns the span of the forwarded
     /// request.
     fn forwarded_span(shard: &mut Fixture, token: u64) -> u16 {
-        let without = Request {
-            id: None,
-            ..request(0)
-        };
-        let effects = shard.ask_with(Some("b@h"), token, without);
+        let effects = shard.ask_with(Some("b@h"), token, Request::default());
         match sent_to("b@h", &effects)[..] {
             [Msg::Forward { request, .. }] => request.span,
             _ => panic!("it is not forwarded: {effects:?}"),
@@ -453,8 +435,7 @@ mod tests {
         assert_eq!(forwarded_span(&mut shard, 13), 3, "the first is open");
         shard.hear("b@h", answer(1));
         assert_eq!(forwarded_span(&mut shard, 14), 2, "the third is");
-        let key = shard.key.clone();
-        shard.step(Input::Cancel { key, token: 13 });
+        shard.cancel(13);
         assert_eq!(forwarded_span(&mut shard, 15), 2, "it was given up");
         // Under a new view, the requests are forwarded again with the same spans.
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
@@ -470,20 +451,12 @@ mod tests {
 
     #[test]
     fn only_the_node_of_the_client_forwards_a_request_and_hears_of_the_owner() {
-        let owner = || id("b@h");
         let mut asked = Fixture::of("c@h");
         // This node does not own the key, and asks the home for the owner.
         let forward = asked.forward(5, request(5));
         let effects = asked.hear("a@h", forward);
         assert_eq!(answers(&effects), []);
-        let key = asked.key.clone();
-        let effects = asked.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key,
-                owner: owner(),
-            },
-        );
+        let effects = asked.hear("a@h", asked.owner_is("b@h"));
         assert_eq!(sent_to("a@h", &effects), [&elsewhere(5, "b@h")]);
         assert_eq!(sent_to("b@h", &effects), [] as [&Msg; 0]);
 
@@ -511,16 +484,7 @@ mod tests {
 
     #[test]
     fn only_the_node_that_was_asked_answers_a_forwarded_request() {
-        let mut shard = Fixture::of("c@h");
-        shard.ask(7, request(1));
-        let key = shard.key.clone();
-        shard.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key,
-                owner: id("b@h"),
-            },
-        );
+        let mut shard = Fixture::forwarder();
         let answer = |text| Msg::Reply {
             token: 1,
             answer: CallAnswer::Reply(data(text)),
@@ -537,14 +501,10 @@ mod tests {
     /// just joined.
     #[test]
     fn what_is_forwarded_goes_there_again_under_a_new_view() {
-        let claims = |effects: &[Effect]| {
-            let sent = sent_to("a@h", effects).into_iter();
-            sent.filter(|msg| matches!(msg, Msg::Claim { .. })).count()
-        };
         let mut shard = Fixture::of("c@h");
         shard.ask_with(Some("b@h"), 1, request(1));
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-        assert_eq!(claims(&effects), 0);
+        assert_eq!(claims_to("a@h", &effects), 0);
         let again = |msg: &&Msg| matches!(msg, Msg::Forward { request, .. } if request.again);
         assert!(sent_to("b@h", &effects).iter().any(again));
     }
@@ -579,7 +539,6 @@ mod tests {
 
     #[test]
     fn requests_go_to_a_new_owner_in_their_order_when_none_is_in_flight() {
-        let key = Fixture::of("c@h").key;
         let effects = redirected("b@h").hear("a@h", elsewhere(2, "b@h"));
         assert_eq!(forwarded_to("b@h", &effects), [1, 2, 3]);
 
@@ -588,10 +547,7 @@ mod tests {
         assert_eq!(forwarded_to("b@h", &effects), [1, 3]);
 
         let mut shard = redirected("b@h");
-        let mut cancel = |token| {
-            let key = key.clone();
-            forwarded_to("b@h", &shard.step(Input::Cancel { key, token }))
-        };
+        let mut cancel = |token| forwarded_to("b@h", &shard.cancel(token));
         assert_eq!((cancel(11), cancel(12)), (vec![], vec![3]));
     }
 

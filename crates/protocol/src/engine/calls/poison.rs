@@ -405,7 +405,7 @@ mod tests {
     use crate::engine::{
         BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Report, Request, Room,
     };
-    use crate::types::{Epoch, NodeName, PROTOCOL_LEVEL, RequestId};
+    use crate::types::{Epoch, NodeName, RequestId};
 
     const ALL: [&str; 5] = ["a@h", "b@h", "c@h", "d@h", "e@h"];
 
@@ -430,12 +430,8 @@ mod tests {
         shard.step(Input::Install(view(epoch, members)))
     }
 
-    fn upgraded(epoch: u64, names: &[&str]) -> Input {
-        let mut view = view(epoch, names);
-        view.members
-            .iter_mut()
-            .for_each(|it| it.level = PROTOCOL_LEVEL);
-        Input::Install(view)
+    fn install_upgraded(shard: &mut Fixture, epoch: u64, members: &[&str]) {
+        shard.step(Input::Install(upgraded(epoch, members)));
     }
 
     /// Completes the barrier of the view in all shards of the node.
@@ -456,6 +452,11 @@ mod tests {
             _ => None,
         });
         sent.collect()
+    }
+
+    /// Whether the first message to that node is a claim.
+    fn begins_with_claim(to: &str, effects: &[Effect]) -> bool {
+        matches!(sent_to(to, effects)[..], [Msg::Claim { .. }, ..])
     }
 
     fn answer(shard: &mut Fixture, from: &str, token: u64, answer: CallAnswer) -> Vec<Effect> {
@@ -523,21 +524,10 @@ mod tests {
         shard.ask_with(Some("b@h"), 7, request(7));
         install(&mut shard, 2, &["a@h", "c@h"]);
         let token = forwards(&sync(&mut shard, &["c@h"]))[0].1;
-        let owner = id("a@h");
-        let named = Msg::OwnerIs {
-            key: shard.key.clone(),
-            owner: owner.clone(),
-        };
+        let named = shard.owner_is("a@h");
         assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&named]);
-        assert_eq!(
-            runs(&answer(
-                &mut shard,
-                "c@h",
-                token,
-                CallAnswer::Elsewhere(owner)
-            )),
-            1
-        );
+        let effects = answer(&mut shard, "c@h", token, CallAnswer::Elsewhere(id("a@h")));
+        assert_eq!(runs(&effects), 1);
     }
 
     #[test]
@@ -548,13 +538,8 @@ mod tests {
         assert!(matches!(forwards(&effects)[..], [("a@h", ..)]));
         // The request is quarantined now, and need not wait.
         let effects = install(&mut shard, 3, &["c@h", "d@h", "e@h"]);
-        assert!(matches!(
-            sent_to("c@h", &effects)[..],
-            [Msg::Claim { .. }, ..]
-        ));
-        let key = shard.key.clone();
-        let owner = id("d@h");
-        let effects = shard.hear("c@h", Msg::OwnerIs { key, owner });
+        assert!(begins_with_claim("c@h", &effects));
+        let effects = shard.hear("c@h", shard.owner_is("d@h"));
         let [("d@h", _, request)] = forwards(&effects)[..] else {
             panic!("{effects:?}");
         };
@@ -562,10 +547,7 @@ mod tests {
         assert!(request.again && request.id == Some(RequestId(7)));
         // If one more node dies meanwhile, the request is not blamed.
         let effects = install(&mut shard, 4, &["c@h", "e@h"]);
-        assert!(matches!(
-            sent_to("c@h", &effects)[..],
-            [Msg::Claim { .. }, ..]
-        ));
+        assert!(begins_with_claim("c@h", &effects));
     }
 
     #[test]
@@ -573,9 +555,9 @@ mod tests {
         let after_two_deaths = |planted: Planted| {
             let mut shard = with_requests_at_b(&[7]);
             shard.engine.plant(planted);
-            shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
+            install_upgraded(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
             sync(&mut shard, &["a@h", "c@h", "d@h"]);
-            shard.step(upgraded(3, &["c@h", "d@h", "e@h"]));
+            install_upgraded(&mut shard, 3, &["c@h", "d@h", "e@h"]);
             let effects = sync(&mut shard, &["c@h", "d@h"]);
             let marked = forwards(&effects).into_iter().map(|it| it.2);
             marked
@@ -593,20 +575,20 @@ mod tests {
     #[test]
     fn deaths_among_upgraded_members_quarantine_nothing_after_a_rollback() {
         let mut shard = with_requests_at_b(&[7]);
-        shard.step(upgraded(2, &["a@h", "c@h", "d@h", "e@h"]));
+        install_upgraded(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
         sync(&mut shard, &["a@h", "c@h", "d@h"]);
-        shard.step(upgraded(3, &["c@h", "d@h", "e@h"]));
+        install_upgraded(&mut shard, 3, &["c@h", "d@h", "e@h"]);
         sync(&mut shard, &["c@h", "d@h"]);
         install(&mut shard, 4, &["c@h", "d@h", "e@h"]);
         let effects = sync(&mut shard, &["c@h", "d@h"]);
         assert!(matches!(forwards(&effects)[..], [(_, _, it)] if !it.is_quarantined()));
 
         let mut shard = Fixture::in_view("c@h", view(1, &ALL), ranked(&ALL));
-        shard.step(upgraded(2, &ALL[1..]));
+        install_upgraded(&mut shard, 2, &ALL[1..]);
         shard.done_by(&["b@h", "d@h", "e@h"]);
         // The actor's timer is due at time 5.
         shard.put("b@h", 2, 1, "\u{2}\u{3}\u{5}\0\0");
-        shard.step(upgraded(3, &ALL[2..]));
+        install_upgraded(&mut shard, 3, &ALL[2..]);
         install(&mut shard, 4, &ALL[2..]);
         let due = shard.engine.due_timers(5_000).pop();
         assert_eq!(due.expect("the timer is due").dead, []);
@@ -708,10 +690,7 @@ mod tests {
     fn a_node_that_leaves_properly_has_died_with_nothing() {
         let mut shard = with_requests_at_b(&[7]);
         let effects = shard.step(Input::Install(leaving(2, &ALL, &["b@h"])));
-        assert!(matches!(
-            sent_to("a@h", &effects)[..],
-            [Msg::Claim { .. }, ..]
-        ));
+        assert!(begins_with_claim("a@h", &effects));
     }
 
     /// The previous view does not mark a node as leaving if too few others would stay to hold all
@@ -749,8 +728,7 @@ mod tests {
     fn a_cancelled_request_on_probation_is_forgotten() {
         let mut shard = with_requests_at_b(&[7]);
         install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-        let key = shard.key.clone();
-        shard.step(Input::Cancel { key, token: 7 });
+        shard.cancel(7);
         assert_eq!(forwards(&sync(&mut shard, &["a@h", "c@h", "d@h"])), []);
     }
 
@@ -803,14 +781,7 @@ mod tests {
         assert_eq!(effects, []);
         assert_eq!(shard.engine.due_timers(5_000), [], "it waits");
         // c has acknowledged the copy that it lacked.
-        shard.hear(
-            "c@h",
-            Msg::HoldAck {
-                key: shard.key.clone(),
-                gen_: Epoch(1),
-                ver: 1,
-            },
-        );
+        shard.held_by("c@h", 1);
         let effects = sync(&mut shard, &["c@h"]);
         assert!(
             matches!(forwards(&effects)[..], [("c@h", ..)]),
@@ -875,8 +846,7 @@ mod tests {
             .engine
             .ask_on_probation(7, timer_call, request(1), &mut Vec::new());
         // The new home asks all members what they have.
-        let (key, report) = (shard.key.clone(), Report::Nothing);
-        let effects = shard.hear("d@h", Msg::Report { key, report });
+        let effects = shard.reported("d@h", Report::Nothing);
         let run = effects.iter().find_map(|effect| match effect {
             Effect::Run { request, .. } => Some(request),
             _ => None,
@@ -897,12 +867,8 @@ mod tests {
         shard.engine.unlinked(&id("b@h"));
         shard.ask_with(Some("b@h"), 8, request(8));
         let effects = install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
-        assert!(matches!(
-            sent_to("a@h", &effects)[..],
-            [Msg::Claim { .. }, ..]
-        ));
-        let (key, owner) = (shard.key.clone(), id("c@h"));
-        let effects = shard.hear("a@h", Msg::OwnerIs { key, owner });
+        assert!(begins_with_claim("a@h", &effects));
+        let effects = shard.hear("a@h", shard.owner_is("c@h"));
         let [("c@h", _, request)] = forwards(&effects)[..] else {
             panic!("{effects:?}");
         };

@@ -325,7 +325,6 @@ impl Router<'_> {
 mod tests {
     //! Tests how a request finds the owner of its key.
 
-    use crate::blob::Blob;
     use crate::engine::tests::*;
     use crate::engine::{Input, Msg};
     use crate::types::Epoch;
@@ -346,17 +345,10 @@ mod tests {
     #[test]
     fn a_second_grant_changes_nothing() {
         let mut shard = Fixture::of("c@h");
-        let grant = Msg::Grant {
-            key: shard.key.clone(),
-            gen_: Epoch(1),
-            ver: 0,
-            data: Blob::EMPTY,
-            passivations: 0,
-        };
         shard.ask(1, request(1));
-        shard.hear("a@h", grant.clone());
+        shard.granted(0, "", 0);
         shard.ran("one", Some("1"));
-        assert_eq!(shard.hear("a@h", grant), []);
+        assert_eq!(shard.granted(0, "", 0), []);
         assert_eq!(
             shard.engine.owned_state(&shard.key),
             Some((Epoch(1), 1, &data("1")))
@@ -367,21 +359,8 @@ mod tests {
     fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
-        shard.step(Input::Cancel {
-            key: shard.key.clone(),
-            token: 1,
-        });
-        let key = shard.key.clone();
-        let effects = shard.hear(
-            "a@h",
-            Msg::Grant {
-                key,
-                gen_: Epoch(1),
-                ver: 0,
-                data: Blob::EMPTY,
-                passivations: 0,
-            },
-        );
+        shard.cancel(1);
+        let effects = shard.granted(0, "", 0);
         assert_eq!(runs(&effects), 0);
         assert_eq!(shard.engine.into_pending_tokens(), []);
     }
@@ -421,8 +400,7 @@ mod tests {
         let effects = shard.hear("b@h", forward);
         assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
-        assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
+        assert_eq!(claims_to("a@h", &effects), 0);
         shard.engine.audit().expect("the audit passes");
     }
 
@@ -437,8 +415,7 @@ mod tests {
     fn after_a_client_gave_up_the_next_one_claims_at_once() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
-        let key = shard.key.clone();
-        shard.step(Input::Cancel { key, token: 1 });
+        shard.cancel(1);
         let effects = shard.ask(2, request(2));
         assert!(matches!(sent_to("a@h", &effects)[..], [Msg::Claim { .. }]));
     }
@@ -447,8 +424,7 @@ mod tests {
     fn a_node_that_is_called_the_owner_by_mistake_sends_itself_nothing() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
-        let (key, owner) = (shard.key.clone(), id("c@h"));
-        assert_eq!(shard.hear("a@h", Msg::OwnerIs { key, owner }), []);
+        assert_eq!(shard.hear("a@h", shard.owner_is("c@h")), []);
     }
 
     #[test]
@@ -456,7 +432,6 @@ mod tests {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
-        assert!(sent_to("a@h", &effects).into_iter().any(|msg| claims(&msg)));
+        assert_ne!(claims_to("a@h", &effects), 0);
     }
 }

@@ -120,7 +120,7 @@ mod tests {
     //! Tests when the barrier completes, and which actions wait for it.
 
     use crate::engine::tests::*;
-    use crate::engine::{BarrierProgress, Effect, Input, Msg};
+    use crate::engine::{BarrierProgress, Effect, Input};
 
     #[test]
     fn a_node_without_peers_answers_nobody_and_its_barrier_completes() {
@@ -166,44 +166,20 @@ mod tests {
     fn a_done_is_said_again_until_it_is_heard() {
         let mut shard = Fixture::of("b@h");
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
-        assert_eq!(
-            sent_to("a@h", &effects),
-            [&Msg::Done {
-                heard: false,
-                clean: true
-            }]
-        );
+        assert_eq!(sent_to("a@h", &effects), [&done(false, true)]);
         shard.done_by(&["a@h", "c@h"]);
         assert!(shard.engine.is_complete());
         // A member that has not received this node's `Done` reports that, and gets a
         // retransmission.
-        let effects = shard.hear(
-            "a@h",
-            Msg::Done {
-                heard: false,
-                clean: true,
-            },
-        );
+        let effects = shard.hear("a@h", done(false, true));
         assert_eq!(
             effects,
             [Effect::Send {
                 to: id("a@h"),
-                msg: Msg::Done {
-                    heard: true,
-                    clean: true
-                }
+                msg: done(true, true)
             }]
         );
-        assert_eq!(
-            shard.hear(
-                "a@h",
-                Msg::Done {
-                    heard: true,
-                    clean: true
-                }
-            ),
-            []
-        );
+        assert_eq!(shard.hear("a@h", done(true, true)), []);
     }
 
     #[test]

@@ -122,9 +122,8 @@ mod tests {
 
     use super::Room;
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Input, Ran, Request};
+    use crate::engine::{CallAnswer, Effect, Input, Ran};
     use crate::shard::{Backup, StateChange};
-    use crate::types::Epoch;
     use crate::view::View;
 
     /// Reports to the shard that these members refuse copies. So they are full, too.
@@ -193,8 +192,7 @@ mod tests {
             reply: data("two"),
             data: Some(data("1")),
         };
-        let (key, gen_) = (shard.key.clone(), Epoch(1));
-        let effects = shard.step(Input::Ran { key, gen_, ran });
+        let effects = shard.ran_with(ran);
         assert_eq!(answers(&effects), [reply(2, "two")]);
         shard.acked("c@h", 1);
         assert!(!shard.engine.done_sent());
@@ -216,22 +214,12 @@ mod tests {
             reply: data("one"),
             data: written.expect("it has room"),
         };
-        shard.step(Input::Ran {
-            key: shard.key.clone(),
-            gen_: Epoch(1),
-            ran,
-        });
+        shard.ran_with(ran);
         shard.acked("b@h", 1);
         refuse(&mut shard, &["c@h"]);
         shard.step(Input::Install(view(2, &["a@h", "c@h"])));
         for (n, answered) in [(1, 0), (2, 1)] {
-            shard.ask(
-                n,
-                Request {
-                    again: true,
-                    ..request(n.into())
-                },
-            );
+            shard.ask(n, retried(n.into()));
             assert_eq!(answers(&shard.ran("again", None)).len(), answered);
         }
     }

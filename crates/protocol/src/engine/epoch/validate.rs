@@ -198,14 +198,8 @@ mod tests {
     #[test]
     fn numbers_that_cannot_be_are_not_believed() {
         let mut shard = Fixture::of("b@h");
-        assert!(matches!(
-            shard.put("a@h", 2, 1, "1")[..],
-            [Effect::Refused { .. }]
-        ));
-        assert!(matches!(
-            shard.put("a@h", 1, u64::MAX, "1")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("a@h", 2, 1, "1")));
+        assert!(is_refusal(&shard.put("a@h", 1, u64::MAX, "1")));
         assert_eq!(shard.engine.record(&shard.key), None);
     }
 

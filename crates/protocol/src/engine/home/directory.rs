@@ -234,7 +234,7 @@ mod tests {
 
     use crate::blob::Blob;
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Input, Msg, Request};
+    use crate::engine::{CallAnswer, Effect, Input, Msg};
     use crate::types::Epoch;
 
     #[test]
@@ -268,11 +268,7 @@ mod tests {
         let mut b = Fixture::in_view("b@h", hosted_by(&[]), key);
         assert_eq!(answers(&b.ask(1, request(1))), [(1, CallAnswer::NotHosted)]);
         // The request may have been executed before.
-        let again = Request {
-            again: true,
-            ..request(2)
-        };
-        assert_eq!(answers(&b.ask(2, again)), [(2, CallAnswer::Unknown)]);
+        assert_eq!(answers(&b.ask(2, retried(2))), [(2, CallAnswer::Unknown)]);
         let mut next = hosted_by(&["c@h"]);
         next.epoch = Epoch(2);
         b.step(Input::Install(next));
@@ -284,10 +280,7 @@ mod tests {
     fn an_unconfirmed_grant_is_not_given_to_another() {
         let mut shard = Fixture::of("a@h");
         shard.claimed("b@h");
-        let owner_is = Msg::OwnerIs {
-            key: shard.key.clone(),
-            owner: id("b@h"),
-        };
+        let owner_is = shard.owner_is("b@h");
         assert_eq!(sent_to("c@h", &shard.claimed("c@h")), [&owner_is]);
     }
 

@@ -241,7 +241,6 @@ fn forget_stale_owner(
 mod tests {
     //! Tests key recovery: a home without authority asks all members about a key.
 
-    use crate::blob::Blob;
     use crate::engine::tests::*;
     use crate::engine::{Effect, Input, Msg, Report};
     use crate::types::{ClusterId, Epoch};
@@ -291,10 +290,7 @@ mod tests {
         assert!(sent_to("d@h", &effects).contains(&&granted), "{effects:?}");
         // Now the home knows the owner, and need not ask again.
         let effects = shard.claimed("b@h");
-        let named = Msg::OwnerIs {
-            key: shard.key.clone(),
-            owner: id("d@h"),
-        };
+        let named = shard.owner_is("d@h");
         assert_eq!(sent_to("b@h", &effects), [&named]);
     }
 
@@ -312,10 +308,7 @@ mod tests {
         shard.claimed("d@h");
         shard.ask(1, request(1));
         let effects = shard.reported("c@h", Report::Owner);
-        let named = Msg::OwnerIs {
-            key: shard.key.clone(),
-            owner: id("c@h"),
-        };
+        let named = shard.owner_is("c@h");
         assert_eq!(sent_to("d@h", &effects), [&named]);
         assert!(matches!(
             sent_to("c@h", &effects)[..],
@@ -356,14 +349,7 @@ mod tests {
 
         let mut owner = Fixture::in_view("c@h", view(1, &all), ranked(&all));
         owner.ask(1, request(1));
-        let grant = Msg::Grant {
-            key: owner.key.clone(),
-            gen_: Epoch(1),
-            ver: 0,
-            data: Blob::EMPTY,
-            passivations: 0,
-        };
-        owner.hear("a@h", grant);
+        owner.granted(0, "", 0);
         assert_eq!(report(&mut owner), Report::Owner);
     }
 

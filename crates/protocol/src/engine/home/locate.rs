@@ -191,16 +191,12 @@ mod tests {
 
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Effect, Input, Msg, Report, Room};
-    use crate::types::Epoch;
 
     #[test]
     fn the_home_tells_where_a_server_is() {
         let mut shard = Fixture::of("a@h");
         let key = shard.key.clone();
-        let effects = shard.step(Input::Locate {
-            token: 1,
-            key: key.clone(),
-        });
+        let effects = shard.locate(1);
         assert_eq!(
             effects,
             [Effect::Found {
@@ -229,8 +225,7 @@ mod tests {
     fn a_home_without_authority_does_not_say_that_a_server_is_nowhere() {
         let mut shard = Fixture::of("b@h");
         shard.step(Input::Install(view(2, &["b@h", "c@h"])));
-        let key = shard.key.clone();
-        assert_eq!(shard.step(Input::Locate { token: 1, key }), []);
+        assert_eq!(shard.locate(1), []);
         shard.done_by(&["c@h"]);
         let nowhere = Effect::Found {
             token: 1,
@@ -251,11 +246,9 @@ mod tests {
         shard.acked("b@h", 1);
         shard.ask(2, request(2));
         shard.ran("deleted", Some("\0"));
-        let key = shard.key.clone();
-        assert_eq!(shard.step(Input::Locate { token: 3, key }), []);
+        assert_eq!(shard.locate(3), []);
         shard.acked("b@h", 2);
-        let (key, gen_) = (shard.key.clone(), Epoch(1));
-        shard.step(Input::Passivate { key, gen_ });
+        shard.passivate();
         let found = shard.step(Input::Tick);
         assert!(found.contains(&Effect::Found {
             token: 3,
@@ -267,10 +260,7 @@ mod tests {
     fn a_node_asks_the_home_where_a_server_is() {
         let mut shard = Fixture::of("c@h");
         let (token, key) = (1, shard.key.clone());
-        let effects = shard.step(Input::Locate {
-            token,
-            key: key.clone(),
-        });
+        let effects = shard.locate(token);
         assert_eq!(sent_to("a@h", &effects), [&Msg::Locate { key, token }]);
         let located = Msg::Located { token, found: None };
         let found = Effect::Found { token, found: None };
@@ -281,12 +271,10 @@ mod tests {
     #[test]
     fn a_question_is_answered_once() {
         let mut home = Fixture::of("a@h");
-        let key = home.key.clone();
-        assert_eq!(home.step(Input::Locate { token: 1, key }).len(), 1);
+        assert_eq!(home.locate(1).len(), 1);
         assert_eq!(home.step(Input::Tick), []);
         let mut other = Fixture::of("c@h");
-        let key = other.key.clone();
-        other.step(Input::Locate { token: 1, key });
+        other.locate(1);
         assert_eq!(
             answers(&other.step(Input::Refuse)),
             [(1, CallAnswer::NotServing)]
@@ -299,9 +287,8 @@ mod tests {
         let mut shard = Fixture::of("a@h");
         shard.put("c@h", 1, 3, "3");
         shard.engine.sweep_at_once(0);
-        let key = shard.key.clone();
         shard.leased = false;
-        assert_eq!(shard.step(Input::Locate { token: 1, key }), []);
+        assert_eq!(shard.locate(1), []);
         shard.leased = true;
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h"])));
         let owners = effects.iter().filter_map(|effect| match effect {
@@ -315,8 +302,7 @@ mod tests {
     fn questions_beyond_the_bound_are_refused_as_overloaded() {
         let mut shard = Fixture::of("c@h");
         for token in 0..=PENDING_MAX as u64 {
-            let key = shard.key.clone();
-            let answers = answers(&shard.step(Input::Locate { token, key }));
+            let answers = answers(&shard.locate(token));
             assert_eq!(answers.len(), usize::from(token == PENDING_MAX as u64));
         }
     }
@@ -324,12 +310,9 @@ mod tests {
     #[test]
     fn a_question_that_was_given_up_is_not_answered() {
         let mut shard = Fixture::of("c@h");
-        let (token, key) = (1, shard.key.clone());
-        shard.step(Input::Locate {
-            token,
-            key: key.clone(),
-        });
-        shard.step(Input::Cancel { key, token });
+        let token = 1;
+        shard.locate(token);
+        shard.cancel(token);
         assert_eq!(shard.hear("a@h", Msg::Located { token, found: None }), []);
     }
 

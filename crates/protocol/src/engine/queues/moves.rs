@@ -119,9 +119,7 @@ mod tests {
 
     /// The owner a, which is asked to move its actor to c before the keeper has the latest version.
     fn draining() -> Fixture {
-        let mut shard = Fixture::of("a@h");
-        shard.ask(1, request(1));
-        shard.ran("one", Some("1"));
+        let mut shard = Fixture::owner_of_an_unacked_version();
         let (key, gen_, to) = (shard.key.clone(), Epoch(1), id("c@h"));
         shard.step(Input::Move { key, gen_, to });
         shard

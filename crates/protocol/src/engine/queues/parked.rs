@@ -78,20 +78,22 @@ mod tests {
     use crate::types::{ClusterId, Epoch};
     use crate::view::View;
 
-    #[test]
-    fn a_message_of_a_later_epoch_waits_for_its_view() {
-        let mut shard = Fixture::of("b@h");
+    /// a sends a copy in epoch 2, which the shard has not installed.
+    fn put_early(shard: &mut Fixture) -> Vec<Effect> {
         let msg = Msg::Put {
             key: shard.key.clone(),
             gen_: Epoch(2),
             ver: 1,
             data: data("1"),
         };
-        let effects = shard.step(Input::Message {
-            from: id("a@h"),
-            epoch: Epoch(2),
-            msg,
-        });
+        let (from, epoch) = (id("a@h"), Epoch(2));
+        shard.step(Input::Message { from, epoch, msg })
+    }
+
+    #[test]
+    fn a_message_of_a_later_epoch_waits_for_its_view() {
+        let mut shard = Fixture::of("b@h");
+        let effects = put_early(&mut shard);
         assert_eq!(effects, [Effect::WantView(id("a@h"))]);
         let effects = shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
         assert!(sent_to("a@h", &effects).contains(&&Msg::PutAck {
@@ -104,17 +106,7 @@ mod tests {
     #[test]
     fn a_view_of_another_cluster_voids_the_parked_messages() {
         let mut shard = Fixture::of("b@h");
-        let msg = Msg::Put {
-            key: shard.key.clone(),
-            gen_: Epoch(2),
-            ver: 1,
-            data: data("1"),
-        };
-        shard.step(Input::Message {
-            from: id("a@h"),
-            epoch: Epoch(2),
-            msg,
-        });
+        put_early(&mut shard);
         let forced = View {
             cluster: ClusterId(2),
             ..view(2, &["a@h", "b@h", "c@h"])

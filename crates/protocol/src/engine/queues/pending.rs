@@ -455,16 +455,7 @@ mod tests {
 
     #[test]
     fn a_request_that_may_have_run_is_never_called_refused() {
-        let mut shard = Fixture::of("c@h");
-        shard.ask(7, request(1));
-        let key = shard.key.clone();
-        shard.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key: key.clone(),
-                owner: id("b@h"),
-            },
-        );
+        let mut shard = Fixture::forwarder();
         // The answer to request 7 is lost with the owner. Then this node stops serving.
         shard.step(Input::Install(view(2, &["a@h", "c@h"])));
         shard.ask(8, request(2));
@@ -477,16 +468,7 @@ mod tests {
 
     #[test]
     fn a_request_that_was_sent_twice_is_not_called_overloaded() {
-        let mut shard = Fixture::of("c@h");
-        shard.ask(7, request(1));
-        let key = shard.key.clone();
-        shard.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key,
-                owner: id("b@h"),
-            },
-        );
+        let mut shard = Fixture::forwarder();
         let again: Vec<Effect> = (0..3).flat_map(|_| shard.step(Input::Tick)).collect();
         assert!(matches!(
             sent_to("b@h", &again)[..],
@@ -504,16 +486,7 @@ mod tests {
 
     #[test]
     fn a_request_that_was_sent_once_may_be_called_overloaded() {
-        let mut shard = Fixture::of("c@h");
-        shard.ask(7, request(1));
-        let key = shard.key.clone();
-        shard.hear(
-            "a@h",
-            Msg::OwnerIs {
-                key,
-                owner: id("b@h"),
-            },
-        );
+        let mut shard = Fixture::forwarder();
         let overloaded = Msg::Reply {
             token: 1,
             answer: CallAnswer::Overloaded,

@@ -255,20 +255,12 @@ fn weight(reply: &Blob) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::defect::{Defect, Planted};
+    use crate::defect::{Defect, Planted, breaks};
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Effect, Engine, Input, Ran, Request};
-    use crate::types::{Epoch, PROTOCOL_LEVEL};
+    use crate::types::Epoch;
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
-
-    fn upgraded(epoch: u64, names: &[&str]) -> View {
-        let mut view = view(epoch, names);
-        for member in &mut view.members {
-            member.level = PROTOCOL_LEVEL;
-        }
-        view
-    }
 
     /// A member of an upgraded view. a is the home of the key, and b is its keeper.
     fn member(me: &str, planted: Planted) -> Fixture {
@@ -277,22 +269,12 @@ mod tests {
         shard
     }
 
-    /// Asserts that `holds` is true of the rules, and false with the defect.
-    fn check(defect: Defect, holds: impl Fn(Planted) -> bool) {
-        assert!(holds(Planted::NONE));
-        #[cfg(debug_assertions)]
-        assert!(!holds(defect.into()), "{defect:?}");
-        let _ = defect;
-    }
-
     /// The owner handles request `n` from c, and the keeper acknowledges it. Returns the effects
     /// from the handler's outcome on.
     fn handle(owner: &mut Fixture, n: u64, reply: &[u8], is_write: bool) -> Vec<Effect> {
         owner.hear("c@h", owner.forward(n, request(n.into())));
-        let (key, gen_) = (owner.key.clone(), Epoch(1));
         let (reply, data) = (Blob::from(reply), is_write.then(|| data("1")));
-        let ran = Ran::Done { reply, data };
-        let mut effects = owner.step(Input::Ran { key, gen_, ran });
+        let mut effects = owner.ran_with(Ran::Done { reply, data });
         let (_, ver, _) = owner.engine.owned_state(&owner.key).expect("it is owned");
         effects.extend(owner.acked("b@h", ver));
         effects
@@ -300,11 +282,7 @@ mod tests {
 
     /// The cached reply with which the shard answers c's retransmission of request `n`.
     fn cached(shard: &mut Fixture, n: u64) -> Option<Blob> {
-        let again = Request {
-            again: true,
-            ..request(n.into())
-        };
-        let effects = shard.hear("c@h", shard.forward(1_000 + n, again));
+        let effects = shard.hear("c@h", shard.forward(1_000 + n, retried(n.into())));
         match sent_to("c@h", &effects)[..] {
             [Msg::CachedReply { token, reply }] if *token == 1_000 + n && runs(&effects) == 0 => {
                 Some(reply.clone())
@@ -324,7 +302,7 @@ mod tests {
 
     #[test]
     fn every_retransmission_finds_its_reply_under_a_new_view() {
-        check(Defect::ReplyNotCached, |planted| {
+        breaks(Defect::ReplyNotCached, |planted| {
             let mut owner = member("a@h", planted);
             // Replies are not released in the order of their ids.
             for n in (1..=200u8).map(|n| n ^ 2) {
@@ -339,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_retransmission_that_overtakes_the_keeper_gets_the_delegated_reply() {
-        check(Defect::DelegatedReplyNotCached, |planted| {
+        breaks(Defect::DelegatedReplyNotCached, |planted| {
             let mut owner = member("a@h", planted);
             let effects = handle(&mut owner, 1, b"one", true);
             assert!(matches!(sent_to("b@h", &effects)[..], [Msg::Delegate(_)]));
@@ -381,7 +359,7 @@ mod tests {
 
     #[test]
     fn under_a_new_view_the_former_owner_is_asked_even_if_the_actor_is_here_now() {
-        check(Defect::RetransmittedElsewhere, |planted| {
+        breaks(Defect::RetransmittedElsewhere, |planted| {
             let mut caller = member("c@h", planted);
             caller.ask_with(Some("b@h"), 11, request(1));
             caller.ask(12, request(2));
@@ -433,7 +411,7 @@ mod tests {
 
     #[test]
     fn a_leaver_waits_until_its_replies_are_acknowledged() {
-        check(Defect::LeaverDropsReplies, |planted| {
+        breaks(Defect::LeaverDropsReplies, |planted| {
             let mut owner = member("a@h", planted);
             handle(&mut owner, 1, b"one", true);
             let is_asked = asks(&owner.step(Input::Quiesce));

@@ -83,7 +83,7 @@ mod tests {
     //! Tests which version a committed read gets, and when.
 
     use super::*;
-    use crate::defect::Planted;
+    use crate::defect::{Defect, Planted, breaks};
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Effect, Engine, Input};
     use crate::types::Epoch;
@@ -122,15 +122,12 @@ mod tests {
 
     #[test]
     fn a_committed_read_waits_for_the_keepers_and_not_for_the_handler() {
-        let holds = |planted| {
+        breaks(Defect::CommittedReadAtOnce, |planted| {
             let mut shard = with_a_running_handler(planted);
             answers(&read(&mut shard)).is_empty()
                 && answers(&shard.acked("b@h", 1)) == [reply(1, "one"), state_x()]
                 && answers(&shard.ran("two", None)) == [reply(2, "two")]
-        };
-        assert!(holds(Planted::NONE));
-        #[cfg(debug_assertions)]
-        assert!(!holds(crate::defect::Defect::CommittedReadAtOnce.into()));
+        });
     }
 
     #[test]

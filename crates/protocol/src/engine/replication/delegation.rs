@@ -148,11 +148,7 @@ mod tests {
             assert!((0..20).any(|_| owner.step(Input::Tick).iter().any(is_copy)));
         };
         let retry = |owner: &mut Fixture| {
-            let again = Request {
-                again: true,
-                ..request(1)
-            };
-            owner.hear("c@h", owner.forward(7, again));
+            owner.hear("c@h", owner.forward(7, retried(1)));
         };
         let refuse = |owner: &mut Fixture| owner.engine.not_kept(&owner.key, &mut Vec::new());
         for fail in [retransmit_copy as fn(&mut Fixture), retry, refuse] {

@@ -165,7 +165,7 @@ mod tests {
     //! Tests which copies a keeper accepts.
 
     use crate::engine::tests::*;
-    use crate::engine::{Effect, Input, Msg};
+    use crate::engine::{Input, Msg};
     use crate::types::Epoch;
 
     #[test]
@@ -191,19 +191,13 @@ mod tests {
         shard.put("a@h", 1, 2, "2");
         shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
         shard.put("a@h", 2, 3, "3");
-        assert!(matches!(
-            shard.put("a@h", 1, 4, "4")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("a@h", 1, 4, "4")));
     }
 
     #[test]
     fn a_put_to_an_owner_breaks_an_invariant() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        assert!(matches!(
-            shard.put("b@h", 1, 9, "9")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("b@h", 1, 9, "9")));
     }
 
     #[test]
@@ -220,10 +214,7 @@ mod tests {
     #[test]
     fn a_put_of_the_very_version_of_an_owner_breaks_an_invariant() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        assert!(matches!(
-            shard.put("b@h", 1, 1, "1")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("b@h", 1, 1, "1")));
     }
 
     #[test]
@@ -232,19 +223,13 @@ mod tests {
         shard.step(Input::Install(view(2, &["a@h", "b@h", "c@h"])));
         shard.put("a@h", 2, 3, "3");
         assert_eq!(shard.put("a@h", 1, 2, "2"), []);
-        assert!(matches!(
-            shard.put("a@h", 1, 3, "3")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("a@h", 1, 3, "3")));
     }
 
     #[test]
     fn a_put_to_a_node_that_is_no_keeper_is_refused() {
         let mut shard = Fixture::of("c@h");
-        assert!(matches!(
-            shard.put("a@h", 1, 1, "1")[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.put("a@h", 1, 1, "1")));
         assert_eq!(shard.engine.record(&shard.key), None);
     }
 
@@ -252,7 +237,7 @@ mod tests {
     fn a_newer_copy_than_that_of_the_owner_breaks_an_invariant() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         let effects = shard.hear("b@h", shard.hold(1, 9, "9"));
-        assert!(matches!(effects[..], [Effect::Refused { .. }]));
+        assert!(is_refusal(&effects));
     }
 
     #[test]

@@ -108,7 +108,6 @@ pub(crate) fn give_up(
 mod tests {
     //! Tests what happens to requests when their node leaves.
 
-    use crate::blob::Blob;
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Input, Msg, Request};
     use crate::types::Epoch;
@@ -116,16 +115,7 @@ mod tests {
     #[test]
     fn what_a_leaver_applied_without_an_id_is_unknown() {
         let mut shard = Fixture::of("a@h");
-        shard.ask(
-            1,
-            Request {
-                id: None,
-                payload: Blob::EMPTY,
-                again: false,
-                once: false,
-                ..Request::default()
-            },
-        );
+        shard.ask(1, Request::default());
         shard.ran("one", Some("1"));
         let effects = shard.step(Input::Install(leaving(2, &["a@h", "b@h", "c@h"], &["a@h"])));
         assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
@@ -158,9 +148,7 @@ mod tests {
 
     #[test]
     fn a_node_that_quiesces_moves_an_actor_to_the_peer_that_waits_for_it() {
-        let mut shard = Fixture::of("a@h");
-        shard.ask(1, request(1));
-        shard.ran("one", Some("1"));
+        let mut shard = Fixture::owner_of_an_unacked_version();
         shard.step(Input::Quiesce);
         assert_eq!(shard.engine.successor(&shard.key), None);
         let forward = shard.forward(5, request(5));
@@ -181,22 +169,14 @@ mod tests {
     fn a_node_that_quiesces_does_not_claim_what_it_owns() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
-        let grant = Msg::Grant {
-            key: shard.key.clone(),
-            gen_: Epoch(1),
-            ver: 7,
-            data: data("7"),
-            passivations: 0,
-        };
-        shard.hear("a@h", grant);
+        shard.granted(7, "7", 0);
         shard.step(Input::Quiesce);
         let forward = shard.forward(5, request(5));
         shard.hear("b@h", forward);
         // The home does not know yet that this node owns the key, and would answer a claim with a
         // new grant.
         let effects = shard.step(Input::Linked);
-        let claims = |msg: &&Msg| matches!(msg, Msg::Claim { .. });
-        assert_eq!(sent_to("a@h", &effects).into_iter().find(claims), None);
+        assert_eq!(claims_to("a@h", &effects), 0);
     }
 
     #[test]

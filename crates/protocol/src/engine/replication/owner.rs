@@ -338,7 +338,7 @@ mod tests {
 
     use crate::blob::Blob;
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Input, Msg, REQUEST_BYTES, Ran, Request};
+    use crate::engine::{CallAnswer, Effect, Input, Msg, REQUEST_BYTES, Ran};
     use crate::types::Epoch;
 
     #[test]
@@ -370,10 +370,7 @@ mod tests {
     #[test]
     fn an_ack_of_what_was_never_put_breaks_an_invariant() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        assert!(matches!(
-            shard.acked("b@h", 2)[..],
-            [Effect::Refused { .. }]
-        ));
+        assert!(is_refusal(&shard.acked("b@h", 2)));
     }
 
     #[test]
@@ -434,17 +431,7 @@ mod tests {
     fn a_grant_is_not_an_ack() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
-        let key = shard.key.clone();
-        let effects = shard.hear(
-            "a@h",
-            Msg::Grant {
-                key,
-                gen_: Epoch(1),
-                ver: 5,
-                data: data("5"),
-                passivations: 0,
-            },
-        );
+        let effects = shard.granted(5, "5", 0);
         assert_eq!(starts(&effects), [&data("5")]);
         assert_eq!(puts(&effects), ["a@h"]);
         assert_eq!(answers(&shard.ran("saw 5", None)), []);
@@ -464,29 +451,15 @@ mod tests {
     #[test]
     fn a_retry_that_nobody_remembers_is_unknown() {
         let mut shard = Fixture::of("a@h");
-        shard.ask(
-            1,
-            Request {
-                again: true,
-                ..request(1)
-            },
-        );
-        let ran = Ran::Unknown;
-        let effects = shard.step(Input::Ran {
-            key: shard.key.clone(),
-            gen_: Epoch(1),
-            ran,
-        });
+        shard.ask(1, retried(1));
+        let effects = shard.ran_with(Ran::Unknown);
         assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
     }
 
     #[test]
     fn a_server_can_answer_a_request_before_its_turn() {
         let mut shard = Fixture::of("a@h");
-        let again = Request {
-            again: true,
-            ..request(3)
-        };
+        let again = retried(3);
         for (token, request) in [(1, request(1)), (2, request(2)), (3, again.clone())] {
             shard.ask(token, request);
         }
@@ -554,11 +527,9 @@ mod tests {
         let mut shard = Fixture::of("a@h");
         shard.engine = shard.engine.with_bytes_max(4 * REQUEST_BYTES);
         shard.ask(1, request(1));
-        let (key, gen_) = (shard.key.clone(), Epoch(1));
         let reply = Blob::from(&[7; 4 * REQUEST_BYTES][..]);
         let data = Some(data("1"));
-        let ran = Ran::Done { reply, data };
-        let effects = shard.step(Input::Ran { key, gen_, ran });
+        let effects = shard.ran_with(Ran::Done { reply, data });
         assert_eq!(answers(&effects), [(1, CallAnswer::Unknown)]);
     }
 }

@@ -90,26 +90,27 @@ fn pass(own: &OwnedSlot<'_>, pending: &PendingRequest, planted: Planted, out: &m
 mod tests {
     //! Tests what happens to requests when their actor exits.
 
-    use crate::engine::Input;
     use crate::engine::tests::*;
+    use crate::engine::{Effect, Input};
     use crate::types::Epoch;
+
+    fn exit(shard: &mut Fixture, again: bool) -> Vec<Effect> {
+        let (key, gen_) = (shard.key.clone(), Epoch(1));
+        shard.step(Input::Exited { key, gen_, again })
+    }
+
+    fn restart(shard: &mut Fixture, gen_: u64) -> Vec<Effect> {
+        let (key, gen_) = (shard.key.clone(), Epoch(gen_));
+        shard.step(Input::Restart { key, gen_ })
+    }
 
     #[test]
     fn a_server_that_ends_leaves_its_requests_to_its_successor() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         shard.ask(2, request(2));
-        let key = shard.key.clone();
-        let effects = shard.step(Input::Exited {
-            key: key.clone(),
-            gen_: Epoch(1),
-            again: true,
-        });
-        assert_eq!(effects, []);
+        assert_eq!(exit(&mut shard, true), []);
         assert_eq!(runs(&shard.ask(3, request(3))), 0);
-        let effects = shard.step(Input::Restart {
-            key,
-            gen_: Epoch(1),
-        });
+        let effects = restart(&mut shard, 1);
         assert_eq!(starts(&effects), [&data("1")]);
         assert_eq!(runs(&effects), 2);
     }
@@ -117,51 +118,21 @@ mod tests {
     #[test]
     fn a_server_that_ended_is_started_by_the_next_request() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        let effects = shard.step(Input::Exited {
-            key: shard.key.clone(),
-            gen_: Epoch(1),
-            again: false,
-        });
-        assert_eq!(effects, []);
+        assert_eq!(exit(&mut shard, false), []);
         assert_eq!(starts(&shard.ask(2, request(2))), [&data("1")]);
     }
 
     #[test]
     fn a_server_that_ended_is_started_once_and_by_what_waits_for_it() {
         let mut shard = Fixture::owner_of_an_unacked_version();
-        let (key, gen_, again) = (shard.key.clone(), Epoch(1), false);
-        shard.step(Input::Exited {
-            key: key.clone(),
-            gen_,
-            again,
-        });
+        exit(&mut shard, false);
         assert_eq!(starts(&shard.ask(2, request(2))).len(), 1);
         assert_eq!(starts(&shard.ask(3, request(3))).len(), 0);
-        let effects = shard.step(Input::Exited {
-            key: key.clone(),
-            gen_,
-            again,
-        });
+        let effects = exit(&mut shard, false);
         assert_eq!((starts(&effects).len(), runs(&effects)), (1, 2));
-        assert_eq!(
-            shard.step(Input::Restart {
-                key: key.clone(),
-                gen_
-            }),
-            []
-        );
-        shard.step(Input::Exited {
-            key: key.clone(),
-            gen_,
-            again: true,
-        });
-        assert_eq!(
-            shard.step(Input::Restart {
-                key,
-                gen_: Epoch(0)
-            }),
-            []
-        );
+        assert_eq!(restart(&mut shard, 1), []);
+        exit(&mut shard, true);
+        assert_eq!(restart(&mut shard, 0), []);
     }
 
     #[test]
@@ -169,26 +140,14 @@ mod tests {
         for is_up in [true, false] {
             let mut shard = Fixture::owner_of_an_unacked_version();
             shard.ask(2, request(2));
-            let (key, gen_, again) = (shard.key.clone(), Epoch(1), true);
-            let exited = Input::Exited {
-                key: key.clone(),
-                gen_,
-                again,
-            };
-            let cancel = Input::Cancel {
-                key: key.clone(),
-                token: 2,
-            };
-            let steps = if is_up {
-                [cancel, exited]
+            if is_up {
+                shard.cancel(2);
+                exit(&mut shard, true);
             } else {
-                [exited, cancel]
-            };
-            for step in steps {
-                shard.step(step);
+                exit(&mut shard, true);
+                shard.cancel(2);
             }
-            let effects = shard.step(Input::Restart { key, gen_ });
-            assert_eq!(runs(&effects), usize::from(is_up));
+            assert_eq!(runs(&restart(&mut shard, 1)), usize::from(is_up));
         }
     }
 }

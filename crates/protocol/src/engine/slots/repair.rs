@@ -305,7 +305,7 @@ mod tests {
 
     use super::{LISTED_MAX, RESENT_AT_A_TICK, TRICKLE_BYTES, WALK_TICKS};
     use crate::engine::tests::*;
-    use crate::engine::{BarrierProgress, Effect, Input, Msg, Room};
+    use crate::engine::{BarrierProgress, Effect, Input, Room};
     use crate::placement::Placement;
     use crate::types::{ActorKind, Epoch, Key};
 
@@ -350,14 +350,7 @@ mod tests {
         let hold = shard.hold(1, 1, "1");
         assert_eq!(shard.copies_to("c@h", &effects), [hold]);
         assert!(!has_progress(&effects, BarrierProgress::Sent));
-        let effects = shard.hear(
-            "c@h",
-            Msg::HoldAck {
-                key: shard.key.clone(),
-                gen_: Epoch(1),
-                ver: 1,
-            },
-        );
+        let effects = shard.held_by("c@h", 1);
         assert!(has_progress(&effects, BarrierProgress::Sent));
     }
 

@@ -226,14 +226,7 @@ mod tests {
     fn install_next(shard: &mut Fixture) -> Vec<Effect> {
         let next = shard.engine.epoch().0 + 1;
         let effects = shard.step(Input::Install(view(next, &["a@h", "b@h", "c@h"])));
-        let key = shard.key.clone();
-        let (gen_, ver) = (Epoch(1), 7);
-        let acked = shard.hear("a@h", Msg::HoldAck { key, gen_, ver });
-        effects.into_iter().chain(acked).collect()
-    }
-
-    fn done(clean: bool) -> Msg {
-        Msg::Done { heard: true, clean }
+        [effects, shard.held_by("a@h", 7)].concat()
     }
 
     /// Whether the `Done` of this shard reports that it is clean.
@@ -260,9 +253,9 @@ mod tests {
             "one is not enough"
         );
         assert!(is_clean(&install_next(&mut shard)));
-        assert!(!erased(&shard.hear("a@h", done(true))));
+        assert!(!erased(&shard.hear("a@h", done(true, true))));
         assert!(
-            erased(&shard.hear("c@h", done(true))),
+            erased(&shard.hear("c@h", done(true, true))),
             "the others are told"
         );
         assert_eq!(shard.engine.record(&shard.key), None);
@@ -273,8 +266,8 @@ mod tests {
         let mut shard = keeper_of_a_deleted_server();
         shard.done_by(&["a@h", "c@h"]);
         install_next(&mut shard);
-        shard.hear("a@h", done(false));
-        assert!(!erased(&shard.hear("c@h", done(true))));
+        shard.hear("a@h", done(true, false));
+        assert!(!erased(&shard.hear("c@h", done(true, true))));
         assert!(shard.engine.record(&shard.key).is_some());
         // After two more views, the tombstone is dropped.
         install_next(&mut shard);

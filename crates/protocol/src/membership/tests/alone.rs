@@ -42,20 +42,10 @@ impl Alone {
         self.serials += 1;
         let (me, serial) = (self.node.me().id.clone(), self.serials);
         let hello = Hello {
-            store: None,
-            unawaited: Vec::new(),
             serial,
-            role,
-            view: None,
             latest: self.latest,
-            leads: false,
-            invites: 0,
             seen: vec![(me, seen)],
-            known: Vec::new(),
-            forgotten: Vec::new(),
-            wants: Vec::new(),
-            refuses: None,
-            listed: None,
+            ..empty_hello(role)
         };
         self.hear(from, Msg::Hello(Box::new(hello)))
     }

@@ -6,7 +6,7 @@ pub(super) use std::collections::{BTreeMap, BTreeSet};
 pub(super) use super::interface::send;
 pub(super) use super::*;
 pub(super) use crate::agreement;
-pub(super) use crate::defect::{Defect, Planted};
+pub(super) use crate::defect::{Defect, Planted, breaks};
 pub(super) use crate::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
 pub(super) use crate::view::View;
 pub(super) use alone::*;
@@ -67,16 +67,6 @@ pub(crate) fn asks_to_join(node: &mut Members, from: &Member, member: &Member) -
         met: node.view().ids().cloned().collect(),
     };
     step(node, Input::Message { from, msg })
-}
-
-/// Checks that a rule holds, and that the defect breaks it.
-pub(crate) fn breaks(defect: Defect, holds: impl Fn(Planted) -> bool) {
-    assert!(
-        holds(Planted::NONE),
-        "the rule against {defect:?} does not hold"
-    );
-    #[cfg(debug_assertions)]
-    assert!(!holds(defect.into()), "{defect:?} breaks nothing");
 }
 
 /// The cluster of the node a, whose other member is b.
