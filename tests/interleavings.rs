@@ -22,13 +22,13 @@ mod protocol {
 }
 
 #[allow(dead_code, reason = "the program uses the rest")]
-#[path = "../src/runtime/handle/batch.rs"]
+#[path = "../src/runtime/inbox/batch.rs"]
 mod batch;
 #[allow(dead_code, unreachable_pub, reason = "the protocol uses the rest")]
 #[path = "../crates/protocol/src/engine/containers/queue.rs"]
 mod queue;
 #[allow(dead_code, reason = "the program uses the rest")]
-#[path = "../src/runtime/server/turns.rs"]
+#[path = "../src/runtime/actor/slot/turns.rs"]
 mod turns;
 
 use batch::BatchBuffer;

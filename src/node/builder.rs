@@ -20,7 +20,7 @@ use crate::log::warn;
 use crate::net::Partitions;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::ActorKind;
-use crate::runtime::server::hosted::{Hosted, ServerType};
+use crate::runtime::actor::hosted::{Hosted, ServerType};
 use crate::storage::Limit;
 
 /// Builds a node from its configuration and the actor types that it hosts.

@@ -10,7 +10,7 @@ use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
-use crate::runtime::handle::listing::ListedServer;
+use crate::runtime::shard::listing::ListedServer;
 use crate::transfer;
 use crate::vitals::Alarm;
 

@@ -12,7 +12,7 @@ use crate::info::{self, DiskInfo};
 use crate::protocol::durability::{DiskStatus, GIVEN_UP_AFTER, Input};
 use crate::protocol::membership::Status;
 use crate::runtime::client::durable;
-use crate::runtime::handle::messages::{ToDisks, ToMembers};
+use crate::runtime::inbox::messages::{ToDisks, ToMembers};
 
 impl Node {
     /// The status and lag of each member's [disk](crate::NodeBuilder::disk), sorted by name. Empty

@@ -63,9 +63,9 @@ use crate::protocol::engine::Request;
 use crate::protocol::membership::Status;
 use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
-use crate::runtime::handle::listing::ListedServer;
-use crate::runtime::handle::messages::{ToMembers, ToShard};
-use crate::runtime::handle::shard_of;
+use crate::runtime::inbox::messages::{ToMembers, ToShard};
+use crate::runtime::shard::handle::shard_of;
+use crate::runtime::shard::listing::ListedServer;
 use crate::runtime::shared::Shared;
 
 /// A running node; clones are handles to the same one.

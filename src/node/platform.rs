@@ -10,8 +10,8 @@ use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::host::names;
 use crate::protocol::types::NodeName;
-use crate::runtime::memory::Budget;
-use crate::runtime::rebalancer::Rebalancer;
+use crate::runtime::load::memory::Budget;
+use crate::runtime::load::rebalancer::Rebalancer;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::runtime::rebalancer::RebalanceStatus;
+use crate::runtime::load::rebalancer::RebalanceStatus;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::log::{one_line, warn};
-use crate::runtime::handle::suspensions::Suspension;
+use crate::runtime::actor::suspensions::Suspension;
 use crate::runtime::shared::Shared;
 use crate::util::clock::{self, Utc};
 

@@ -31,17 +31,17 @@ use crate::protocol::types::{
     set_table_secret,
 };
 use crate::protocol::view::View;
+use crate::runtime::actor::hosted::ServerType;
 use crate::runtime::client::{NodeTransport, WeakNodeTransport};
-use crate::runtime::courier;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::membership::MembersActor;
 use crate::runtime::membership::address_book::AddressBook;
 use crate::runtime::membership::solo::{self, SoloActor};
-use crate::runtime::server::hosted::ServerType;
+use crate::runtime::sends::courier;
 use crate::runtime::shard::net_events::NetEventRouter;
 use crate::runtime::shard::runner::{self, Runner, ShardActor};
-use crate::runtime::shard::ticker;
 use crate::runtime::shared::{CONTROL_LANE, Shared};
+use crate::runtime::ticker;
 use crate::storage::Store;
 
 impl Node {

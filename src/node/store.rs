@@ -7,7 +7,7 @@ use crate::log::warn;
 use crate::protocol::durability::StoreInfo;
 use crate::protocol::types::NodeName;
 use crate::runtime::disk_writer::log_damage;
-use crate::runtime::events::cluster_log::TARGET;
+use crate::runtime::report::cluster_log::TARGET;
 use crate::storage::{
     Contents, Damage, Error, Limit, Store, StoreDir, listed, rescue_from_earlier_cluster,
     store_of_old_name,

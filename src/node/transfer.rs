@@ -22,9 +22,9 @@ use crate::protocol::types::{
 };
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
-use crate::runtime::events::cluster_log::TARGET;
-use crate::runtime::handle::messages::ToShard;
-use crate::runtime::handle::shard_of;
+use crate::runtime::inbox::messages::ToShard;
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::shard::handle::shard_of;
 use crate::transfer::{
     self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, SavedContent,
     TransferReply, TransferRequest, kind_of,

@@ -4,32 +4,31 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `client/` | the entry point of a call: routes it to the shard of its key |
-//! | `handle/` | what a shard shares with its clients and actors: inbox, backpressure, lease |
-//! | `server/` | one actor: schedules and runs its handler |
-//! | `shard/` | the event loop of a shard: feeds the protocol, and executes its effects |
-//! | `courier.rs` | drives the courier, which delivers sends |
-//! | `job_task.rs` | runs the attempts of a job |
-//! | `imports.rs` | tracks whether an import runs in the cluster |
+//! | `client/` | the entry point of a call: routes it to the shard of its key, and awaits the reply |
+//! | `shard/` | one shard: admits calls, feeds the protocol, and executes its effects |
+//! | `actor/` | one actor: schedules and runs its handler, and commits the result |
+//! | `sends/` | fills the outboxes, and drives the courier that delivers from them |
+//! | `jobs/` | runs the jobs of the active actors |
 //! | `membership/` | drives the membership and the durability rules |
 //! | `disk_writer/` | the thread that reads, writes and fsyncs the store |
-//! | `events/` | the cluster log, and statistics |
-//! | `memory.rs` | memory admission control |
-//! | `rebalancer.rs` | decides when actors move, and how many |
-//! | `shared.rs` | the state that all tasks of a node share |
+//! | `load/` | memory admission control, and rebalancing |
+//! | `report/` | the cluster log, and statistics |
+//! | `inbox/` | carries messages to the shards and the membership |
+//! | `ticker.rs` | the periodic work of the node |
+//! | `shared.rs`, `this_node.rs` | the state that all tasks share, and the subset that actors see |
 //!
 //! `docs/ARCHITECTURE.md` follows a call through these modules, step by step.
 
+pub(crate) mod actor;
 pub(crate) mod client;
-pub(crate) mod courier;
 pub(crate) mod disk_writer;
-pub(crate) mod events;
-pub(crate) mod handle;
-pub(crate) mod imports;
-pub(crate) mod job_task;
+pub(crate) mod inbox;
+pub(crate) mod jobs;
+pub(crate) mod load;
 pub(crate) mod membership;
-pub(crate) mod memory;
-pub(crate) mod rebalancer;
-pub(crate) mod server;
+pub(crate) mod report;
+pub(crate) mod sends;
 pub(crate) mod shard;
 pub(crate) mod shared;
+pub(crate) mod this_node;
+pub(crate) mod ticker;

@@ -16,9 +16,9 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
-use crate::runtime::handle::ThisNode;
-use crate::runtime::handle::activation::Instance;
-use crate::runtime::server::{ActiveServer, Hosting, Served};
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::actor::{ActiveServer, Hosting, Served};
+use crate::runtime::this_node::ThisNode;
 
 use super::linear::{self, ObservedCall};
 use super::no_others::NoOthers;

@@ -10,8 +10,8 @@ use crate::error::Stopped;
 use crate::log::warn;
 use crate::protocol::durability::{Input, ShutdownMode};
 use crate::runtime::disk_writer::{FinalAction, WriterCommand};
-use crate::runtime::events::cluster_log::TARGET;
-use crate::runtime::handle::messages::{ToDisks, ToMembers};
+use crate::runtime::inbox::messages::{ToDisks, ToMembers};
+use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 
 /// The timeout for calls in progress, after which the node announces its stop.

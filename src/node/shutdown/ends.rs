@@ -10,8 +10,8 @@ use crate::error::Stopped;
 use crate::host::registry::NameClaim;
 use crate::log::{info, warn};
 use crate::protocol::types::{ClusterConfig, NodeName};
-use crate::runtime::events::cluster_log::TARGET;
-use crate::runtime::events::config_log::options;
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::report::config_log::options;
 use crate::runtime::shared::Shared;
 use crate::storage::Limit;
 

@@ -41,9 +41,9 @@ use crate::log::blocked::Watchdog;
 use crate::log::{error, warn};
 use crate::protocol::durability::ShutdownMode;
 use crate::protocol::membership::{MembershipRecord, Status};
-use crate::runtime::handle::contain;
-use crate::runtime::handle::inbox::Wake;
-use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::actor::contain;
+use crate::runtime::inbox::Wake;
+use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
 /// The timeout for a leaving node to drain its open requests and then hand over its data.

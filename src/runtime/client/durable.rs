@@ -13,7 +13,7 @@ use crate::protocol::durability::DiskStatus;
 use crate::protocol::types::{Epoch, NodeName};
 use crate::util::clock;
 
-use crate::runtime::handle::messages::{ToDisks, ToMembers};
+use crate::runtime::inbox::messages::{ToDisks, ToMembers};
 use crate::runtime::shared::Shared;
 
 /// Checks that each member has a disk, and that none is given up.

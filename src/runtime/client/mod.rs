@@ -1,8 +1,17 @@
 //! The entry point for calls from local clients and handlers. It checks that the node is serving,
-//! routes the call to the key's shard, and maps the result to a `CallError`. `durable.rs` adds the
-//! wait for fsync.
+//! routes the call to the key's shard, and maps the result to a `CallError`.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `pending_replies.rs` | the waiting clients, and their timeouts |
+//! | `durable.rs` | adds the wait for fsync |
+//! | `deadlock.rs` | detects cycles of calls between handlers |
+//! | `subscriptions.rs` | subscriptions to the changes of actors |
 
+pub(crate) mod deadlock;
 pub(crate) mod durable;
+pub(crate) mod pending_replies;
+pub(crate) mod subscriptions;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -24,12 +33,11 @@ use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
-use super::handle::deadlock;
-use super::handle::messages::ToShard;
-use super::handle::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
-use super::handle::subscriptions::{POLL_INTERVAL, Subscription};
-use super::handle::{ShardHandle, shard_of};
-use super::server::poison_report;
+use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
+use self::subscriptions::{POLL_INTERVAL, Subscription};
+use super::actor::poison::crash_report;
+use super::inbox::messages::ToShard;
+use super::shard::handle::{ShardHandle, shard_of};
 use super::shared::Shared;
 
 /// The pause before a failed version poll is retried.
@@ -134,7 +142,7 @@ impl Shared {
     fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
         let kind = self.types.get(&key.kind()).map_or("actor", |it| it.name());
         let quarantined = request.quarantined().unwrap_or_default();
-        poison_report::report(&self.name, kind, key.name(), quarantined)
+        crash_report::report(&self.name, kind, key.name(), quarantined)
     }
 
     fn not_serving(&self) -> CallError {

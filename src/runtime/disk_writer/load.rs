@@ -5,7 +5,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::{WriterThread, log_damage};
 use crate::config::memory::Mib;
 use crate::error::TOO_LITTLE_MEMORY;
 use crate::log::warn;
@@ -13,11 +12,13 @@ use crate::protocol::SHARDS;
 use crate::protocol::engine::{RecoveredRecords, SLOT_BYTES};
 use crate::protocol::memory::PASSIVATE;
 use crate::protocol::types::KeyRef;
-use crate::runtime::events::cluster_log::TARGET;
-use crate::runtime::handle::messages::{Loaded, ToDisks};
-use crate::runtime::handle::shard_of;
-use crate::runtime::memory::NodeMemory;
 use crate::storage::{Contents, Error, StoreEntry, read_store};
+
+use super::{WriterThread, log_damage};
+use crate::runtime::inbox::messages::{Loaded, ToDisks};
+use crate::runtime::load::memory::NodeMemory;
+use crate::runtime::report::cluster_log::TARGET;
+use crate::runtime::shard::handle::shard_of;
 
 impl WriterThread {
     /// Reads all records, grouped by shard.

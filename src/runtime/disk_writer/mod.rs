@@ -7,8 +7,9 @@
 //!        └── written ──────────┘── batches, the manifest, fsync ──▶ store
 //! ```
 //! At most one checkpoint is requested at a time, so the command queue stays short and each shard
-//! has one batch. `load.rs` reads the stores for a cold start.
+//! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
 
+pub(crate) mod checkpoint_job;
 mod load;
 #[cfg(test)]
 mod tests;
@@ -34,11 +35,11 @@ use crate::storage::{
 use crate::util::advice::{MAKE_ROOM, for_io_error, move_aside};
 use crate::util::sync::lock;
 
-use super::events::cluster_log::TARGET;
-use super::handle::ShardHandle;
-use super::handle::checkpoint_job::{CheckpointJob, JobOutcome};
-use super::handle::inbox::Inbox;
-use super::handle::messages::{ToDisks, ToMembers, ToShard};
+use self::checkpoint_job::{CheckpointJob, JobOutcome};
+use super::inbox::Inbox;
+use super::inbox::messages::{ToDisks, ToMembers, ToShard};
+use super::report::cluster_log::TARGET;
+use super::shard::handle::ShardHandle;
 
 /// How long a manifest may wait that has only new counters of the other members. This is less than
 /// the interval of regular checkpoints, so the next of those writes it.

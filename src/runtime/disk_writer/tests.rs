@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use tempfile::{TempDir, tempdir};
 
-use super::*;
 use crate::protocol::engine::RecordSink as _;
 use crate::protocol::types::{ActorKind, Epoch};
-use crate::runtime::handle::messages::Loaded;
 use crate::storage::{Limit, StoreDir};
+
+use super::*;
+use crate::runtime::inbox::messages::Loaded;
 
 /// Starts a writer whose disk simulates `fault`. Its previous store has the actors a and b. Its
 /// current one has c, and a removal of a.

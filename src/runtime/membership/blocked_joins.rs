@@ -8,7 +8,8 @@ use crate::log::repeats::Repeats;
 use crate::log::warn;
 use crate::protocol::membership::Members;
 use crate::protocol::types::{Millis, NodeId, NodeName};
-use crate::runtime::events::cluster_log;
+
+use crate::runtime::report::cluster_log;
 
 /// For how many heartbeats a member's hello counts as the announcement of a candidate. The member
 /// retransmits it twice within this time.

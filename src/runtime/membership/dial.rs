@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{MembersActor, MembersState, credible};
 use crate::log::debug;
 use crate::log::unlinked::{Reason, Why};
 use crate::net::DialError;
 use crate::protocol::membership::Input;
 use crate::protocol::types::{Member, Millis, NodeName};
-use crate::runtime::handle::messages::ToMembers;
+
+use super::{MembersActor, MembersState, credible};
+use crate::runtime::inbox::messages::ToMembers;
 
 /// How many files of the registry a node reads per heartbeat, on average.
 const RECORDS_PER_HEARTBEAT: u64 = 8;

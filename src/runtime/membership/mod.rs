@@ -3,6 +3,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `lease.rs` | the node's lease, readable without a lock |
 //! | `address_book.rs` | peer discovery |
 //! | `dial.rs` | dials the nodes that the state machine asks for |
 //! | `status.rs` | publishes the status, and logs what the node waits for |
@@ -13,6 +14,7 @@
 pub(crate) mod address_book;
 mod blocked_joins;
 mod dial;
+pub(crate) mod lease;
 pub(crate) mod solo;
 mod status;
 mod storage_driver;
@@ -29,11 +31,10 @@ use crate::info::ViewInfo;
 use crate::log::repeats::Repeats;
 use crate::log::{error, info, warn};
 use crate::net::auth::incarnation::{self, is_credible};
-use crate::protocol::SHARDS;
-use crate::protocol::durability;
 use crate::protocol::membership::{Effect, Input, JoinRefusal, Members, Msg, Neighbour, Status};
 use crate::protocol::types::{Epoch, Member, Millis, NodeId, NodeName};
 use crate::protocol::view::View;
+use crate::protocol::{SHARDS, durability};
 use crate::storage::rescue_from_earlier_cluster;
 use crate::wire::{self, DecodeError};
 
@@ -41,9 +42,9 @@ use self::address_book::AddressBook;
 use self::blocked_joins::BlockedJoins;
 use self::storage_driver::StorageDriver;
 use super::disk_writer::WriterCommand;
-use super::events::cluster_log::{self, ClusterState, Departure};
-use super::handle::inbox::Wake;
-use super::handle::messages::{CommandReplySender, ToMembers, ToShard};
+use super::inbox::Wake;
+use super::inbox::messages::{CommandReplySender, ToMembers, ToShard};
+use super::report::cluster_log::{self, ClusterState, Departure};
 use super::shared::Shared;
 
 /// The membership's ractor actor.

@@ -16,8 +16,8 @@ use crate::protocol::types::Millis;
 use crate::protocol::view::{Restored, View};
 
 use super::storage_driver::{self, StorageDriver};
-use crate::runtime::handle::inbox::Wake;
-use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::inbox::Wake;
+use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
 /// The ractor actor that stands in for the membership on a solo node.

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{MembersActor, MembersState, info_of, storage_driver};
 use crate::error::waits_for;
 use crate::info::ViewInfo;
 use crate::log::unlinked::{self, Why};
@@ -10,8 +9,10 @@ use crate::log::{info, warn};
 use crate::protocol::durability::Absence;
 use crate::protocol::membership::{Status, StoreWait};
 use crate::protocol::types::{Millis, NodeName};
-use crate::runtime::events::cluster_log::{self, ClusterState, LogLine};
-use crate::runtime::events::config_log;
+
+use super::{MembersActor, MembersState, info_of, storage_driver};
+use crate::runtime::report::cluster_log::{self, ClusterState, LogLine};
+use crate::runtime::report::config_log;
 
 impl MembersActor {
     /// The node's status. The node counts as suspended only after a whole lease duration without a

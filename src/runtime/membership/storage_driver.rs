@@ -16,8 +16,8 @@ use crate::protocol::view::{Restored, View};
 use crate::util::clock::Utc;
 
 use crate::runtime::disk_writer::{DiskWriter, WriterCommand};
-use crate::runtime::events::cluster_log::TARGET;
-use crate::runtime::handle::messages::{Loaded, ToDisks, ToMembers, ToShard};
+use crate::runtime::inbox::messages::{Loaded, ToDisks, ToMembers, ToShard};
+use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 
 /// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client

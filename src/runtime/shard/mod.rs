@@ -2,20 +2,27 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `handle.rs` | what a shard shares with its clients and actors; calls enter here |
+//! | `backpressure.rs` | admits or refuses a call |
 //! | `driver/` | the event loop of one shard |
 //! | `runner.rs` | schedules the driver on one thread at a time |
-//! | `servers.rs` | starts, stops and restarts the active actors |
+//! | `residents.rs`, `servers.rs` | the table of active actors; starts, stops and restarts them |
+//! | `idle.rs` | idle timeouts for passivation |
+//! | `casts.rs` | sends the casts of actors |
 //! | `net_events.rs`, `links.rs` | frames from and to other nodes |
 //! | `mover.rs` | picks the actors to rebalance |
-//! | `sizes.rs` | tracks the largest state of each actor type |
-//! | `ticker.rs`, `load_sampler.rs` | the periodic work of the node, and the sampling of its load |
+//! | `listing.rs`, `sizes.rs` | incremental scans: the shard's actors, and the largest states |
 
+pub(crate) mod backpressure;
+pub(crate) mod casts;
 mod driver;
+pub(crate) mod handle;
+pub(crate) mod idle;
 mod links;
-mod load_sampler;
+pub(crate) mod listing;
 pub(crate) mod mover;
 pub(crate) mod net_events;
+pub(crate) mod residents;
 pub(crate) mod runner;
 mod servers;
 mod sizes;
-pub(crate) mod ticker;

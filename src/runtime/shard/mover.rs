@@ -11,7 +11,7 @@ use crate::protocol::types::NodeId;
 use crate::util::sync::lock;
 
 use super::servers::Servers;
-use crate::runtime::handle::activation::Instance;
+use crate::runtime::actor::activation::Instance;
 use crate::runtime::shared::Shared;
 
 /// The scan covers all actors in this many ticks.

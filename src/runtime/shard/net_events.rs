@@ -5,8 +5,8 @@ use std::sync::Arc;
 use crate::net::NetEvent;
 
 use super::runner::Runner;
-use crate::runtime::handle::inbox::Inbox;
-use crate::runtime::handle::messages::{ToMembers, ToShard};
+use crate::runtime::inbox::Inbox;
+use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::CONTROL_LANE;
 
 /// Routes network events to inboxes. It does not hold [`Shared`](crate::runtime::shared::Shared),

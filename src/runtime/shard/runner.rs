@@ -17,10 +17,10 @@ use crate::util::panics::caught;
 use crate::util::sync::lock;
 
 use super::driver::Driver;
-use crate::runtime::handle::ShardHandle;
-use crate::runtime::handle::inbox::Wake;
-use crate::runtime::handle::messages::ToShard;
-use crate::runtime::handle::residents::Resident;
+use super::handle::ShardHandle;
+use super::residents::Resident;
+use crate::runtime::inbox::Wake;
+use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shared::Shared;
 
 /// The batch size: how many actors a task runs before it lets the driver handle their outcomes.
@@ -263,15 +263,15 @@ mod tests {
     use crate::protocol::placement::Placement;
     use crate::protocol::shard::FinalSnapshot;
     use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
+    use crate::runtime::actor::activation::Instance;
+    use crate::runtime::actor::hosted::{Hosted, ServerType};
     use crate::runtime::client::WeakNodeTransport;
-    use crate::runtime::handle::activation::Instance;
-    use crate::runtime::handle::backpressure::Queued;
-    use crate::runtime::handle::messages::ToShard;
-    use crate::runtime::handle::pending_replies::{
+    use crate::runtime::client::pending_replies::{
         CallRejection, CallReply, ClientInfo, ReplySender,
     };
-    use crate::runtime::handle::residents::NotIdle;
-    use crate::runtime::server::hosted::{Hosted, ServerType};
+    use crate::runtime::inbox::messages::ToShard;
+    use crate::runtime::shard::backpressure::Queued;
+    use crate::runtime::shard::residents::NotIdle;
 
     use super::*;
 

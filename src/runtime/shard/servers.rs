@@ -18,11 +18,11 @@ use crate::protocol::types::{ActorKind, Epoch, Key, is_page};
 use crate::supervisor::{Exit, FailedStarts, RestartDecision};
 use crate::util::sync::lock;
 
-use crate::runtime::handle::ShardHandle;
-use crate::runtime::handle::activation::{Instance, Traffic};
-use crate::runtime::handle::idle::IdleWheel;
-use crate::runtime::handle::residents::Resident;
-use crate::runtime::server::hosted::Start;
+use super::handle::ShardHandle;
+use super::idle::IdleWheel;
+use super::residents::Resident;
+use crate::runtime::actor::activation::{Instance, Traffic};
+use crate::runtime::actor::hosted::Start;
 use crate::runtime::shared::Shared;
 
 /// If more actors than this have failed starts on record, a tick forgets those that have since

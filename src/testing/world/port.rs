@@ -20,7 +20,7 @@ use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
-use crate::runtime::handle::deadlock::{self, OpenCalls};
+use crate::runtime::client::deadlock::{self, OpenCalls};
 use crate::util::clock;
 use crate::util::sync::lock;
 

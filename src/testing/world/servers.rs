@@ -1,5 +1,5 @@
 //! The active actors of all simulated nodes: their queues and their running handlers. The
-//! counterpart in a real node is `runtime/server/slot/mod.rs`.
+//! counterpart in a real node is `runtime/actor/slot/mod.rs`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -14,11 +14,11 @@ use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::{FinalSnapshot, Input};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
-use crate::runtime::handle::ThisNode;
-use crate::runtime::handle::activation::Instance;
-use crate::runtime::handle::jobs::NodeJobs;
-use crate::runtime::memory::NodeMemory;
-use crate::runtime::server::{ActiveServer, Announce, Hosting, Served};
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::actor::{ActiveServer, Announce, Hosting, Served};
+use crate::runtime::jobs::tasks::NodeJobs;
+use crate::runtime::load::memory::NodeMemory;
+use crate::runtime::this_node::ThisNode;
 
 use super::super::no_others::NoOthers;
 use super::super::sleep::ClockGuard;

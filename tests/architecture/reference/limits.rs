@@ -29,10 +29,10 @@ const LIMITS: &str = "
 | Senders that one receiver | protocol/src/sends/mailbox.rs | MARKS_MAX |
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
-| Running [jobs] | runtime/handle/jobs.rs | RUNNING_MAX |
-| Waiting jobs | runtime/handle/jobs.rs | WAITING_MAX |
+| Running [jobs] | runtime/jobs/tasks.rs | RUNNING_MAX |
+| Waiting jobs | runtime/jobs/tasks.rs | WAITING_MAX |
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
-| Tries of a job | runtime/job_task.rs | END_TRIES_MAX |
+| Tries of a job | runtime/jobs/driver.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
 | Pages that wait | protocol/src/sends/mailbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |

@@ -35,19 +35,18 @@ use crate::util::clock;
 use crate::util::sync::lock;
 use crate::wire::{self, FrameBuffer};
 
-use super::links;
+use super::backpressure::Queued;
+use super::handle::{ActorCounts, ShardHandle};
+use super::listing::LocalListing;
 use super::mover::Mover;
+use super::residents::Resident;
 use super::servers::Servers;
 use super::sizes::Sizes;
-use crate::runtime::handle::activation::Instance;
-use crate::runtime::handle::backpressure::Queued;
-use crate::runtime::handle::casts;
-use crate::runtime::handle::checkpoint_job::CheckpointJob;
-use crate::runtime::handle::listing::LocalListing;
-use crate::runtime::handle::messages::{ToMembers, ToShard};
-use crate::runtime::handle::pending_replies::{PendingReplies, ReplySender, in_ticks};
-use crate::runtime::handle::residents::Resident;
-use crate::runtime::handle::{ActorCounts, ShardHandle};
+use super::{casts, links};
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::client::pending_replies::{PendingReplies, ReplySender, in_ticks};
+use crate::runtime::disk_writer::checkpoint_job::CheckpointJob;
+use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
 /// How many rounds of the event loop a shard runs before it yields to other tasks.

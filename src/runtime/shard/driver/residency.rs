@@ -12,9 +12,9 @@ use crate::call;
 use crate::protocol::shard::{Cast, Input};
 use crate::protocol::types::{Epoch, Key};
 
-use super::super::servers::PassivationCandidate;
 use super::Driver;
-use crate::runtime::handle::activation::Instance;
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::shard::servers::PassivationCandidate;
 
 /// Limits for eviction under memory pressure: the most actors that one round passivates, and how
 /// many it takes from the timing wheel at once.

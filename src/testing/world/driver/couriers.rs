@@ -1,5 +1,5 @@
 //! Drives the courier of each simulated node. Its counterpart in a real node is
-//! `runtime/courier.rs`. A simulation has no disks and no exports, so each reply is stable.
+//! `runtime/sends/courier.rs`. A simulation has no disks and no exports, so each reply is stable.
 
 use crate::call;
 use crate::error::CallError;

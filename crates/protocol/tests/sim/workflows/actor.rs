@@ -1,4 +1,4 @@
-//! One activation of an actor: what it does with each request. This mirrors `src/runtime/server/`,
+//! One activation of an actor: what it does with each request. This mirrors `src/runtime/actor/`,
 //! and leaves every decision to the shipped [`Backup`], [`Mailbox`] and job table.
 
 use std::collections::VecDeque;

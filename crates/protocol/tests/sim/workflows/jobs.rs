@@ -1,4 +1,4 @@
-//! The tasks that run the jobs of a node's actors. This mirrors `runtime/job_task.rs`.
+//! The tasks that run the jobs of a node's actors. This mirrors `runtime/jobs/driver.rs`.
 
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::jobs::{AttemptId, JobId, JobReply, JobRequest, JobTable};

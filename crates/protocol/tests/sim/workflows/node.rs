@@ -375,7 +375,7 @@ impl Cluster {
         }
     }
 
-    /// Gives the courier an input, and executes its effects: see `runtime/courier.rs`.
+    /// Gives the courier an input, and executes its effects: see `runtime/sends/courier.rs`.
     fn drive_courier(&mut self, p: u64, input: CourierInput) {
         let Some(node) = self.node(p) else {
             return;

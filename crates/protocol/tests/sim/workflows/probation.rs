@@ -1,5 +1,5 @@
 //! Runs the handler of a possible poison message as an attempt, or quarantines the message. This
-//! mirrors `runtime/server/probation.rs`.
+//! mirrors `runtime/actor/poison/probation.rs`.
 
 use statekeeper_protocol::attempts::{Evidence, Ruling};
 use statekeeper_protocol::blob::Blob;

@@ -1,0 +1,144 @@
+//! Saves a call in a crash file: after a panic, or when a send or a timer is dropped as a poison
+//! message. The latter also raises an alarm.
+
+use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures_util::FutureExt;
+use tokio::task::spawn_blocking;
+
+use crate::call::Operation;
+use crate::crash_file::CrashFile;
+use crate::gen_server::GenServer;
+use crate::log::{one_line, warn};
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::util::clock;
+use crate::util::sync::lock;
+
+use super::activation::Instance;
+use super::contain::contained;
+use super::poison::attempt_context::DroppedCall;
+use super::{ActiveServer, Hosting, ServerContent, made_ms};
+use crate::runtime::this_node::ThisNode;
+
+impl<G: GenServer> ActiveServer<G> {
+    /// Writes a crash file with which a panic can be replayed, at most one per second.
+    pub(super) fn save_panic(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: &str,
+    ) {
+        // The panic of a timer, a send or a job's call leaves no file.
+        let (Some(dir), Some(Operation::Call { call, .. })) =
+            (&this_node.crashes, Operation::read(request.call()))
+        else {
+            return;
+        };
+        let call = (call.into(), made_ms(request));
+        let file = this_node.throttles.files.pass();
+        let file = file.and_then(|_| self.crash_file(instance, this_node, call, reason));
+        if let Some(Ok(file)) = file.map(|it| redacted(&self.hosting, it)) {
+            let dir = dir.clone();
+            spawn_blocking(move || write(&file, dir));
+        }
+    }
+
+    /// Raises the alarm about a dropped call, and writes its crash file.
+    #[cold]
+    pub(super) fn save_dropped(&self, instance: &Instance, this_node: &ThisNode, it: DroppedCall) {
+        let call = (it.call, Some(it.now_ms));
+        let Some(file) = self.crash_file(instance, this_node, call, &it.reason) else {
+            return;
+        };
+        let (transport, quarantine) = (
+            &this_node.transport,
+            instance.version(file.version.number - 1),
+        );
+        let backed_up = transport.backed_up(instance.key.borrowed(), quarantine, None);
+        // In a directory of their own, the files of panics do not displace these.
+        let dir = this_node
+            .crashes
+            .as_ref()
+            .map(|it| it.with_file_name("quarantine"));
+        let hosting = Arc::clone(&self.hosting);
+        let attempts = Arc::clone(&this_node.attempts);
+        let save = async move {
+            let raise = |saved: String| {
+                let reason = one_line(&it.reason);
+                let text = format!(
+                    "a poison message is dropped: {reason}; {saved}; fix its handler, and repeat the call"
+                );
+                *lock(&attempts.last_dropped) = Some((Instant::now(), text));
+            };
+            let Some(dir) = dir else {
+                return raise("this node writes no crash files".to_owned());
+            };
+            raise(format!("its call is being saved in {}", dir.display()));
+            // Deserializing the call may be what crashes a node. That must not undo the quarantine.
+            let _ = backed_up.await;
+            let written = spawn_blocking(move || write(&redacted(&hosting, file)?, dir));
+            raise(
+                match written.await.unwrap_or_else(|it| Err(it.to_string())) {
+                    Ok(path) => format!("its call is saved in {}", path.display()),
+                    Err(error) => format!("its call cannot be saved: {error}"),
+                },
+            );
+        };
+        transport.spawn(save.boxed());
+    }
+
+    /// The crash file of a call and its time, not redacted yet. None if the backup is unreadable.
+    fn crash_file(
+        &self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        (call, now_ms): (Blob, Option<u64>),
+        reason: &str,
+    ) -> Option<CrashFile> {
+        let ServerContent::Live(live) = &self.content else {
+            return None;
+        };
+        Some(CrashFile {
+            release: this_node.release.clone(),
+            server: G::NAME.to_owned(),
+            key: instance.key.name().to_owned(),
+            version: instance.version(live.backup.ver() + 1),
+            reason: reason.to_owned(),
+            state: live.backup.state().cloned(),
+            call,
+            now_ms,
+            due: live.backup.overdue(now_ms.unwrap_or_default()),
+        })
+    }
+}
+
+/// Lets user code remove what the file must not contain.
+fn redacted<G: GenServer>(hosting: &Hosting<G>, file: CrashFile) -> Result<CrashFile, String> {
+    let redact = async { hosting.redacted(file.state.as_ref(), &file.call) };
+    let redacted = contained(None, pin!(redact)).now_or_never();
+    let (state, call) = redacted.expect("it awaits nothing")??;
+    Ok(CrashFile {
+        state,
+        call,
+        ..file
+    })
+}
+
+/// Writes the file, and logs the result.
+fn write(file: &CrashFile, dir: PathBuf) -> Result<PathBuf, String> {
+    let written = file.write(&dir, clock::now_ms());
+    match &written {
+        Ok(path) => {
+            warn!(target: "statekeeper::crash", file = %path.display(), "'replay' makes this crash happen again")
+        }
+        Err(error) => {
+            warn!(target: "statekeeper::crash", dir = %dir.display(), "a crash left no file: {error}")
+        }
+    }
+    written.map_err(|error| error.to_string())
+}

@@ -1,0 +1,94 @@
+//! A registered actor type, type-erased so that the node can start its actors without knowing their
+//! state and call types.
+
+use std::sync::Arc;
+
+use ractor::ActorCell;
+
+use crate::gen_server::GenServer;
+use crate::protocol::blob::Blob;
+use crate::supervisor::Restart;
+
+use super::activation::Instance;
+use super::slot::ServerSlot;
+use super::{ActiveServer, Hosting};
+use crate::runtime::shard::handle::ShardHandle;
+use crate::runtime::shard::residents::Resident;
+
+/// The minimum memory of an active actor and of its ractor actor, as `benches/memory.rs` measures
+/// them.
+const SHARED_BYTES: usize = 700;
+const RACTOR_BYTES: usize = 10 * 1024;
+
+/// An actor type.
+pub(crate) trait ServerType: Send + Sync {
+    /// Its name.
+    fn name(&self) -> &'static str;
+    /// The restart policy of its actors.
+    fn restart(&self) -> Restart;
+    /// Whether nodes may persist its actors.
+    fn is_on_disk(&self) -> bool;
+    /// The memory of each active actor of this type, without its state.
+    fn active_bytes(&self) -> usize;
+
+    /// Starts an actor.
+    fn start(&self, start: Start) -> Arc<dyn Resident>;
+}
+
+/// The arguments for starting an actor.
+pub(crate) struct Start {
+    pub(crate) instance: Arc<Instance>,
+    pub(crate) shard: Arc<ShardHandle>,
+    /// The serialized backup of the actor; empty for a new one.
+    pub(crate) data: Blob,
+    /// The version of `data`.
+    pub(crate) ver: u64,
+    /// The shard's ractor actor.
+    pub(crate) supervisor: ActorCell,
+}
+
+/// A registered [`GenServer`].
+pub(crate) struct Hosted<G: GenServer> {
+    hosting: Arc<Hosting<G>>,
+    /// Read once, at registration, so that the supervisor does not run user code.
+    restart: Restart,
+    /// Whether its actors have no ractor actors of their own.
+    is_shared: bool,
+}
+
+impl<G: GenServer> Hosted<G> {
+    pub(crate) fn new(server: G, is_shared: bool) -> Self {
+        Self {
+            restart: server.restart(),
+            hosting: Arc::new(Hosting::new(server)),
+            is_shared,
+        }
+    }
+}
+
+impl<G: GenServer> ServerType for Hosted<G> {
+    fn name(&self) -> &'static str {
+        G::NAME
+    }
+
+    fn restart(&self) -> Restart {
+        self.restart
+    }
+
+    fn is_on_disk(&self) -> bool {
+        G::ON_DISK
+    }
+
+    fn active_bytes(&self) -> usize {
+        match self.is_shared {
+            true => SHARED_BYTES,
+            false => SHARED_BYTES + RACTOR_BYTES,
+        }
+    }
+
+    fn start(&self, start: Start) -> Arc<dyn Resident> {
+        let server = ActiveServer::new(Arc::clone(&self.hosting), start.data, start.ver);
+        let supervisor = (!self.is_shared).then_some(start.supervisor);
+        ServerSlot::start(start.instance, start.shard, server, supervisor)
+    }
+}

@@ -1,0 +1,255 @@
+//! Handles the sends that arrive at an actor, and answers its courier. The rules are in
+//! `protocol/src/sends/`. A wake-up also concerns the actor's jobs, and a resumption its timers
+//! too.
+
+use serde::Serialize;
+
+use crate::call::{self, CallChain, CallFailure, Transient};
+use crate::error::Crash;
+use crate::gen_server::GenServer;
+use crate::protocol::attempts::Candidate;
+use crate::protocol::balance::Caller;
+use crate::protocol::blob::Blob;
+use crate::protocol::defect::Planted;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::sends::{
+    Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome,
+    ReceiptOutcome, Screening, Settlement,
+};
+use crate::protocol::shard::{BackupChange, Cast, StateChange, import_pause, requests};
+use crate::protocol::types::is_page;
+
+use super::activation::Instance;
+use super::contain::discard;
+use super::done::Done;
+use super::poison::attempt_context::AttemptContext;
+use super::poison::probation::NotRun;
+use super::{HandlerInput, Hosting, Live};
+use crate::runtime::sends::outbox::{mailbox_of, number_at, recent_numbers};
+use crate::runtime::this_node::ThisNode;
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Handles a request about sends.
+    pub(super) async fn mail<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        attempt: &mut AttemptContext<'_>,
+    ) -> (Ran, Vec<Cast>) {
+        let mailbox = mailbox_of(&self.backup);
+        let done = match requests::mail_of(request.call()) {
+            Some(MailRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
+                "the import of its receiver has not ended; see 'alarms'".to_owned(),
+            )),
+            Some(MailRequest::Deliver(delivery)) => {
+                return self
+                    .receive(
+                        hosting,
+                        (instance, this_node),
+                        (request, attempt),
+                        &delivery,
+                    )
+                    .await;
+            }
+            Some(MailRequest::Collect(asked)) => {
+                return (
+                    self.collect(instance, this_node, request, asked),
+                    Vec::new(),
+                );
+            }
+            Some(MailRequest::Wake) => {
+                let recent = recent_numbers(this_node.transport.now_ms());
+                let has_marks = mailbox.old_marks(recent).next().is_some();
+                if has_marks || !mailbox.outbox.is_empty() {
+                    this_node.transport.wake_courier(&instance.key, has_marks);
+                }
+                self.backup.set_tasks_outdated();
+                Ok(Done::plain(Blob::EMPTY, StateChange::None))
+            }
+            Some(MailRequest::Query {
+                receiver,
+                stream,
+                number,
+            }) => Ok(replying(&mailbox.query(&receiver, stream, number))),
+            Some(MailRequest::Forget(forgotten)) => Ok(Done::plain(Blob::EMPTY, StateChange::None)
+                .with_mail(match mailbox.marks.is_empty() {
+                    true => MailChange::None,
+                    false => MailChange::forget(forgotten),
+                })),
+            Some(MailRequest::Resume) => {
+                this_node.transport.wake_courier(&instance.key, false);
+                let change = import_pause::resumption(&self.backup);
+                let reply = call::answered(&change.is_some());
+                reply.map_err(CallFailure::Codec).map(|reply| Done {
+                    reply,
+                    change: change.unwrap_or_default(),
+                    casts: Vec::new(),
+                })
+            }
+            None => Err(call::of_another_release()),
+        };
+        self.commit(instance, this_node, request, done)
+    }
+
+    /// Commits that the send in a request has failed for good. None if the request has no send, or
+    /// if its outcome was decided before.
+    pub(super) fn refuse_send(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: &str,
+    ) -> Option<Ran> {
+        let delivery = delivery_in(request)?;
+        let screening = mailbox_of(&self.backup).screen(&delivery, Planted::NONE);
+        // The send to a page may be the only copy of its events, so it is tried again.
+        if matches!(screening, Screening::Reply(_)) || is_page(instance.key.kind()) {
+            return None;
+        }
+        // The handler may have changed the state. The next call reloads it from the backup.
+        discard(self.state.take());
+        let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
+        let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
+        let mail = Committed::of(&delivery, MarkOutcome::Refused, epoch);
+        let mail = MailChange::Commit(Box::new(mail));
+        let (changes, now_ms) = (changing(mail), || this_node.transport.now_ms());
+        let data = self.backup.write_with(request, &reply, changes, now_ms);
+        data.ok().map(|data| Ran::Done { reply, data })
+    }
+
+    /// Like [`refuse_send`](Self::refuse_send), for a poison message.
+    pub(super) fn quarantine_send(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, attempt): (&Request, &mut AttemptContext<'_>),
+        crash: &Crash,
+    ) -> Option<Ran> {
+        let ran = self.refuse_send(instance, this_node, request, &crash.to_string())?;
+        if let Some(delivery) = delivery_in(request).filter(|it| !it.has_or_else) {
+            attempt.drop_call(&delivery.call, delivery.made_ms, crash);
+        }
+        Some(ran)
+    }
+
+    async fn receive<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        (instance, this_node): (&Instance, &ThisNode),
+        (request, attempt): (&Request, &mut AttemptContext<'_>),
+        delivery: &Delivery,
+    ) -> (Ran, Vec<Cast>) {
+        let done = match mailbox_of(&self.backup).screen(delivery, Planted::NONE) {
+            // The floor of a busy receiver keeps rising, so ask for a number of the present.
+            Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
+                let present = number_at(this_node.transport.now_ms());
+                let outcome = ReceiptOutcome::BelowFloor(floor.max(present));
+                Ok(replying(&MailReply::Decided(outcome)))
+            }
+            Screening::Reply(reply) => Ok(replying(&reply)),
+            Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
+            Screening::Handle => {
+                instance.record_call(Some(Caller::of(request.id)));
+                let input = HandlerInput {
+                    encoded: &delivery.call,
+                    waiting: CallChain::new(),
+                    now_ms: delivery.made_ms,
+                    delivery: Some(delivery),
+                    jobs: Vec::new(),
+                };
+                let (at, conditions) = ((instance, this_node), this_node.transport.conditions());
+                let message = Candidate::send(delivery, request, (instance.gen_, &conditions));
+                let handled = match is_page(instance.key.kind()) {
+                    true => Ok(self.handle(hosting, instance, this_node, input).await),
+                    false => {
+                        self.try_handle(hosting, at, (request, attempt), &message, input)
+                            .await
+                    }
+                };
+                if let Err(NotRun::Quarantined(crash)) = &handled
+                    && let Some(ran) = self.quarantine_send(at, (request, attempt), crash)
+                {
+                    return (ran, Vec::new());
+                }
+                match handled.unwrap_or_else(|why| Err(why.into())) {
+                    Ok(done) if call::is_refusal(&done.reply) => {
+                        Err(CallFailure::Failed("refused".to_owned()))
+                    }
+                    Ok(done) => Ok(Done {
+                        reply: mailbox_of(&self.backup).acceptance().outcome(),
+                        ..done
+                    }),
+                    Err(CallFailure::Codec(reason)) if self.can_read::<G>(&delivery.call) => {
+                        Err(CallFailure::Failed(reason))
+                    }
+                    Err(failure) => Err(failure),
+                }
+            }
+        };
+        if let Err(CallFailure::Failed(reason)) = &done
+            && let Some(ran) = self.refuse_send(instance, this_node, request, reason)
+        {
+            return (ran, Vec::new());
+        }
+        self.commit(instance, this_node, request, done)
+    }
+
+    /// Settles, and answers with what is left to do. A courier of another node gets no work, since
+    /// the actor has moved away from it.
+    fn collect(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        mut asked: Collect,
+    ) -> Ran {
+        let (transport, key, gen_) = (&this_node.transport, &instance.key, instance.gen_);
+        let (conditions, now_ms) = (transport.conditions(), transport.now_ms());
+        let mut data = None;
+        if !asked.receipts.is_empty() && !mailbox_of(&self.backup).outbox.is_empty() {
+            let mail = MailChange::Settle(Box::new(Settlement {
+                actor: key.clone(),
+                receipts: std::mem::take(&mut asked.receipts),
+                epoch: conditions.epoch_of(gen_),
+                now_ms,
+            }));
+            let changes = changing(mail);
+            match self.backup.write_with(request, &[], changes, || now_ms) {
+                Ok(written) => data = written,
+                Err(reason) => {
+                    let reply = call::failed(&CallFailure::Codec(reason));
+                    return Ran::Done { reply, data };
+                }
+            }
+        }
+        let collected = if request.is_forwarded() {
+            transport.wake_courier(key, false);
+            Collected::default()
+        } else {
+            let (mailbox, recent) = (mailbox_of(&self.backup), recent_numbers(now_ms));
+            mailbox.collect((key, gen_), &asked, recent, &conditions)
+        };
+        let reply = MailReply::Collected(collected).outcome();
+        Ran::Done { reply, data }
+    }
+}
+
+fn replying(reply: &MailReply) -> Done {
+    Done::plain(reply.outcome(), StateChange::None)
+}
+
+fn changing(mail: MailChange) -> BackupChange {
+    BackupChange {
+        mail,
+        ..BackupChange::default()
+    }
+}
+
+/// The send in a request, which may be quarantined.
+fn delivery_in(request: &Request) -> Option<Delivery> {
+    let call = request.quarantined().map_or(request.call(), |it| it.1);
+    match requests::mail_of(call)? {
+        MailRequest::Deliver(delivery) => Some(delivery),
+        _ => None,
+    }
+}

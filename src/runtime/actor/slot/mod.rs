@@ -1,0 +1,468 @@
+//! The slot that schedules one actor. Either the actor is idle in its slot, or a task has taken it
+//! out and runs its calls one at a time.
+//!
+//! ```text
+//!   client ── call ──▶ idle? ── handler ──▶ outcome ──▶ shard
+//!   shard ── queue ──▶ run ──── handler ──▶ outcome ──▶ shard
+//!                                  └─ if it suspends, a new task continues it
+//! ```
+//! The task that delivers a call runs its handler inline until the handler first suspends. So a
+//! call needs no wake-up, and a suspended handler delays no other actor. A handler that computes
+//! for long, or blocks, delays the task that delivered the call.
+//!
+//! An actor may have a ractor actor, which represents it in ractor's supervision tree. If the actor
+//! crashes, the ractor actor fails, and its supervisor is notified. If the ractor actor is killed,
+//! the actor ends as well. Calls do not go through the ractor mailbox.
+//!
+//! `turns.rs` lets one task at a time hold the actor.
+
+mod turns;
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef};
+use tokio::sync::oneshot;
+use tokio::task::AbortHandle;
+
+use crate::call::{self, DeadlockProbe};
+use crate::gen_server::GenServer;
+use crate::protocol::engine::{CallAnswer, REQUEST_BYTES, Ran, Request};
+use crate::protocol::shard::{Cast, FinalSnapshot};
+use crate::util::panics::caught;
+
+use self::turns::{Left, Turns};
+use super::activation::Instance;
+use super::contain::discard;
+use super::{ActiveServer, Served, ServerHealth};
+use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
+use crate::runtime::inbox::local_message;
+use crate::runtime::inbox::messages::ToShard;
+use crate::runtime::shard::backpressure::Queued;
+use crate::runtime::shard::casts;
+use crate::runtime::shard::handle::ShardHandle;
+use crate::runtime::shard::residents::{NotIdle, Resident};
+
+/// Fairness: how many queued calls of one actor a task runs before it yields to other tasks.
+const AT_ONCE_MAX: usize = 16;
+
+/// The slot of one actor.
+pub(super) struct ServerSlot<G: GenServer> {
+    instance: Arc<Instance>,
+    shard: Arc<ShardHandle>,
+    actor: Option<ActorRef<Crashed>>,
+    /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
+    /// order.
+    turns: Turns<ActiveServer<G>, Request, SuspendedHandler>,
+}
+
+/// A handler that is suspended at an `await`.
+struct SuspendedHandler {
+    task: AbortHandle,
+    /// None if the call came from the queue.
+    caller: Option<DirectCaller>,
+}
+
+/// A client that called the actor directly, bypassing the shard, and its call. The shard gets both
+/// if the actor ends before it answers.
+struct DirectCaller {
+    reply_tx: oneshot::Sender<CallAnswer>,
+    client: ClientInfo,
+    request: Request,
+    /// Counts the call as queued until the shard has its outcome.
+    queued: Queued,
+}
+
+/// A running handler. It owns the actor, and returns it at the end.
+type Running<G> = Pin<Box<dyn Future<Output = (ActiveServer<G>, Served)> + Send>>;
+
+impl<G: GenServer> ServerSlot<G> {
+    /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
+    pub(super) fn start(
+        instance: Arc<Instance>,
+        shard: Arc<ShardHandle>,
+        server: ActiveServer<G>,
+        supervisor: Option<ActorCell>,
+    ) -> Arc<dyn Resident> {
+        let actor = supervisor.map(|supervisor| {
+            let actor =
+                ractor::ActorRuntime::spawn_linked_instant(None, ServerActor, (), supervisor);
+            actor
+                .expect("a ractor actor without a name has an id of its own")
+                .0
+        });
+        Arc::new(Self {
+            instance,
+            shard,
+            actor,
+            turns: Turns::new(server),
+        })
+    }
+
+    /// Runs the handler until it completes or first suspends.
+    fn begin(
+        self: &Arc<Self>,
+        mut server: ActiveServer<G>,
+        request: Request,
+    ) -> Result<(ActiveServer<G>, Served), Running<G>> {
+        let slot = Arc::clone(self);
+        let mut running: Running<G> = Box::pin(async move {
+            let announce = |data| {
+                let server = Arc::clone(&slot.instance);
+                slot.shard.inbox.push(ToShard::Announce { server, data });
+            };
+            let served = server.serve(&slot.instance, &slot.shard.this_node, &request, &announce);
+            let served = served.await;
+            (server, served)
+        });
+        running.as_mut().now_or_never().ok_or(running)
+    }
+
+    /// Continues a suspended handler in a task of its own.
+    fn continue_in_task(self: Arc<Self>, running: Running<G>, caller: Option<DirectCaller>) {
+        let (slot, mut call) = (Arc::clone(&self), Some((running, caller)));
+        let has_begun = self.turns.wait(|| {
+            let (running, caller) = call.take().expect("it is begun once");
+            let task = slot.shard.runtime.clone().spawn(slot.end_of(running));
+            let task = task.abort_handle();
+            SuspendedHandler { task, caller }
+        });
+        if !has_begun && let Some((running, caller)) = call {
+            discard(running);
+            self.give_back(caller);
+        }
+    }
+
+    /// Waits for a handler to complete, and then runs the queue.
+    async fn end_of(self: Arc<Self>, running: Running<G>) {
+        let (server, served) = running.await;
+        // None if the actor was ended meanwhile.
+        if let Some(SuspendedHandler { caller, .. }) = self.turns.end_wait() {
+            let report = || self.report(served.ran, served.ver, caller);
+            self.with_casts(served.ver, served.casts, report);
+            self.shard.inbox.wake();
+            if self.release(server, served.health) {
+                Arc::clone(&self).run();
+            }
+            self.shard.inbox.wake();
+        }
+    }
+
+    /// Delivers the outcome of a call: to the client if the actor may answer by itself, otherwise
+    /// to the shard.
+    fn report(&self, ran: Ran, ver: u64, caller: Option<DirectCaller>) {
+        self.instance.set_used(self.shard.now());
+        let Some(caller) = caller else {
+            self.shard.load.add_outcome(ran.weight());
+            let server = Arc::clone(&self.instance);
+            self.shard.inbox.put(ToShard::Ran { server, ran });
+            return;
+        };
+        match self.answer_to_read(ran, ver) {
+            // The client may have given up.
+            Ok(answer) => drop(caught(|| caller.reply_tx.send(answer))),
+            Err(ran) => self.report_served(caller, ran),
+        }
+    }
+
+    /// Calls `report`, which gives the shard a handler's outcome. Then passes the handler's casts
+    /// to the shard, which holds them until version `ver` is replicated. They count as queued in
+    /// between, so that a stopping node waits for them.
+    #[inline]
+    fn with_casts<T>(&self, ver: u64, casts: Vec<Cast>, report: impl FnOnce() -> T) -> T {
+        let transport = &self.shard.this_node.transport;
+        if G::SURE && !casts.is_empty() && transport.conditions().has_stores {
+            let (_queued, reported) = (self.shard.load.queue(REQUEST_BYTES), report());
+            let (key, version) = (self.instance.key.clone(), self.instance.version(ver));
+            casts::spawn_durable(Arc::clone(&self.shard), key, version, casts);
+            return reported;
+        }
+        let queued = (!casts.is_empty()).then(|| self.shard.load.queue(REQUEST_BYTES));
+        let reported = report();
+        if let Some(queued) = queued {
+            self.instance.add_unseen();
+            let server = Arc::clone(&self.instance);
+            self.shard.inbox.push(ToShard::Casts {
+                server,
+                ver,
+                casts,
+                queued,
+            });
+        }
+        reported
+    }
+
+    fn report_served(&self, caller: DirectCaller, ran: Ran) {
+        self.shard.load.add_outcome(ran.weight());
+        self.instance.add_unseen();
+        self.shard.inbox.put(ToShard::Served {
+            server: Arc::clone(&self.instance),
+            reply_tx: ReplySender::Call(caller.reply_tx, caller.client),
+            request: caller.request,
+            queued: caller.queued,
+            ran,
+        });
+    }
+
+    /// Registers a client that has to wait. Returns the actor's side and the client's side of the
+    /// reply channel.
+    fn caller(
+        &self,
+        request: Request,
+        queued: Queued,
+        client: ClientInfo,
+    ) -> (DirectCaller, ReplyReceiver<CallAnswer>) {
+        let (reply_tx, wait) = ReplyReceiver::begin(&self.shard.load);
+        let caller = DirectCaller {
+            reply_tx,
+            client,
+            request,
+            queued,
+        };
+        (caller, wait)
+    }
+
+    /// The answer to a read, if the client may have it now: the state that was read is replicated,
+    /// and this node holds the lease.
+    ///
+    /// # Errors
+    /// Returns the outcome of the call if the shard must answer.
+    fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<CallAnswer, Ran> {
+        match ran {
+            Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.shard.lease) => {
+                Ok(CallAnswer::Reply(reply))
+            }
+            ran => Err(ran),
+        }
+    }
+
+    /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
+    /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
+    /// inbox order, and another task may take the actor at once.
+    fn release(&self, server: ActiveServer<G>, health: ServerHealth) -> bool {
+        if health == ServerHealth::FailedToStart {
+            self.instance.set_failed_to_start();
+        }
+        if health != ServerHealth::Healthy {
+            drop(server);
+            self.kill();
+            return false;
+        }
+        self.turns.release(server)
+    }
+
+    /// Runs the queue in a task of its own, as soon as the shard has room for outcomes.
+    fn run_later(self: Arc<Self>) {
+        let shard = Arc::clone(&self.shard);
+        let runtime = shard.runtime.clone();
+        runtime.spawn(async move {
+            shard.inbox.wake();
+            shard.load.room().await;
+            self.run();
+            shard.inbox.wake();
+        });
+    }
+
+    /// Ends the actor, whatever it is doing. Returns false if it had already ended.
+    fn end(&self) -> bool {
+        let Some(Left { server, waiting }) = self.turns.end() else {
+            return false;
+        };
+        drop(server);
+        if let Some(SuspendedHandler { task, caller }) = waiting {
+            task.abort();
+            self.give_back(caller);
+        }
+        true
+    }
+
+    /// Answers a deadlock probe, first aborting the queued call if the probe requests that.
+    fn answer_deadlock_probe(&self, request: Request, probe: DeadlockProbe) {
+        let answer = |request, reply| {
+            let server = Arc::clone(&self.instance);
+            self.shard.inbox.put(ToShard::AnsweredEarly {
+                server,
+                request,
+                reply,
+            });
+        };
+        let is_it = |call: &Request| probe.is_about(call);
+        if probe.aborts {
+            self.turns
+                .withdraw(is_it, |call| answer(call, DeadlockProbe::refusal()));
+        }
+        let is_queued = self.turns.has(is_it);
+        let open = self.shard.this_node.open_calls.of(&self.instance.key);
+        let reply = call::answered(&(is_queued, open)).unwrap_or_default();
+        answer(request, reply);
+        self.shard.inbox.wake();
+    }
+
+    /// Returns a call that the actor did not finish to the shard, for the next activation.
+    fn give_back(&self, caller: Option<DirectCaller>) {
+        if let Some(caller) = caller
+            && !caller.reply_tx.is_closed()
+        {
+            self.shard.inbox.push(ToShard::Call {
+                reply_tx: ReplySender::Call(caller.reply_tx, caller.client),
+                key: self.instance.key.clone(),
+                request: caller.request,
+                queued: caller.queued,
+            });
+        }
+    }
+}
+
+impl<G: GenServer> Resident for ServerSlot<G> {
+    fn instance(&self) -> &Arc<Instance> {
+        &self.instance
+    }
+
+    fn call(
+        self: Arc<Self>,
+        request: Request,
+        queued: Queued,
+        client: ClientInfo,
+    ) -> Result<CallReply, (Request, Queued)> {
+        let Some(server) = self.turns.take_idle() else {
+            return Err((request, queued));
+        };
+        if !self.instance.is_open() {
+            if self.turns.release(server) {
+                self.run_later();
+            }
+            return Err((request, queued));
+        }
+        let (server, served) = match self.begin(server, request.clone()) {
+            Ok(served) => served,
+            Err(running) => {
+                let (caller, wait) = self.caller(request, queued, client);
+                self.continue_in_task(running, Some(caller));
+                return Ok(CallReply::FromHandler(wait));
+            }
+        };
+        let Served {
+            ran,
+            ver,
+            health,
+            casts,
+        } = served;
+        self.instance.set_used(self.shard.now());
+        let reply = self.with_casts(ver, casts, || match self.answer_to_read(ran, ver) {
+            Ok(answer) => CallReply::Now(answer),
+            Err(ran) => {
+                let (caller, wait) = self.caller(request, queued, client);
+                self.report_served(caller, ran);
+                CallReply::Later(wait)
+            }
+        });
+        if self.release(server, health) {
+            Arc::clone(&self).run_later();
+        }
+        if let CallReply::Later(_) = reply {
+            self.shard.inbox.wake();
+        }
+        Ok(reply)
+    }
+
+    fn queue(&self, request: Request) -> bool {
+        match DeadlockProbe::read(&request) {
+            Some(probe) => {
+                self.answer_deadlock_probe(request, probe);
+                false
+            }
+            None => self.turns.queue(request),
+        }
+    }
+
+    fn run(self: Arc<Self>) {
+        for _ in 0..AT_ONCE_MAX {
+            if !self.shard.load.has_room() {
+                break;
+            }
+            let Some((server, request)) = self.turns.next() else {
+                return;
+            };
+            match self.begin(server, request) {
+                Ok((server, served)) => {
+                    let report = || self.report(served.ran, served.ver, None);
+                    self.with_casts(served.ver, served.casts, report);
+                    self.release(server, served.health);
+                }
+                Err(running) => return self.continue_in_task(running, None),
+            }
+        }
+        self.run_later();
+    }
+
+    fn has_work(&self) -> bool {
+        self.turns.has_work()
+    }
+
+    fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle> {
+        let server = self.turns.take_idle().ok_or(NotIdle)?;
+        let snapshot = server.final_snapshot(&self.shard.this_node);
+        // Only the driver queues calls, and the driver is executing this. A client that arrived
+        // meanwhile has gone to the driver's inbox.
+        self.turns.release(server);
+        Ok(snapshot)
+    }
+
+    fn stop(&self) {
+        self.end();
+        if let Some(actor) = &self.actor {
+            actor.stop(None);
+        }
+    }
+
+    fn kill(&self) {
+        if !self.end() {
+            return;
+        }
+        match &self.actor {
+            // This fails if the ractor actor itself was killed. Its supervisor has then been
+            // notified.
+            Some(actor) => drop(actor.cast(Crashed)),
+            None => {
+                let ended = ToShard::Ended(Arc::clone(&self.instance));
+                self.shard.inbox.push(ended);
+            }
+        }
+    }
+
+    fn actor(&self) -> Option<ActorId> {
+        self.actor.as_ref().map(|actor| actor.get_id())
+    }
+}
+
+/// Represents one actor in ractor's supervision tree.
+struct ServerActor;
+
+/// Notifies the ractor actor that its actor has crashed, or was killed.
+#[derive(Debug)]
+struct Crashed;
+
+local_message!(Crashed);
+
+impl Actor for ServerActor {
+    type Msg = Crashed;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Crashed>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<Crashed>,
+        Crashed: Crashed,
+        (): &mut (),
+    ) -> Result<(), ActorProcessingErr> {
+        Err("the actor crashed, or was killed".into())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,229 @@
+//! Tests how an actor deduplicates requests that failed, and how its timers fire.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use crate::call::{StartedCall, Version};
+use crate::error::CallError;
+use crate::gen_server::ReplyTo;
+use crate::protocol::blob::Raw;
+use crate::protocol::dedup::{DedupWindow, REMEMBERED_MS};
+use crate::protocol::shard::requests;
+use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeName, RequestId};
+use crate::util::clock;
+use crate::util::sync::{Mutex, lock};
+
+use super::*;
+
+/// Calls another actor the first time, and counts how often it is called.
+struct Asking(AtomicUsize);
+
+impl GenServer for Asking {
+    const NAME: &'static str = "asking";
+    type State = usize;
+    type Call = ();
+
+    async fn init(&self, _: &Context<Self>) -> Result<usize, BoxError> {
+        Ok(0)
+    }
+
+    async fn handle_call(
+        &self,
+        cx: &Context<Self>,
+        (): (),
+        sum: &mut usize,
+    ) -> Result<Answer, BoxError> {
+        *sum += 1;
+        if self.0.fetch_add(1, Relaxed) == 0 {
+            cx.server::<Self>("other").call(|_: ReplyTo<()>| ()).await?;
+        }
+        ReplyTo::NOBODY.reply(sum)
+    }
+}
+
+/// A transport on which every call to another actor is lost.
+#[derive(Default)]
+struct LossyTransport {
+    /// The version whose replication a handler awaited before its call.
+    backed_up: Mutex<Option<Version>>,
+}
+
+impl CallTransport for LossyTransport {
+    fn backed_up(
+        &self,
+        _: KeyRef<'_>,
+        version: Version,
+        _: Option<Duration>,
+    ) -> BoxFuture<'static, Result<(), CallError>> {
+        *lock(&self.backed_up) = Some(version);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn ask(
+        &self,
+        _: KeyRef<'_>,
+        _: Request,
+        _: Option<Duration>,
+    ) -> Result<StartedCall, CallError> {
+        Err(CallError::Lost)
+    }
+
+    fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
+        Err(CallError::Lost)
+    }
+}
+
+fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
+    ThisNode {
+        memory: Default::default(),
+        name: NodeName::new("a@h"),
+        transport,
+        crashes: None,
+        release: String::new(),
+        open_calls: Default::default(),
+        jobs: Arc::default(),
+        suspensions: Default::default(),
+        attempts: Default::default(),
+        throttles: Default::default(),
+    }
+}
+
+#[tokio::test]
+async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
+    let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
+    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let this_node = this_node(Arc::default());
+    let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
+    let of_node = |id| Request {
+        id: Some(RequestId(id)),
+        ..once.clone()
+    };
+    let copy = Request {
+        again: true,
+        ..of_node(1)
+    };
+    // The node sends the first try twice. Then the client retries, through another node.
+    let mut heard = Vec::new();
+    for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
+        let served = server.serve(&instance, &this_node, &request, &drop).await;
+        let Ran::Done { reply, .. } = served.ran else {
+            panic!("the actor knows the outcome");
+        };
+        heard.push(call::read_outcome(&reply).map(encoding::read::<usize>));
+    }
+    let lost = || Err(CallError::Lost);
+    assert_eq!(heard, [lost(), lost(), Ok(Ok(1)), Ok(Ok(1))]);
+    assert_eq!(hosting.handlers.0.load(Relaxed), 2);
+}
+
+#[tokio::test]
+async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
+    let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
+    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
+    let transport = Arc::new(LossyTransport::default());
+    let this_node = this_node(Arc::clone(&transport));
+    let call = call::request(None, &[], &()).expect("it is written");
+    for number in 1..4 {
+        server.serve(&instance, &this_node, &call, &drop).await;
+        assert_eq!(*lock(&transport.backed_up), None, "it asked nobody");
+        hosting.handlers.0.store(0, Relaxed);
+        server.serve(&instance, &this_node, &call, &drop).await;
+        let generation = 5;
+        let seen = Some(Version { generation, number });
+        assert_eq!(lock(&transport.backed_up).take(), seen);
+    }
+}
+
+#[tokio::test]
+async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachable() {
+    for (age, stays) in [(0, true), (REMEMBERED_MS + 1_000, false)] {
+        let now = clock::now_ms();
+        let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
+        let state = encoding::write_state(0, &7_usize).expect("it is written");
+        let (due, after) = (now - age, 0);
+        let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
+        let dedup = &DedupWindow::default();
+        let backup = SnapshotRef {
+            history: None,
+            attempts: &[],
+            content,
+            dedup,
+            named: &[],
+            mailbox: None,
+            jobs: &[],
+            later: &Default::default(),
+        }
+        .encode()
+        .expect("it is written");
+        let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
+        let mut server = ActiveServer::new(hosting, backup, 1);
+        let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
+        let this_node = this_node(Arc::default());
+        let served = server
+            .serve(&instance, &this_node, &requests::timer(now, now), &drop)
+            .await;
+        let Ran::Done { data, .. } = served.ran else {
+            panic!("it is no retry");
+        };
+        // Without a new backup, the old one still has the timer.
+        assert_eq!(
+            data.map(|data| snapshot::due(&data)),
+            (!stays).then_some(None)
+        );
+    }
+}
+
+#[test]
+fn a_client_whose_reply_is_forgotten_hears_how_the_call_ended() {
+    let error = |retry| match of_retry(retry) {
+        Ran::Done { reply, .. } => call::read_outcome(&reply).err(),
+        Ran::Unchanged { .. } | Ran::Unknown => None,
+    };
+    assert!(matches!(
+        error(Retry::Executed),
+        Some(crate::CallError::Answer(_))
+    ));
+    assert!(matches!(
+        error(Retry::Failed),
+        Some(crate::CallError::Failed(_))
+    ));
+}
+
+#[tokio::test]
+async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
+    let call = encoding::collect(|to| encoding::append(&(), to)).expect("it is written");
+    let state = encoding::write_state(0, &0_usize).expect("it is written");
+    let timers = [("a", 5), ("b", 6), ("c", 7), ("d", 8)].map(|(name, due)| StoredTimer {
+        name: name.into(),
+        ..StoredTimer::new(due, 0, call.clone())
+    });
+    let backup = SnapshotRef {
+        history: None,
+        attempts: &[],
+        content: SnapshotContent::State(Raw(&state)),
+        dedup: &DedupWindow::default(),
+        named: &timers.each_ref(),
+        mailbox: None,
+        jobs: &[],
+        later: &Default::default(),
+    };
+    let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
+    let mut server = ActiveServer::new(hosting, backup.encode().expect("it is written"), 0);
+    let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
+    let this_node = this_node(Arc::default());
+    let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
+    while let Some(request) = next {
+        let mut served = server.serve(&instance, &this_node, &request, &drop).await;
+        let again = server.serve(&instance, &this_node, &request, &drop).await;
+        assert!(again.casts.is_empty(), "the home has fired it, too");
+        versions.push(again.ver);
+        next = served.casts.pop().map(|cast| cast.request);
+    }
+    assert_eq!(versions, [1, 2, 3]);
+}

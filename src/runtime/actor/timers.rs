@@ -1,0 +1,73 @@
+//! Fires the due timer of an actor. The rules are in `protocol/src/shard/schedule.rs`.
+
+use serde::Serialize;
+
+use crate::call::{CallChain, CallFailure};
+use crate::gen_server::{Answer, GenServer};
+use crate::protocol::attempts::Candidate;
+use crate::protocol::engine::Request;
+use crate::protocol::history::{EXPIRY_TIMER, HistoryEdit};
+use crate::protocol::shard::StateChange;
+
+use super::activation::Instance;
+use super::done::Done;
+use super::poison::attempt_context::AttemptContext;
+use super::poison::probation::NotRun;
+use super::{HandlerInput, Hosting, Live};
+use crate::runtime::this_node::ThisNode;
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Handles the call of the timer that a request fires, unless that has fired already.
+    pub(super) async fn fire_timer<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        at @ (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        attempt: &mut AttemptContext<'_>,
+    ) -> Result<Done, CallFailure> {
+        let mut done = Done::plain(Answer::NONE.outcome, StateChange::None);
+        let Some(timer) = self.backup.due_timer(request).cloned() else {
+            return Ok(done);
+        };
+        // This timer drops the events that are too old. No handler runs.
+        if timer.name == EXPIRY_TIMER {
+            self.backup.end_timer();
+            let editor = self.editor(instance, this_node);
+            return editor
+                .edit::<G>(&mut done, HistoryEdit::Expire)
+                .map(|()| done);
+        }
+        instance.record_call(None);
+        let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());
+        // The change that has set the timer must be durable. After a failure the timer stays due.
+        if G::SURE && conditions.has_stores {
+            let version = instance.version(self.backup.ver());
+            let waits = |error| CallFailure::Codec(format!("a timer waits for the disks: {error}"));
+            let durable = transport.durable(instance.key.borrowed(), version, None);
+            durable.await.map_err(waits)?;
+        }
+        let input = HandlerInput {
+            encoded: &timer.call,
+            waiting: CallChain::new(),
+            now_ms: timer.time(),
+            delivery: None,
+            jobs: Vec::new(),
+        };
+        let message = Candidate::timer(&timer, request, &conditions);
+        match self
+            .try_handle(hosting, at, (request, attempt), &message, input)
+            .await
+        {
+            Ok(handled) => handled,
+            Err(NotRun::Later) => {
+                self.backup.defer_timer();
+                Ok(done)
+            }
+            Err(NotRun::Quarantined(crash)) => {
+                self.backup.quarantine_timer();
+                attempt.drop_call(&timer.call, timer.time(), &crash);
+                Err(CallFailure::Crashed(crash))
+            }
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! The task of one job: asks its actor for an attempt, runs it, and reports its result. Real and
+//! simulated nodes run this same code. The rules are in `protocol/src/jobs.rs`.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{Abortable, Either, select};
+
+use crate::call::{self, CallTransport};
+use crate::encoding;
+use crate::error::CallError;
+use crate::gen_server::job_type::{AttemptFuture, AttemptStart};
+use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
+use crate::protocol::types::Key;
+use crate::util::sync::lock;
+
+use super::tasks::{JobGuard, JobStatus};
+use crate::runtime::actor::contain::contained;
+use crate::runtime::actor::poison::attempts::{AttemptTurn, HOLD_MAX, NodeAttempts};
+use crate::runtime::this_node::ThisNode;
+
+/// The pause before a request that has failed is repeated.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Restarted jobs wait for the disks at multiples of this time, so that many share a sync round.
+const SYNC_INTERVAL_MS: u64 = 250;
+
+/// How often the result of an attempt is offered to an actor that cannot take it now. Then the
+/// attempt has failed.
+const END_TRIES_MAX: usize = 300;
+
+/// Starts the user's code of an attempt.
+pub(crate) type RunAttempt = Arc<dyn Fn(AttemptStart) -> AttemptFuture<'static> + Send + Sync>;
+
+/// Makes the tasks of a node match the jobs of one of its actors.
+pub(crate) fn update(this_node: &ThisNode, key: &Key, table: &JobTable, run: &RunAttempt) {
+    for (guard, registration) in this_node.jobs.update(key, table) {
+        let driver = JobDriver {
+            guard,
+            transport: Arc::clone(&this_node.transport),
+            attempts: Arc::clone(&this_node.attempts),
+            run: Arc::clone(run),
+        };
+        let task = Abortable::new(driver.drive(), registration);
+        this_node.transport.spawn(task.map(drop).boxed());
+    }
+}
+
+struct JobDriver {
+    guard: JobGuard,
+    transport: Arc<dyn CallTransport>,
+    attempts: Arc<NodeAttempts>,
+    run: RunAttempt,
+}
+
+impl JobDriver {
+    async fn drive(self) {
+        loop {
+            let (pause, reason) = match self.attempt().await {
+                Ok(JobReply::Wait(ms, reason)) => (Duration::from_millis(ms), reason),
+                Ok(_) => return,
+                Err(error) => (RETRY_PAUSE, error.to_string()),
+            };
+            // The backup has the backoff, and a wake-up of the actor starts a new task.
+            if pause >= RETRY_PAUSE && self.guard.jobs.is_nearly_full() {
+                return;
+            }
+            self.guard.task.set_waiting(reason);
+            self.transport.sleep(pause).await;
+        }
+    }
+
+    /// Makes one attempt, if the actor allows it. Returns the actor's last reply.
+    async fn attempt(&self) -> Result<JobReply, CallError> {
+        let (JobGuard { jobs, task }, transport) = (&self.guard, &self.transport);
+        let _turn = jobs.turn(task).await;
+        let is_restart = lock(&task.status).attempt > 0;
+        if is_restart {
+            transport
+                .sleep(jobs.restart_delay(transport.now_ms()))
+                .await;
+        }
+        let has_stores = transport.conditions().has_stores;
+        let since = has_stores.then(|| transport.begin_durable()).transpose()?;
+        let (mut reply, mut turns) = (self.ask(&JobRequest::Begin(task.id)).await?, [None, None]);
+        let is_isolated = reply == JobReply::Isolate;
+        if is_isolated {
+            (reply, turns) = self.begin_isolated().await?;
+        }
+        let (job, is_report) = match reply {
+            JobReply::Run(job) => (*job, false),
+            JobReply::Report(job) => (*job, true),
+            other => return Ok(other),
+        };
+        if let Some(since) = since {
+            let pause = async |ms| {
+                if is_restart && !is_isolated {
+                    transport.sleep(Duration::from_millis(ms)).await;
+                }
+            };
+            pause(SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS).await;
+            transport.on_disk(since, None).await?;
+            // Otherwise all jobs of a sync round start at once, and delay the node's calls.
+            pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
+        }
+        let _turn_ends = turns.map(|it| it.map(|turn| turn.begin(&**transport)));
+        let attempt = job.attempt_id();
+        *lock(&task.status) = JobStatus {
+            attempt: attempt.number,
+            waits_for: None,
+        };
+        let running = pin!((self.run)(AttemptStart {
+            transport: Arc::clone(transport),
+            key: task.key.clone(),
+            job,
+            is_report,
+        }));
+        let reason = match contained(None, pin!(self.attempts.watch(running))).await {
+            Ok(Ok(call)) => match self
+                .ask_repeatedly(&JobRequest::End(attempt.clone(), call))
+                .await
+            {
+                Ok(reply) => return Ok(reply),
+                // The report of a failure must not be dropped while it can still succeed.
+                Err(error) if is_report && may_pass(&error) => return Err(error),
+                Err(error) => format!("its last call has failed: {error}"),
+            },
+            Ok(Err(error)) => error,
+            Err(panic) => format!("it has panicked: {panic}"),
+        };
+        self.ask_repeatedly(&JobRequest::Fail(attempt, reason))
+            .await
+    }
+
+    /// Asks for an attempt with the turns that keep other jobs and handlers from beginning theirs.
+    /// Without a turn the attempt begins anyway: only jobs that run long make others wait.
+    async fn begin_isolated(&self) -> Result<(JobReply, [Option<AttemptTurn>; 2]), CallError> {
+        let (handlers, transport) = (&self.attempts.isolation, &*self.transport);
+        let of_jobs = self.guard.jobs.isolation.turn(true, transport).await;
+        let begin = JobRequest::BeginIsolated(self.guard.task.id);
+        let mut reply = pin!(self.ask(&begin));
+        if of_jobs.is_none() {
+            return Ok((reply.await?, [None, None]));
+        }
+        let of_handlers = handlers.turn(true, transport).await;
+        if let Either::Left((reply, _)) = select(reply.as_mut(), transport.sleep(HOLD_MAX)).await {
+            return Ok((reply?, [of_jobs, of_handlers]));
+        }
+        // The request may be queued behind an attempt of its actor, which waits for this turn.
+        drop(of_handlers);
+        let reply = reply.await?;
+        Ok((reply, [of_jobs, handlers.turn(true, transport).await]))
+    }
+
+    /// Repeats a request while it may still succeed. A duplicate finds its attempt ended.
+    async fn ask_repeatedly(&self, request: &JobRequest) -> Result<JobReply, CallError> {
+        for _ in 1..END_TRIES_MAX {
+            match self.ask(request).await {
+                Err(error) if may_pass(&error) => {
+                    let reason = format!("its actor does not take its result: {error}");
+                    self.guard.task.set_waiting(reason);
+                    self.transport.sleep(RETRY_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+        self.ask(request).await
+    }
+
+    async fn ask(&self, request: &JobRequest) -> Result<JobReply, CallError> {
+        let (key, request) = (self.guard.task.key.borrowed(), call::of_job(request));
+        let outcome = self.transport.ask(key, request, None)?.outcome().await?;
+        encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Codec)
+    }
+}
+
+/// Whether the cause of an error may end. Another release may be able to read a state.
+fn may_pass(error: &CallError) -> bool {
+    error.is_temporary() || matches!(error, CallError::Codec(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::Mutex;
+    use std::time::Instant;
+
+    use futures_util::future::BoxFuture;
+    use tokio::sync::watch;
+
+    use super::super::tasks::NodeJobs;
+    use super::*;
+    use crate::call::{StartedCall, Version};
+    use crate::protocol::engine::Request;
+    use crate::protocol::jobs::StoredJob;
+    use crate::protocol::types::{ActorKind, KeyRef};
+
+    /// Plays an actor that asks for an isolated attempt. Only a wait of [`HOLD_MAX`] ends.
+    #[derive(Default)]
+    struct Isolating {
+        /// The actor needs a turn of these attempts before each reply.
+        attempts: Arc<NodeAttempts>,
+        tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
+    }
+
+    impl CallTransport for Isolating {
+        fn ask(
+            &self,
+            _: KeyRef<'_>,
+            request: Request,
+            _: Option<Duration>,
+        ) -> Result<StartedCall, CallError> {
+            let reply = match call::job_request(request.call()) {
+                Some(JobRequest::Begin(_)) => JobReply::Isolate,
+                Some(JobRequest::BeginIsolated(_)) => JobReply::Run(Box::default()),
+                _ => JobReply::Gone,
+            };
+            let attempts = Arc::clone(&self.attempts);
+            let outcome = async move {
+                attempts.isolation.turn(false, &Self::default()).await;
+                call::answered(&reply).map_err(CallError::Codec)
+            };
+            Ok(StartedCall::Later(outcome.boxed()))
+        }
+
+        fn backed_up(
+            &self,
+            _: KeyRef<'_>,
+            _: Version,
+            _: Option<Duration>,
+        ) -> BoxFuture<'static, Result<(), CallError>> {
+            pending().boxed()
+        }
+
+        fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
+            Err(CallError::Lost)
+        }
+
+        fn spawn(&self, task: BoxFuture<'static, ()>) {
+            lock(&self.tasks).push(task);
+        }
+
+        fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+            match time == HOLD_MAX {
+                true => ready(()).boxed(),
+                false => pending().boxed(),
+            }
+        }
+    }
+
+    /// Makes one isolated attempt, and returns what `probe` has seen from within the job's code.
+    /// If `is_busy`, the actor makes attempts of its own.
+    fn seen_by_job(is_busy: bool, probe: fn(&NodeAttempts) -> bool) -> Option<bool> {
+        let (key, table) = (
+            Key::new(ActorKind(1), "ann"),
+            JobTable(vec![StoredJob::default()]),
+        );
+        let (guard, _) = Arc::new(NodeJobs::default()).update(&key, &table).pop()?;
+        let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
+        let mut actor = Isolating::default();
+        if is_busy {
+            actor.attempts = Arc::clone(&attempts);
+        }
+        let shared = (Arc::clone(&attempts), Arc::clone(&seen));
+        let run = move |_| {
+            let (attempts, seen) = shared.clone();
+            let code = async move {
+                *lock(&seen) = Some(probe(&attempts));
+                Err(String::new())
+            };
+            code.boxed()
+        };
+        let driver = JobDriver {
+            guard,
+            transport: Arc::new(actor),
+            attempts,
+            run: Arc::new(run),
+        };
+        driver.drive().now_or_never();
+        *lock(&seen)
+    }
+
+    fn handlers_wait(attempts: &NodeAttempts) -> bool {
+        let transport = Isolating::default();
+        attempts
+            .isolation
+            .turn(false, &transport)
+            .now_or_never()
+            .is_none()
+    }
+
+    #[test]
+    fn no_attempt_of_a_handler_begins_beside_an_isolated_job() {
+        assert_eq!(seen_by_job(false, handlers_wait), Some(true));
+    }
+
+    #[test]
+    fn an_isolated_job_does_not_deadlock_with_the_attempts_of_its_actor() {
+        assert_eq!(seen_by_job(true, handlers_wait), Some(true));
+    }
+
+    #[test]
+    fn a_job_that_blocks_its_thread_counts_as_a_hang() {
+        let is_noticed = seen_by_job(false, |attempts| {
+            let deadline = Instant::now() + Duration::from_secs(10);
+            while !attempts.is_any_blocked() && Instant::now() < deadline {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            attempts.is_any_blocked()
+        });
+        assert_eq!(is_noticed, Some(true));
+    }
+}

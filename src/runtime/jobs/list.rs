@@ -1,0 +1,54 @@
+//! The jobs of an actor as a list: checks a handler's changes to it, finds the type of each job,
+//! and tells the node which tasks it needs.
+
+use std::sync::Arc;
+
+use crate::call::CallFailure;
+use crate::gen_server::GenServer;
+use crate::gen_server::job_type::{AttemptStart, JobType};
+use crate::log::one_line;
+use crate::protocol::jobs::{JobChange, JobTable, StoredJob};
+
+use super::driver::{self, RunAttempt};
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::actor::hosting::Hosting;
+use crate::runtime::this_node::ThisNode;
+
+/// Starts and stops the tasks of an actor's jobs.
+#[cold]
+pub(crate) fn update_tasks<G: GenServer>(
+    hosting: &Arc<Hosting<G>>,
+    instance: &Instance,
+    this_node: &ThisNode,
+    table: &JobTable,
+) {
+    let hosting = Arc::clone(hosting);
+    let run: RunAttempt = Arc::new(move |start: AttemptStart| {
+        let hosting = Arc::clone(&hosting);
+        Box::pin(async move { (type_of::<G>(&start.job)?.run)(&hosting.handlers, start).await })
+    });
+    driver::update(this_node, &instance.key, table, &run);
+}
+
+/// Checks the changes that a handler makes to these jobs.
+///
+/// # Errors
+/// The jobs would exceed a limit.
+pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(), CallFailure> {
+    if !changes.iter().any(|it| matches!(it, JobChange::Put(_))) {
+        return Ok(());
+    }
+    table
+        .after(changes)
+        .check_limits()
+        .map_err(CallFailure::Failed)
+}
+
+/// The type of a job, if this release can run the job.
+pub(crate) fn type_of<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<G>, String> {
+    let (kind, actor) = (one_line(&job.kind), G::NAME);
+    let found = G::JOBS.iter().find(|it| it.name == job.kind);
+    let found = found.ok_or_else(|| format!("'{actor}' has no job type '{kind}' in its JOBS"))?;
+    (found.check)(&job.input).map_err(|reason| format!("the input of '{kind}': {reason}"))?;
+    Ok(found)
+}

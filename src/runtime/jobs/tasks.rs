@@ -1,0 +1,278 @@
+//! The jobs of a node's active actors: a task for each, the limits on them, and their counts.
+//! `driver.rs` has what a task does.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::{AbortHandle, AbortRegistration};
+use smol_str::SmolStr;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+
+use crate::log::throttle::Throttle;
+use crate::protocol::jobs::{JobId, JobTable, StoredJob};
+use crate::protocol::types::Key;
+use crate::util::sync::lock;
+
+use crate::runtime::actor::poison::attempts::Isolation;
+
+/// The default limit of the jobs that run on a node.
+const RUNNING_MAX: usize = 10_000;
+
+/// How many more jobs have a task that waits. Further ones wait in their backups, until their home
+/// wakes their actor again.
+const WAITING_MAX: usize = 10_000;
+
+/// The least time between two restarts of jobs, so that a failover does not start all at once.
+const RESTART_INTERVAL_MS: u64 = 1;
+
+/// The jobs of one node.
+pub(crate) struct NodeJobs {
+    tasks: Mutex<JobTasks>,
+    /// The number of tasks, readable without the lock.
+    count: AtomicUsize,
+    /// Notified for each new task.
+    pub(crate) added: Notify,
+    turns: Semaphore,
+    /// Isolated jobs queue here first, so that at most one of them makes the handlers wait.
+    pub(crate) isolation: Isolation,
+    running_max: AtomicUsize,
+    next_restart_ms: Mutex<u64>,
+    pub(crate) counts: JobCounts,
+    /// Limits the log lines about failed attempts.
+    pub(crate) throttle: Throttle,
+}
+
+#[derive(Default)]
+struct JobTasks {
+    by_actor: BTreeMap<Key, Vec<Arc<JobTask>>>,
+    /// Whether the node is stopping, and starts no further job.
+    is_closed: bool,
+}
+
+/// The counters of a node's attempts and ended jobs. See [`Vitals`](crate::Vitals).
+#[derive(Default)]
+pub(crate) struct JobCounts {
+    pub(crate) attempts: AtomicU64,
+    pub(crate) errors: AtomicU64,
+    pub(crate) completed: AtomicU64,
+    pub(crate) failed: AtomicU64,
+    pub(crate) dropped: AtomicU64,
+}
+
+/// The task of one job.
+pub(crate) struct JobTask {
+    pub(crate) key: Key,
+    pub(crate) id: JobId,
+    pub(crate) name: SmolStr,
+    pub(crate) kind: SmolStr,
+    pub(crate) started_ms: u64,
+    pub(crate) status: Mutex<JobStatus>,
+    is_paused: bool,
+    abort: AbortHandle,
+}
+
+/// The status of a job's task, for the listing and the metrics.
+#[derive(Clone, Default)]
+pub(crate) struct JobStatus {
+    /// The number of the latest attempt.
+    pub(crate) attempt: u32,
+    /// Why the job waits. None while an attempt runs.
+    pub(crate) waits_for: Option<SmolStr>,
+}
+
+/// Removes a task from its node when it ends or is dropped.
+pub(crate) struct JobGuard {
+    pub(crate) jobs: Arc<NodeJobs>,
+    pub(crate) task: Arc<JobTask>,
+}
+
+impl Default for NodeJobs {
+    fn default() -> Self {
+        Self {
+            tasks: Mutex::default(),
+            count: AtomicUsize::new(0),
+            added: Notify::new(),
+            turns: Semaphore::new(RUNNING_MAX),
+            isolation: Isolation::default(),
+            running_max: AtomicUsize::new(RUNNING_MAX),
+            next_restart_ms: Mutex::new(0),
+            counts: JobCounts::default(),
+            throttle: Throttle::default(),
+        }
+    }
+}
+
+impl NodeJobs {
+    /// Sets the limit of running jobs, before the first one starts.
+    pub(crate) fn set_running_max(&self, max: usize) {
+        let max = max.min(Semaphore::MAX_PERMITS);
+        self.turns
+            .forget_permits(self.running_max.swap(max, Relaxed));
+        self.turns.add_permits(max);
+    }
+
+    pub(crate) fn running_max(&self) -> usize {
+        self.running_max.load(Relaxed)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.count.load(Relaxed)
+    }
+
+    /// Whether a task that would only sleep should end, to leave its place to a job that can run.
+    pub(crate) fn is_nearly_full(&self) -> bool {
+        self.len() > self.running_max() + WAITING_MAX / 2
+    }
+
+    /// Whether this actor has a job here.
+    pub(crate) fn has(&self, key: &Key) -> bool {
+        self.len() > 0 && lock(&self.tasks).by_actor.contains_key(key)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<JobTask>> {
+        lock(&self.tasks)
+            .by_actor
+            .values()
+            .flatten()
+            .cloned()
+            .collect()
+    }
+
+    /// Takes the current jobs of an actor, and stops its others. Returns the tasks to spawn.
+    pub(crate) fn update(
+        self: &Arc<Self>,
+        key: &Key,
+        table: &JobTable,
+    ) -> Vec<(JobGuard, AbortRegistration)> {
+        // A job that an import has paused or resumed needs a new task.
+        let is_current = |task: &JobTask, job: &StoredJob| job.is_paused == task.is_paused;
+        self.stop_where(key, |task| {
+            !table.get(task.id).is_some_and(|job| is_current(task, job))
+        });
+        let (mut tasks, mut added) = (lock(&self.tasks), Vec::new());
+        for job in &table.0 {
+            let mut known = tasks.by_actor.get(key).into_iter().flatten();
+            let is_full = self.len() >= self.running_max() + WAITING_MAX;
+            if known.any(|it| it.id == job.id) || is_full || tasks.is_closed {
+                continue;
+            }
+            let (abort, registration) = AbortHandle::new_pair();
+            let task = Arc::new(JobTask {
+                key: key.clone(),
+                id: job.id,
+                name: job.name.clone(),
+                kind: job.kind.clone(),
+                started_ms: job.started_ms,
+                status: Mutex::new(JobStatus {
+                    attempt: job.attempt,
+                    waits_for: Some("starting".into()),
+                }),
+                is_paused: job.is_paused,
+                abort,
+            });
+            tasks
+                .by_actor
+                .entry(key.clone())
+                .or_default()
+                .push(Arc::clone(&task));
+            self.count.fetch_add(1, Relaxed);
+            self.added.notify_one();
+            let jobs = Arc::clone(self);
+            added.push((JobGuard { jobs, task }, registration));
+        }
+        added
+    }
+
+    /// Stops the jobs of an actor that this node no longer owns.
+    pub(crate) fn stop(&self, key: &Key) {
+        self.stop_where(key, |_| true);
+    }
+
+    /// Stops all jobs, and returns them. The wake-ups of their actors start them again.
+    pub(crate) fn stop_all(&self) -> Vec<Arc<JobTask>> {
+        let mut tasks = lock(&self.tasks);
+        self.count.store(0, Relaxed);
+        let stopped = std::mem::take(&mut tasks.by_actor).into_values().flatten();
+        stopped.inspect(|it| it.abort.abort()).collect()
+    }
+
+    /// Stops all jobs for good, and returns them.
+    pub(crate) fn close(&self) -> Vec<Arc<JobTask>> {
+        lock(&self.tasks).is_closed = true;
+        self.stop_all()
+    }
+
+    /// Waits until fewer jobs run than the limit. The tasks get their turns in order.
+    pub(crate) async fn turn(&self, task: &JobTask) -> Option<SemaphorePermit<'_>> {
+        if self.turns.available_permits() == 0 {
+            task.set_waiting("this node runs as many jobs as it may");
+        }
+        self.turns.acquire().await.ok()
+    }
+
+    /// Reserves the next time at which a job may restart, and returns the wait until then.
+    pub(crate) fn restart_delay(&self, now_ms: u64) -> Duration {
+        let mut next_ms = lock(&self.next_restart_ms);
+        // A longer wait means that the clock was set back.
+        let longest_ms = self.len() as u64 * RESTART_INTERVAL_MS;
+        let wait_ms = next_ms.saturating_sub(now_ms).min(longest_ms);
+        *next_ms = now_ms + wait_ms + RESTART_INTERVAL_MS;
+        Duration::from_millis(wait_ms)
+    }
+
+    fn stop_where(&self, key: &Key, stops: impl Fn(&Arc<JobTask>) -> bool) {
+        if self.len() == 0 {
+            return;
+        }
+        let mut tasks = lock(&self.tasks);
+        let Some(of_actor) = tasks.by_actor.get_mut(key) else {
+            return;
+        };
+        for task in of_actor.extract_if(.., |it| stops(it)) {
+            task.abort.abort();
+            self.count.fetch_sub(1, Relaxed);
+        }
+        if of_actor.is_empty() {
+            tasks.by_actor.remove(key);
+        }
+    }
+}
+
+impl JobTask {
+    pub(crate) fn set_waiting(&self, reason: impl Into<SmolStr>) {
+        lock(&self.status).waits_for = Some(reason.into());
+    }
+}
+
+impl Drop for JobGuard {
+    fn drop(&mut self) {
+        let is_it = |it: &Arc<JobTask>| Arc::ptr_eq(it, &self.task);
+        self.jobs.stop_where(&self.task.key, is_it);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::types::ActorKind;
+
+    #[test]
+    fn tasks_are_bounded_and_restart_a_millisecond_apart() {
+        let jobs = Arc::new(NodeJobs::default());
+        jobs.set_running_max(5);
+        let table = JobTable(vec![StoredJob::default()]);
+        let add = |key: usize| jobs.update(&Key::new(ActorKind(1), key.to_string()), &table);
+        let mut tasks = Vec::from_iter((0..2 * WAITING_MAX).flat_map(add));
+        assert_eq!(
+            (tasks.len(), jobs.len()),
+            (WAITING_MAX + 5, WAITING_MAX + 5)
+        );
+        tasks.pop();
+        assert_eq!((add(0).len(), add(2 * WAITING_MAX).len()), (0, 1));
+
+        let delays = [7_000, 7_000, 7_000, 7_001, 8_000].map(|now| jobs.restart_delay(now));
+        assert_eq!(delays.map(|it| it.as_millis()), [0, 1, 2, 2, 0]);
+    }
+}

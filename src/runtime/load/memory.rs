@@ -1,0 +1,217 @@
+//! Memory admission control: measures the node's memory, and admits or refuses the writes of its
+//! actors. `protocol/src/memory.rs` has the rule.
+//!
+//! ```text
+//!   resident size, shard counters ── each tick ──▶ memory ◀── pings of the members
+//!                                                    │──▶ admits or refuses a write
+//!                                                    └──▶ limits for each shard
+//! ```
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use crate::config::memory::RssReader;
+use crate::protocol::SHARDS;
+use crate::protocol::engine::Room;
+use crate::protocol::memory::{Gauge, MemoryLedger, NoRoom, Usage};
+use crate::protocol::types::{Key, NodeId};
+use crate::protocol::view::View;
+use crate::util::sync::lock;
+
+/// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry
+/// that a read leaves in its dedup window.
+const RESERVE_PER_RECORD: u64 = 80;
+
+/// Extra headroom per record that growing writes must leave free, so that after such reads all
+/// copies still fit on the same number of nodes.
+const WINDOW_PER_RECORD: u64 = 64;
+
+/// This many copies of the largest state may be in buffers at once. They count for at most this
+/// percentage of the budget.
+const BUFFERED_STATES: u64 = 12;
+const BUFFERED_PERCENT_MAX: u64 = 15;
+
+/// A waiting call takes up to this multiple of its size, once it is deserialized and its result is
+/// serialized.
+const WAITING_FACTOR: u64 = 3;
+
+/// This many bytes of calls may always wait in a shard.
+const WAITING_MIN: usize = 256 * 1024;
+
+/// How much memory a node may take.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    /// None: there is no limit.
+    pub(crate) bytes: Option<u64>,
+    /// Whether the cluster keeps room for a failover.
+    pub(crate) reserves_for_failover: bool,
+    /// Whether to use only the node's own counters and ignore the resident size, because other
+    /// nodes of a test share the process.
+    pub(crate) ignores_process: bool,
+}
+
+/// The memory that the shards of a node count, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MemoryCounts {
+    pub(crate) stored: u64,
+    pub(crate) active: u64,
+    pub(crate) waiting: u64,
+    pub(crate) largest_state: u64,
+    /// A number of records, not bytes.
+    pub(crate) records: u64,
+}
+
+/// The memory limits of one shard until the next sample.
+#[derive(Clone, Debug)]
+pub(crate) struct MemoryLimits {
+    pub(crate) room: Room,
+    /// The most bytes of active actors.
+    pub(crate) active: usize,
+    /// The most bytes of waiting calls.
+    pub(crate) waiting: usize,
+}
+
+/// The memory accounting of one node.
+#[derive(Default)]
+pub(crate) struct NodeMemory {
+    state: Mutex<MemoryState>,
+    is_degraded: AtomicBool,
+    is_any_member_short: AtomicBool,
+    is_exhausted: AtomicBool,
+    refused: AtomicU64,
+}
+
+#[derive(Default)]
+struct MemoryState {
+    budget: Budget,
+    process: Option<RssReader>,
+    gauge: Gauge,
+    ledger: MemoryLedger,
+    limits: Option<MemoryLimits>,
+}
+
+impl NodeMemory {
+    /// Sets the budget, before the first sample.
+    pub(crate) fn set_budget(&self, budget: Budget) {
+        let mut state = lock(&self.state);
+        state.process = RssReader::open().filter(|_| !budget.ignores_process);
+        state.budget = budget;
+    }
+
+    /// The budget in bytes. None if there is no limit.
+    pub(crate) fn budget(&self) -> Option<u64> {
+        lock(&self.state).budget.bytes
+    }
+
+    /// The resident size of the process right now. None if it is not measured.
+    pub(crate) fn resident(&self) -> Option<u64> {
+        lock(&self.state).process.as_ref()?.bytes()
+    }
+
+    /// The last known memory use of all members.
+    pub(crate) fn ledger(&self) -> MemoryLedger {
+        lock(&self.state).ledger.clone()
+    }
+
+    /// The latest sample of this node.
+    pub(crate) fn usage(&self) -> Usage {
+        lock(&self.state).ledger.own()
+    }
+
+    /// How many writes this node has refused for lack of room.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+
+    /// Counts such a write.
+    pub(crate) fn count_refusal(&self) {
+        self.refused.fetch_add(1, Relaxed);
+    }
+
+    pub(crate) fn install(&self, me: &NodeId, view: &View) {
+        lock(&self.state).ledger.install(me, view);
+    }
+
+    pub(crate) fn on_synced(&self) {
+        lock(&self.state).ledger.on_synced();
+    }
+
+    pub(crate) fn record_peer_usage(&self, from: &NodeId, usage: Usage) {
+        lock(&self.state).ledger.on_report(from, usage);
+    }
+
+    /// Measures the process, and renews this node's credit and the limits of its shards.
+    /// `is_syncing` is whether copies are missing.
+    pub(crate) fn sample(&self, me: &NodeId, counts: MemoryCounts, is_syncing: bool) {
+        let state = &mut *lock(&self.state);
+        let counted = counts.stored + counts.active;
+        let measured = state.process.as_ref().and_then(RssReader::bytes);
+        let resident = measured.unwrap_or(counted + counts.waiting);
+        let budget = state.budget.bytes.unwrap_or(u64::MAX);
+        let buffers =
+            (counts.largest_state * BUFFERED_STATES).min(budget / 100 * BUFFERED_PERCENT_MAX);
+        state.ledger.sample(Usage {
+            budget,
+            resident,
+            used: state.gauge.sample(resident, counted),
+            active: counts.active,
+            stored: counts.stored,
+            reserve: counts.records * (RESERVE_PER_RECORD + WINDOW_PER_RECORD) + buffers,
+            for_windows: counts.records * WINDOW_PER_RECORD,
+            reserves_for_failover: state.budget.reserves_for_failover,
+            ..Usage::default()
+        });
+        let (own, room) = (state.ledger.own(), state.ledger.room(me));
+        self.is_any_member_short
+            .store(!room.short.is_empty() || !room.full.is_empty(), Relaxed);
+        let lacks_copies = is_syncing && !room.full.is_empty();
+        self.is_degraded.store(lacks_copies, Relaxed);
+        self.is_exhausted
+            .store(state.ledger.is_exhausted(), Relaxed);
+        let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
+        let waiting = own.hard_room() / WAITING_FACTOR + counts.waiting;
+        state.limits = Some(MemoryLimits {
+            room,
+            active: share(own.active_max()),
+            waiting: share(waiting).max(WAITING_MIN),
+        });
+    }
+
+    /// The limits of a shard. None before the first sample.
+    pub(crate) fn limits(&self) -> Option<MemoryLimits> {
+        lock(&self.state).limits.clone()
+    }
+
+    /// Whether a member refuses copies.
+    pub(crate) fn is_refused_anywhere(&self) -> bool {
+        let state = lock(&self.state);
+        state
+            .limits
+            .as_ref()
+            .is_some_and(|it| !it.room.refusing.is_empty())
+    }
+
+    /// Whether copies are missing while a member is full. Any write may then need room for a whole
+    /// copy.
+    pub(crate) fn is_degraded(&self) -> bool {
+        self.is_degraded.load(Relaxed)
+    }
+
+    /// Whether any member is short of memory, or full.
+    pub(crate) fn is_any_member_short(&self) -> bool {
+        self.is_any_member_short.load(Relaxed)
+    }
+
+    /// Whether a member has no room even for the dedup windows to grow.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.is_exhausted.load(Relaxed)
+    }
+
+    /// Takes the credit for a write that grows the copies of `key`.
+    ///
+    /// # Errors
+    /// The write must be refused.
+    pub(crate) fn admit(&self, key: &Key, bytes: usize) -> Result<(), NoRoom> {
+        lock(&self.state).ledger.admit(key, bytes as u64)
+    }
+}

@@ -1,0 +1,11 @@
+//! Measures the load of a node, and acts on it. The members exchange their loads in pings.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `sampler.rs` | sums the counters of the shards |
+//! | `memory.rs` | memory admission control |
+//! | `rebalancer.rs` | decides when actors move, and how many |
+
+pub(crate) mod memory;
+pub(crate) mod rebalancer;
+pub(crate) mod sampler;

@@ -1,0 +1,123 @@
+//! Samples the load of the node periodically: sums the counters of all shards, and feeds the result
+//! to memory admission control and the rebalancer. It also drives the export pause, which shares
+//! the pings with them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::Instant;
+
+use tokio::task::JoinHandle;
+
+use crate::error::DiskError;
+use crate::protocol::codec::is_default;
+use crate::protocol::load::NodeLoad;
+use crate::protocol::membership::Status;
+use crate::protocol::sends::pause::ExportPause;
+use crate::protocol::types::{ActorKind, NodeId};
+use crate::protocol::view::View;
+use crate::util::sync::lock;
+
+use super::memory::MemoryCounts;
+use super::rebalancer::MoveProgress;
+use crate::runtime::client::durable;
+use crate::runtime::inbox::messages::ToShard;
+use crate::runtime::shared::Shared;
+
+/// The sampler. It holds the task that drops surplus records, while one is running.
+#[derive(Default)]
+pub(crate) struct LoadSampler(Option<JoinHandle<()>>);
+
+impl LoadSampler {
+    /// Takes a sample. The shards read the result on their next tick.
+    pub(crate) fn tick(&mut self, shared: &Arc<Shared>) {
+        let (me, status) = (shared.me(), shared.info.borrow().status);
+        let mut counts = MemoryCounts::default();
+        let mut busy = BTreeMap::<ActorKind, u64>::new();
+        let (mut moves, mut scans) = (0, (u64::MAX, 0));
+        for shard in &shared.shards {
+            let (holdings, actors) = (*lock(&shard.holdings), lock(&shard.actors));
+            counts.stored += shard.stored_bytes.load(Relaxed) as u64;
+            counts.active += shard.active_bytes.load(Relaxed) as u64;
+            counts.waiting += shard.load.bytes() as u64;
+            counts.records += holdings.total() as u64;
+            let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
+            counts.largest_state = largest.fold(counts.largest_state, u64::max);
+            for (kind, count) in &actors.busy {
+                *busy.entry(*kind).or_default() += count;
+            }
+            moves += actors.moves;
+            scans = (scans.0.min(actors.scans), scans.1.max(actors.scans));
+        }
+        let memory = shared.memory();
+        memory.sample(&me, counts, status == Status::Syncing);
+        let short = memory.limits().map(|it| it.room.short).unwrap_or_default();
+        let is_available = status == Status::Serving && !shared.drains.load(Acquire);
+        let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
+        lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
+        shared.change_pause(|pause| pause.tick(shared.lease.now()));
+        let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
+        if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
+        }
+    }
+}
+
+impl Shared {
+    /// The load that this node reports in a ping.
+    pub(crate) fn load(&self) -> NodeLoad {
+        NodeLoad {
+            memory: self.memory().usage(),
+            actors: lock(&self.rebalancer).own().clone(),
+            pause: Some(self.export_pause.borrow().report()).filter(|it| !is_default(it)),
+            import_ms: self.imports.report_ms(self.lease.now()),
+        }
+    }
+
+    /// Records the load that a peer has reported.
+    pub(crate) fn record_peer_load(&self, from: &NodeId, load: NodeLoad) {
+        self.memory().record_peer_usage(from, load.memory);
+        self.imports.record_peer(load.import_ms, self.lease.now());
+        lock(&self.rebalancer).record_peer_activity(from, load.actors);
+        self.change_pause(|pause| pause.record(from, &load.pause.unwrap_or_default()));
+    }
+
+    /// Passes the members of a view to memory admission control, the rebalancer and the export
+    /// pause.
+    pub(crate) fn set_members(&self, view: &View) {
+        self.memory().install(&self.me(), view);
+        lock(&self.rebalancer).install(view);
+        self.change_pause(|pause| pause.install(&self.me(), view));
+    }
+
+    /// Changes the export pause. The courier gets the result under the same lock, so no ping echoes
+    /// an export before the courier is paused.
+    pub(crate) fn change_pause(&self, change: impl FnOnce(&mut ExportPause)) {
+        self.export_pause.send_modify(|pause| {
+            change(pause);
+            let is_paused = pause.is_paused();
+            let replace = |old: &mut bool| std::mem::replace(old, is_paused) != is_paused;
+            self.sends().paused.send_if_modified(replace);
+        });
+    }
+}
+
+/// Lets the shards drop the surplus records that they found last time, once those records are
+/// durable on their new holders.
+async fn drop_surplus(shared: Arc<Shared>) {
+    // Unless all members have disks, nothing is durable anyway.
+    if !matches!(durable::check_disks(&shared), Err(DiskError::NoDisk(_))) {
+        let Ok(since) = durable::begin(&shared) else {
+            return;
+        };
+        let mut views = shared.info.subscribe();
+        let is_durable = tokio::select! {
+            written = durable::wait(&shared, since, shared.config.call_timeout) => written.is_ok(),
+            _ = views.wait_for(|view| view.epoch != since) => false,
+        };
+        if !is_durable {
+            return;
+        }
+    }
+    shared.ask_all_shards(ToShard::DropSurplus).await;
+}

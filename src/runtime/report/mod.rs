@@ -1,0 +1,13 @@
+//! What the runtime reports: the cluster log, and the statistics behind vitals and alarms.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `cluster_log.rs` | one line for each membership or availability event |
+//! | `config_log.rs` | the lines about the cluster config |
+//! | `stats.rs` | statistics for the vitals, the alarms and `wait_safe` |
+//! | `imports.rs` | tracks whether an import runs, for its alarm |
+
+pub(crate) mod cluster_log;
+pub(crate) mod config_log;
+pub(crate) mod imports;
+pub(crate) mod stats;

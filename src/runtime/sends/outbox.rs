@@ -1,0 +1,125 @@
+//! Prepares the sends of a handler for the commit, if its actor's outbox has room for them.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+
+use crate::call::{CallFailure, Transient};
+use crate::log::{one_line, warn};
+use crate::protocol::sends::{
+    Committed, Delivery, MailChange, Mailbox, MarkOutcome, NUMBERS_PER_MS, QueuedSend,
+};
+use crate::protocol::shard::Backup;
+use crate::protocol::types::Key;
+
+use crate::runtime::actor::activation::Instance;
+use crate::runtime::this_node::ThisNode;
+
+/// For how long a mark is left to the courier that has delivered its send.
+const RECENT_MS: u64 = 10_000;
+
+/// The change of the mailbox for a handler that has succeeded.
+///
+/// # Errors
+/// The outbox is full.
+pub(crate) fn of_handler(
+    backup: &Backup,
+    instance: &Instance,
+    this_node: &ThisNode,
+    mut sends: Vec<QueuedSend>,
+    delivery: Option<&Delivery>,
+) -> Result<MailChange, CallFailure> {
+    let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
+    let epoch = transport.conditions().epoch_of(instance.gen_);
+    if !sends.is_empty() && !mailbox.has_room(&sends, delivery.is_some()) {
+        check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
+        // The courier may have receipts that make room.
+        transport.wake_courier(&instance.key, false);
+        if let Some(suppressed) = this_node.throttles.sends.pass() {
+            let (node, key) = (&this_node.name, one_line(instance.key.name()));
+            warn!(%node, %key, suppressed, "a call that sends is not carried out: its outbox is full; 'sends' shows what it waits for");
+        }
+        return Err(CallFailure::Transient(Transient::Overloaded));
+    }
+    // Otherwise time would stand still along a chain of sends.
+    let stream = stamp(
+        &mut sends,
+        delivery.is_some(),
+        (instance, this_node),
+        mailbox,
+    );
+    let arrival = delivery.map(|it| Committed::of(it, MarkOutcome::Accepted, epoch));
+    Ok(MailChange::Commit(Box::new(Committed {
+        sends,
+        stream,
+        ..arrival.unwrap_or_default()
+    })))
+}
+
+/// Gives new sends their number and epoch, and with `sets_time` the current time. Returns the id of
+/// their stream.
+pub(crate) fn stamp(
+    sends: &mut [QueuedSend],
+    sets_time: bool,
+    (instance, this_node): (&Instance, &ThisNode),
+    mailbox: &Mailbox,
+) -> u64 {
+    if sends.is_empty() {
+        return mailbox.stream;
+    }
+    let transport = &this_node.transport;
+    let (now_ms, epoch) = (
+        transport.now_ms(),
+        transport.conditions().epoch_of(instance.gen_),
+    );
+    for send in sends {
+        (send.number, send.epoch) = (number_at(now_ms), epoch);
+        if sets_time {
+            send.made_ms = now_ms;
+        }
+    }
+    match mailbox.stream {
+        0 => u64::from(transport.random() as u32) + 1,
+        stream => stream,
+    }
+}
+
+/// Fails a handler for good if waiting would never make room for its sends.
+fn check_that_waiting_helps(
+    (actor, mailbox): (&Key, &Mailbox),
+    sends: &[QueuedSend],
+    delivery: Option<&Delivery>,
+) -> Result<(), CallFailure> {
+    // Only the handlers of an actor's sends to itself make room for more of those.
+    let blocks_itself = || {
+        let own = mailbox
+            .outbox
+            .iter()
+            .chain(sends)
+            .filter(|it| it.to == *actor);
+        !Mailbox::default().has_room(&Vec::from_iter(own.cloned()), true)
+    };
+    let reason = if !Mailbox::default().has_room(sends, delivery.is_some()) {
+        "the handler sends more than an outbox holds; send the rest in a later call"
+    } else if delivery.is_some_and(|it| it.from == *actor) && blocks_itself() {
+        "the actor has filled its outbox with sends to itself; keep its work in its state"
+    } else {
+        return Ok(());
+    };
+    Err(CallFailure::Failed(reason.to_owned()))
+}
+
+/// The mailbox of an actor. It is empty if the actor has none.
+pub(crate) fn mailbox_of(backup: &Backup) -> &Mailbox {
+    static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
+    backup.mailbox().unwrap_or_else(|| &EMPTY)
+}
+
+/// The number of a send that is made at that time.
+pub(crate) fn number_at(now_ms: u64) -> u64 {
+    now_ms.saturating_mul(NUMBERS_PER_MS)
+}
+
+/// The numbers of the recent sends. The clock of their sender may be a little ahead.
+pub(crate) fn recent_numbers(now_ms: u64) -> Range<u64> {
+    number_at(now_ms.saturating_sub(RECENT_MS))..number_at(now_ms.saturating_add(RECENT_MS))
+}

@@ -1,0 +1,144 @@
+//! Sends casts (fire-and-forget calls) once their change is backed up, or durable.
+
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+
+use crate::call::{CallTransport, Operation, Version, read_outcome};
+use crate::error::CallError;
+use crate::log::throttle::Throttle;
+use crate::log::{one_line, warn};
+use crate::protocol::engine::REQUEST_BYTES;
+use crate::protocol::sends::MailRequest;
+use crate::protocol::shard::{Cast, requests};
+use crate::protocol::types::Key;
+use crate::util::sync::lock;
+
+use super::handle::ShardHandle;
+use crate::runtime::client::pending_replies::TICK;
+use crate::runtime::this_node::ThisNode;
+
+/// Sends casts from a separate task. A handler may run in the task that calls it, and no handler
+/// may run in the driver.
+pub(crate) fn spawn(shard: Arc<ShardHandle>, mut casts: Vec<Cast>) {
+    let is_wake_up =
+        |it: &mut Cast| requests::mail_of(it.request.call()) == Some(MailRequest::Wake);
+    let wake_ups = Vec::from_iter(casts.extract_if(.., is_wake_up));
+    if !wake_ups.is_empty() {
+        tokio::spawn(send_spread(Arc::clone(&shard.this_node), wake_ups));
+    }
+    // A leaving node waits until the casts have been handled.
+    let queued = shard.load.queue(REQUEST_BYTES);
+    tokio::spawn(async move {
+        send(
+            &*shard.this_node.transport,
+            &shard.this_node.throttles.casts,
+            casts,
+        )
+        .await;
+        drop(queued);
+        shard.inbox.wake();
+    });
+}
+
+/// Sends wake-ups evenly over a tick. Each may activate an actor, so a burst would delay calls.
+async fn send_spread(this_node: Arc<ThisNode>, casts: Vec<Cast>) {
+    let (began, count, mut sent) = (Instant::now(), casts.len(), Vec::new());
+    for (number, cast) in casts.into_iter().enumerate() {
+        let due = began + TICK.mul_f64(number as f64 / count as f64);
+        if due > Instant::now() {
+            sleep_until(due).await;
+        }
+        sent.push(send(
+            &*this_node.transport,
+            &this_node.throttles.casts,
+            vec![cast],
+        ));
+    }
+    for outcome in sent {
+        outcome.await;
+    }
+}
+
+/// Sends the casts of an actor of a durable type, once the version that made them is durable. Its
+/// outcome must be in the shard's inbox.
+pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version, casts: Vec<Cast>) {
+    let queued = shard
+        .load
+        .queue(casts.iter().map(|it| it.request.weight()).sum());
+    let transport = Arc::clone(&shard.this_node.transport);
+    let since = transport.conditions().epoch;
+    let backed_up = transport.backed_up(key.borrowed(), version, None);
+    let (begun, next) = oneshot::channel();
+    let earlier = lock(&shard.durable_casts).replace(next);
+    shard.runtime.clone().spawn(async move {
+        let durable = async { transport.on_disk(backed_up.await.map(|()| since)?, None).await };
+        let (durable, limit) = (durable.await, &shard.this_node.throttles.casts);
+        if let Some(earlier) = earlier {
+            let _ = earlier.await;
+        }
+        let sent = durable.map(|()| send(&*transport, limit, casts));
+        drop(begun);
+        match sent {
+            Ok(sent) => sent.await,
+            Err(error) => {
+                if let Some(suppressed) = limit.pass() {
+                    let key = one_line(key.name());
+                    warn!(%key, suppressed, "casts of this actor are dropped, since its change may not be on disk: {error}");
+                }
+            }
+        }
+        drop(queued);
+        shard.inbox.wake();
+    });
+}
+
+/// Logs that a shard dropped an actor's casts for lack of room. Rate-limited to once a second.
+pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
+    if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
+        let (node, key) = (&shard.this_node.name, one_line(key.name()));
+        warn!(%node, %key, suppressed, "casts of this actor are dropped: too many wait for keepers that do not acknowledge");
+    }
+}
+
+/// Begins casts at once. The future logs those that fail, subject to the rate limit.
+fn send(
+    transport: &dyn CallTransport,
+    limit: &Throttle,
+    casts: Vec<Cast>,
+) -> impl Future<Output = ()> {
+    let begin = |Cast { key, request }| {
+        let operation = Operation::read(request.call());
+        let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Mail));
+        (
+            transport.ask(key.borrowed(), request, None),
+            key,
+            is_repeated,
+        )
+    };
+    let begun: Vec<_> = casts.into_iter().map(begin).collect();
+    async move {
+        for (asked, key, is_repeated) in begun {
+            let outcome = match asked {
+                Ok(asked) => asked.outcome().await,
+                Err(error) => Err(error),
+            };
+            // The home repeats a timer or a wake-up until it is handled, so a timeout loses
+            // nothing. If a slow handler is the cause, its own node logs that.
+            if is_repeated && matches!(outcome, Err(CallError::Unknown { .. })) {
+                continue;
+            }
+            let failed = outcome.and_then(|outcome| match outcome.is_empty() {
+                true => Ok(()), // the handler gave no answer
+                false => read_outcome(&outcome).map(drop),
+            });
+            if let Err(error) = failed
+                && let Some(suppressed) = limit.pass()
+            {
+                let key = one_line(key.name());
+                warn!(%key, suppressed, "a call that nobody waits for: {error}");
+            }
+        }
+    }
+}

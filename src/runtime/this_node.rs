@@ -1,0 +1,63 @@
+//! What the actors, the jobs and the shards of a node share. A simulated node has this too.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use crate::call::CallTransport;
+use crate::error::CallError;
+use crate::log::throttle::Throttle;
+use crate::log::warn;
+use crate::protocol::types::NodeName;
+
+use super::actor::poison::attempts::NodeAttempts;
+use super::actor::suspensions::Suspensions;
+use super::client::deadlock::OpenCalls;
+use super::jobs::tasks::NodeJobs;
+use super::load::memory::NodeMemory;
+
+/// The node, as its actors see it.
+pub(crate) struct ThisNode {
+    /// Its name, for reports.
+    pub(crate) name: NodeName,
+    /// The transport for calls to other actors.
+    pub(crate) transport: Arc<dyn CallTransport>,
+    /// The directory for crash files. None if they are disabled.
+    pub(crate) crashes: Option<PathBuf>,
+    /// The release of the application.
+    pub(crate) release: String,
+    /// The calls that its handlers wait for.
+    pub(crate) open_calls: OpenCalls,
+    pub(crate) suspensions: Suspensions,
+    pub(crate) attempts: Arc<NodeAttempts>,
+    pub(crate) throttles: Throttles,
+    pub(crate) memory: NodeMemory,
+    pub(crate) jobs: Arc<NodeJobs>,
+}
+
+impl ThisNode {
+    /// Counts and logs a call that is refused with [`CallError::Full`].
+    pub(super) fn report_refusal(&self) {
+        self.memory.count_refusal();
+        if let Some(suppressed) = self.throttles.refused.pass() {
+            warn!(node = %self.name, suppressed, "{}", CallError::Full);
+        }
+    }
+}
+
+/// Rate limits for log lines that clients can trigger at will. Each is logged at most once a
+/// second.
+#[derive(Default)]
+pub(crate) struct Throttles {
+    /// Calls that panicked.
+    pub(crate) crashes: Throttle,
+    /// Crash files, with which a panic can be replayed.
+    pub(super) files: Throttle,
+    /// Calls that had the id of another call.
+    pub(crate) reused_ids: Throttle,
+    /// Casts that failed.
+    pub(super) casts: Throttle,
+    /// Sends that were dropped, or did not fit into their outbox.
+    pub(super) sends: Throttle,
+    /// New actors and writes that were refused for lack of room.
+    refused: Throttle,
+}
