@@ -17,7 +17,8 @@ use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::actor::{ActiveServer, Hosting, Served};
+use crate::runtime::actor::active::{ActiveServer, Served};
+use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::this_node::ThisNode;
 
 use super::linear::{self, ObservedCall};

@@ -17,8 +17,8 @@ use crate::error::CallError;
 use crate::gen_server::handle::Server;
 use crate::gen_server::{BoxError, GenServer};
 use crate::protocol::defect::Planted;
-use crate::runtime::actor::Hosting;
 use crate::runtime::actor::contain::contained;
+use crate::runtime::actor::hosting::Hosting;
 use crate::util::clock;
 
 use super::world::{

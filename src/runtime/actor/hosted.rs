@@ -10,8 +10,9 @@ use crate::protocol::blob::Blob;
 use crate::supervisor::Restart;
 
 use super::activation::Instance;
+use super::active::ActiveServer;
+use super::hosting::Hosting;
 use super::slot::ServerSlot;
-use super::{ActiveServer, Hosting};
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::Resident;
 

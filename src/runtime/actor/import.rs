@@ -17,10 +17,10 @@ use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
 use crate::transfer::{SavedContent, SavedJob, SavedMail, SavedTimer};
 
-use super::Live;
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
+use super::live::Live;
 use crate::runtime::jobs::list::type_of;
 use crate::runtime::this_node::ThisNode;
 

@@ -16,8 +16,10 @@ use crate::protocol::shard::{Cast, StateChange};
 
 use super::activation::Instance;
 use super::done::Done;
+use super::handler::HandlerInput;
+use super::hosting::Hosting;
+use super::live::{Live, made_ms};
 use super::poison::attempt_context::AttemptContext;
-use super::{HandlerInput, Hosting, Live};
 use crate::runtime::jobs::list::type_of;
 use crate::runtime::this_node::ThisNode;
 
@@ -34,7 +36,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         asked: &[u8],
     ) -> (Ran, Vec<Cast>) {
         let (counts, table) = (&this_node.jobs.counts, self.backup.jobs());
-        let now_ms = super::made_ms(request).unwrap_or_else(|| this_node.transport.now_ms());
+        let now_ms = made_ms(request).unwrap_or_else(|| this_node.transport.now_ms());
         let input = |encoded, jobs| HandlerInput {
             encoded,
             waiting: CallChain::new(),

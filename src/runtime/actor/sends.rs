@@ -22,9 +22,11 @@ use crate::protocol::types::is_page;
 use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
+use super::handler::HandlerInput;
+use super::hosting::Hosting;
+use super::live::Live;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
-use super::{HandlerInput, Hosting, Live};
 use crate::runtime::sends::outbox::{mailbox_of, number_at, recent_numbers};
 use crate::runtime::this_node::ThisNode;
 

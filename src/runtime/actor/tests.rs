@@ -1,23 +1,29 @@
 //! Tests how an actor deduplicates requests that failed, and how its timers fire.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::call::{StartedCall, Version};
+use crate::call::{self, CallTransport, StartedCall, Version};
+use crate::encoding;
 use crate::error::CallError;
-use crate::gen_server::ReplyTo;
-use crate::protocol::blob::Raw;
+use crate::gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
+use crate::protocol::blob::{Blob, Raw};
 use crate::protocol::dedup::{DedupWindow, REMEMBERED_MS};
-use crate::protocol::shard::requests;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::shard::{Retry, requests};
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeName, RequestId};
 use crate::util::clock;
 use crate::util::sync::{Mutex, lock};
 
-use super::*;
+use super::activation::Instance;
+use super::active::{ActiveServer, of_retry};
+use super::hosting::Hosting;
+use crate::runtime::this_node::ThisNode;
 
 /// Calls another actor the first time, and counts how often it is called.
 struct Asking(AtomicUsize);

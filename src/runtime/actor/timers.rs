@@ -11,9 +11,11 @@ use crate::protocol::shard::StateChange;
 
 use super::activation::Instance;
 use super::done::Done;
+use super::handler::HandlerInput;
+use super::hosting::Hosting;
+use super::live::Live;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
-use super::{HandlerInput, Hosting, Live};
 use crate::runtime::this_node::ThisNode;
 
 impl<S: Serialize + Send + 'static> Live<S> {

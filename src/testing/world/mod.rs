@@ -45,7 +45,7 @@ use crate::gen_server::history::pages::Pages;
 use crate::protocol::defect::Planted;
 use crate::protocol::shard::TICK_MS;
 use crate::protocol::types::FixedTables;
-use crate::runtime::actor::Hosting;
+use crate::runtime::actor::hosting::Hosting;
 use crate::util::panics::caught;
 
 use super::sleep::ClockGuard;

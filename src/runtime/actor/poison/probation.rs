@@ -21,7 +21,9 @@ use super::crash_report;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::actor::contain::discard;
 use crate::runtime::actor::done::Done;
-use crate::runtime::actor::{HandlerInput, Hosting, Live};
+use crate::runtime::actor::handler::HandlerInput;
+use crate::runtime::actor::hosting::Hosting;
+use crate::runtime::actor::live::Live;
 use crate::runtime::this_node::ThisNode;
 
 /// The interval at which a message that waits is judged again.

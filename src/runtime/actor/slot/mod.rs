@@ -34,8 +34,8 @@ use crate::util::panics::caught;
 
 use self::turns::{Left, Turns};
 use super::activation::Instance;
+use super::active::{ActiveServer, Served, ServerHealth};
 use super::contain::discard;
-use super::{ActiveServer, Served, ServerHealth};
 use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use crate::runtime::inbox::local_message;
 use crate::runtime::inbox::messages::ToShard;

@@ -20,7 +20,7 @@ use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
-use crate::runtime::actor::{Served, ServerHealth};
+use crate::runtime::actor::active::{Served, ServerHealth};
 
 use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
 use super::event_queue::EventQueue;

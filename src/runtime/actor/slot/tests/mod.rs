@@ -28,9 +28,9 @@ use crate::protocol::view::View;
 use crate::util::sync::{Mutex, lock};
 
 use super::*;
-use crate::runtime::actor::Hosting;
 use crate::runtime::actor::contain::{all_dropped, contained};
 use crate::runtime::actor::hosted::{Hosted, ServerType, Start};
+use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::client::pending_replies::{CallRejection, ClientInfo};
 use crate::runtime::inbox::Wake;
 use crate::runtime::membership::lease::SharedLease;

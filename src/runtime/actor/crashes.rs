@@ -1,5 +1,5 @@
-//! Saves a call in a crash file: after a panic, or when a send or a timer is dropped as a poison
-//! message. The latter also raises an alarm.
+//! Reports the panic of an actor. Saves a call in a crash file: after a panic, or when a send or a
+//! timer is dropped as a poison message. The latter also raises an alarm.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -9,22 +9,65 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use tokio::task::spawn_blocking;
 
-use crate::call::Operation;
+use crate::call::{self, CallFailure, Operation, REASON_MAX};
 use crate::crash_file::CrashFile;
+use crate::error::Crash;
 use crate::gen_server::GenServer;
 use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::shard::FailureKind;
 use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::activation::Instance;
+use super::active::{ActiveServer, ServerContent, ServerHealth};
 use super::contain::contained;
+use super::hosting::Hosting;
+use super::live::made_ms;
 use super::poison::attempt_context::DroppedCall;
-use super::{ActiveServer, Hosting, ServerContent, made_ms};
 use crate::runtime::this_node::ThisNode;
 
 impl<G: GenServer> ActiveServer<G> {
+    /// Builds the outcome of a request that panicked. The report enters the dedup window like a
+    /// reply, so that no duplicate of the request runs later. The reason is truncated, since
+    /// clients can cause long ones.
+    pub(super) fn crash(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        reason: String,
+    ) -> (Ran, ServerHealth) {
+        let crash = Crash {
+            kind: G::NAME.to_owned(),
+            key: instance.key.name().to_owned(),
+            node: this_node.name.to_string(),
+            reason: reason.chars().take(REASON_MAX).collect(),
+        };
+        report(this_node, &crash);
+        let reason = crash.to_string();
+        let reply = call::failed(&CallFailure::Crashed(crash));
+        let ServerContent::Live(live) = &mut self.content else {
+            return (Ran::Done { reply, data: None }, ServerHealth::FailedToStart);
+        };
+        let health = match live.state {
+            Some(_) => ServerHealth::Crashed,
+            None => ServerHealth::FailedToStart,
+        };
+        // If the state cannot be deserialized, a send waits for a release that can.
+        if (live.state.is_some() || live.backup.state().is_none())
+            && let Some(ran) = live.refuse_send(instance, this_node, request, &reason)
+        {
+            return (ran, health);
+        }
+        let now_ms = || this_node.transport.now_ms();
+        let data = live
+            .backup
+            .fail(request, &reply, FailureKind::Crash, now_ms);
+        (Ran::Done { reply, data }, health)
+    }
+
     /// Writes a crash file with which a panic can be replayed, at most one per second.
     pub(super) fn save_panic(
         &self,
@@ -114,6 +157,16 @@ impl<G: GenServer> ActiveServer<G> {
             now_ms,
             due: live.backup.overdue(now_ms.unwrap_or_default()),
         })
+    }
+}
+
+/// Logs a crash in one line. Clients can cause crashes at will, so further ones in the same second
+/// are only counted.
+fn report(this_node: &ThisNode, crash: &Crash) {
+    if let Some(suppressed) = this_node.throttles.crashes.pass() {
+        let node = &this_node.name;
+        let (key, text) = (one_line(&crash.key), one_line(&crash.to_string()));
+        warn!(target: "statekeeper::crash", %node, %key, suppressed, "{text}");
     }
 }
 

@@ -1,0 +1,254 @@
+//! An active actor: deduplicates each request, and dispatches it by its operation.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use crate::call::{self, CallFailure, Operation};
+use crate::gen_server::GenServer;
+use crate::log::{blocked, one_line, warn};
+use crate::protocol::balance::Caller;
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::{Ran, Request};
+use crate::protocol::shard::{Backup, Cast, FinalSnapshot, Retry};
+use crate::trace::CallSpan;
+
+use super::activation::Instance;
+use super::contain::{contained, discard};
+use super::handler::HandlerInput;
+use super::history;
+use super::hosting::Hosting;
+use super::live::{Live, made_ms};
+use super::poison::attempt_context::{Announce, AttemptContext};
+use super::poison::crash_report;
+use crate::runtime::jobs::list;
+use crate::runtime::this_node::ThisNode;
+
+/// One active actor.
+pub(crate) struct ActiveServer<G: GenServer> {
+    pub(super) hosting: Arc<Hosting<G>>,
+    pub(super) content: ServerContent<G::State>,
+}
+
+pub(super) enum ServerContent<S> {
+    /// Not called yet: the serialized backup, and its version. The first call deserializes the
+    /// backup, and gets the crash report if that panics.
+    Encoded(Blob, u64),
+    Live(Live<S>),
+}
+
+/// The result of handling a request.
+pub(crate) struct Served {
+    /// The outcome.
+    pub(crate) ran: Ran,
+    /// The current version of the backup, as the shard will count it.
+    pub(crate) ver: u64,
+    /// The actor's condition after the request.
+    pub(crate) health: ServerHealth,
+    /// Casts to send when all keepers have this version.
+    pub(crate) casts: Vec<Cast>,
+}
+
+/// The condition of an actor after a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ServerHealth {
+    Healthy,
+    /// The request made the actor panic. Its next activation will be healthy.
+    Crashed,
+    /// The actor failed to start: `init` panicked, or the backup cannot be deserialized. Its next
+    /// activation may fail in the same way.
+    FailedToStart,
+}
+
+impl<G: GenServer> Drop for ActiveServer<G> {
+    fn drop(&mut self) {
+        // An actor may be dropped under any lock, but the user's state may not, because its
+        // destructor may block.
+        let content = std::mem::replace(&mut self.content, ServerContent::Encoded(Blob::EMPTY, 0));
+        if let ServerContent::Live(live) = content {
+            discard(live.state.map(|state| state.value));
+        }
+    }
+}
+
+impl<G: GenServer> ActiveServer<G> {
+    /// Creates an actor from `data`, its serialized backup at version `ver`.
+    pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
+        let content = ServerContent::Encoded(data, ver);
+        Self { hosting, content }
+    }
+
+    /// Handles one request.
+    pub(crate) async fn serve(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        announce: Announce<'_>,
+    ) -> Served {
+        let (name, mut attempt) = (instance.key.name(), AttemptContext::new(announce));
+        let span = CallSpan::open::<G::Call>(G::NAME, name, request);
+        let ran = {
+            let run = pin!(self.run(instance, this_node, request, &mut attempt));
+            let timed = pin!(blocked::timed(this_node.name.as_str(), G::NAME, run));
+            span.around(pin!(contained(Some(instance.key.hash()), timed)))
+                .await
+        };
+        let ((ran, casts), health) = match ran {
+            Ok(done) => (done, ServerHealth::Healthy),
+            Err(reason) => {
+                self.save_panic(instance, this_node, request, &reason);
+                let (ran, health) =
+                    span.in_scope(|| self.crash(instance, this_node, request, reason));
+                ((ran, Vec::new()), health)
+            }
+        };
+        let ver = match &mut self.content {
+            ServerContent::Live(live) => {
+                if let Some(table) = live.backup.take_jobs_for_tasks() {
+                    list::update_tasks(&self.hosting, instance, this_node, table);
+                }
+                live.backup.ver()
+            }
+            ServerContent::Encoded(_, ver) => *ver,
+        };
+        if let Some(dropped) = attempt.end(instance, this_node, ver) {
+            self.save_dropped(instance, this_node, *dropped);
+        }
+        Served {
+            ran,
+            ver,
+            health,
+            casts,
+        }
+    }
+
+    /// Handles one request. The outcome is not replicated yet. A request that panics changes
+    /// nothing.
+    async fn run(
+        &mut self,
+        instance: &Instance,
+        this_node: &ThisNode,
+        request: &Request,
+        attempt: &mut AttemptContext<'_>,
+    ) -> (Ran, Vec<Cast>) {
+        let name = instance.key.name();
+        if let ServerContent::Encoded(data, ver) = &self.content {
+            let backup = Backup::read(data, *ver);
+            let mut backup = backup
+                .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
+            backup.share(data);
+            if backup.mailbox().is_some_and(|it| !it.outbox.is_empty()) {
+                this_node.transport.wake_courier(&instance.key, false);
+            }
+            self.content = ServerContent::Live(Live {
+                backup,
+                transport: None,
+                state: None,
+            });
+        }
+        let ServerContent::Live(live) = &mut self.content else {
+            unreachable!("it was just decoded");
+        };
+        if let Some(retry) = live.backup.deduplicate(request) {
+            let ran = match retry {
+                Retry::Replied(first) if live.backup.is_reused(request) => {
+                    of_reused_id(this_node, G::NAME, name, &first)
+                }
+                retry => of_retry(retry),
+            };
+            return (ran, Vec::new());
+        }
+        let now_ms = || this_node.transport.now_ms();
+        let done = match Operation::read(request.call()) {
+            Some(Operation::Call { waiting, call }) => {
+                instance.record_call(Some(Caller::of(request.id)));
+                let call = HandlerInput {
+                    encoded: call,
+                    waiting,
+                    now_ms: made_ms(request).unwrap_or_else(now_ms),
+                    delivery: None,
+                    jobs: Vec::new(),
+                };
+                if request.is_on_probation || !live.backup.attempts().0.is_empty() {
+                    let (at, asked) = ((instance, this_node), (request, attempt));
+                    Box::pin(live.try_request(&self.hosting, at, asked, call)).await
+                } else {
+                    live.handle(&self.hosting, instance, this_node, call).await
+                }
+            }
+            Some(Operation::Mail) => {
+                let at = (instance, this_node);
+                return Box::pin(live.mail(&self.hosting, at, request, attempt)).await;
+            }
+            Some(Operation::Job(asked)) => {
+                let at = (instance, this_node);
+                return Box::pin(live.job(&self.hosting, at, (request, attempt), asked)).await;
+            }
+            Some(Operation::History(query)) => history::answer(&live.backup, query),
+            Some(Operation::Delete) => live.delete::<G>(instance, this_node),
+            Some(Operation::Timers) => live.timers(),
+            Some(Operation::State) => live.serialized_state(),
+            Some(Operation::Import { replaces, content }) => {
+                let (at, asked) = ((instance, this_node), (request, attempt));
+                Box::pin(live.try_import::<G>(at, asked, (replaces, content))).await
+            }
+            Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
+            Some(Operation::Version) => live.version(instance),
+            Some(Operation::Timer) => {
+                let at = (instance, this_node);
+                Box::pin(live.fire_timer(&self.hosting, at, request, attempt)).await
+            }
+            None => Err(match request.quarantined() {
+                Some((nodes, asked)) => {
+                    let crash =
+                        crash_report::report(&this_node.name, G::NAME, name, (nodes, asked));
+                    if let Some(timer) = live.backup.skip_timer(request) {
+                        attempt.drop_call(&timer.call, timer.time(), &crash);
+                    }
+                    let at = (instance, this_node);
+                    if let Some(ran) = live.quarantine_send(at, (request, attempt), &crash) {
+                        return (ran, Vec::new());
+                    }
+                    CallFailure::Crashed(crash)
+                }
+                None => call::of_another_release(),
+            }),
+        };
+        live.commit(instance, this_node, request, done)
+    }
+
+    /// See [`Backup::final_snapshot`].
+    pub(crate) fn final_snapshot(&self, this_node: &ThisNode) -> Option<FinalSnapshot> {
+        match &self.content {
+            ServerContent::Live(live) => {
+                live.backup.final_snapshot(|| this_node.transport.now_ms())
+            }
+            ServerContent::Encoded(..) => None,
+        }
+    }
+}
+
+/// The outcome of a duplicate request. Even if the reply has been evicted from the dedup window,
+/// the client need not retry.
+pub(super) fn of_retry(retry: Retry) -> Ran {
+    let reply = match retry {
+        Retry::Replied(reply) => reply,
+        Retry::Executed => call::failed(&CallFailure::Forgotten),
+        Retry::Failed => {
+            let reason = "the reason is forgotten, many calls came since";
+            call::failed(&CallFailure::Failed(reason.to_owned()))
+        }
+        Retry::Unknown => return Ran::Unknown,
+    };
+    Ran::Done { reply, data: None }
+}
+
+/// Logs that a client has reused an id for another call, and returns the `first` reply with a mark.
+fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> Ran {
+    if let Some(suppressed) = this_node.throttles.reused_ids.pass() {
+        let (node, key) = (&this_node.name, one_line(name));
+        warn!(%node, %key, suppressed, "a call to {kind} '{key}' was not executed: another call had its Idempotency-Key; give each call its own");
+    }
+    let reply = call::reused(first);
+    Ran::Done { reply, data: None }
+}

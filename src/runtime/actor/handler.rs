@@ -1,0 +1,188 @@
+//! Runs the handler of a call, and collects what it has changed. Nothing is committed here.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::call::{self, CallChain, CallFailure};
+use crate::encoding;
+use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
+use crate::protocol::blob::Blob;
+use crate::protocol::jobs::JobChange;
+use crate::protocol::sends::{Delivery, MailChange};
+use crate::protocol::shard::{BackupChange, StateChange};
+
+use super::activation::Instance;
+use super::contain::discard;
+use super::done::Done;
+use super::history::HistoryEditor;
+use super::hosting::{DecodedState, Hosting};
+use super::live::{Live, state_failed};
+use crate::runtime::jobs::list;
+use crate::runtime::sends::outbox;
+use crate::runtime::this_node::ThisNode;
+
+/// A call, as its handler receives it.
+pub(super) struct HandlerInput<'a> {
+    pub(super) encoded: &'a [u8],
+    /// The chain of actors that wait for the answer.
+    pub(super) waiting: CallChain,
+    pub(super) now_ms: u64,
+    /// The send that brings the call, if one does.
+    pub(super) delivery: Option<&'a Delivery>,
+    /// The changes of the jobs that precede those of the handler.
+    pub(super) jobs: Vec<JobChange>,
+}
+
+impl<S: Serialize + Send + 'static> Live<S> {
+    /// Runs the handler of the actor type.
+    pub(super) async fn handle<G: GenServer<State = S>>(
+        &mut self,
+        hosting: &Hosting<G>,
+        instance: &Instance,
+        this_node: &ThisNode,
+        HandlerInput {
+            encoded,
+            waiting,
+            now_ms,
+            delivery,
+            mut jobs,
+        }: HandlerInput<'_>,
+    ) -> Result<Done, CallFailure> {
+        let Self {
+            backup,
+            transport,
+            state,
+        } = self;
+        let name = instance.key.name();
+        let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
+        let call = encoding::read(encoded).map_err(unread)?;
+        let next = instance.version(backup.ver() + 1);
+        let call_transport = transport.take();
+        let call_transport = call_transport.unwrap_or_else(|| Arc::clone(&this_node.transport));
+        let due = backup.overdue(now_ms);
+        let mut cx = Context::new(
+            &instance.key,
+            next,
+            HandlerTime { now_ms, due },
+            call_transport,
+            waiting,
+        );
+        if !backup.jobs().0.is_empty() {
+            cx.set_jobs(&backup.jobs().after(&jobs));
+        }
+        if let Some(history) = backup.history() {
+            cx.set_last_event(history.end.number());
+        }
+        let DecodedState { value, written } = match (&mut *state, backup.state()) {
+            (Some(state), _) => state,
+            (None, None) => {
+                let init = pin!(hosting.handlers.init(&cx));
+                let init = this_node
+                    .suspensions
+                    .track::<G, _>(&instance.key, encoded, init);
+                let value = init.await.map_err(failed(&cx))?;
+                let written = None;
+                state.insert(DecodedState { value, written })
+            }
+            (None, Some(backup)) => {
+                let read = hosting.read(backup);
+                state.insert(read.map_err(|reason| state_failed(name, &reason))?)
+            }
+        };
+        // Only now end the timer: if this release cannot deserialize the call or the state, the
+        // timer stays for one that can.
+        backup.end_timer();
+        let handled = {
+            let handler = pin!(hosting.handlers.handle_call(&cx, call, value));
+            let (suspensions, key) = (&this_node.suspensions, &instance.key);
+            suspensions.track::<G, _>(key, encoded, handler).await
+        };
+        let Answer {
+            outcome: reply,
+            is_unchanged,
+        } = handled.map_err(failed(&cx))?;
+        let casts = cx.end();
+        let timers = cx.take_timers();
+        *transport = cx.take_transport();
+        if call::is_refusal(&reply) {
+            // If the handler has changed the state, the next call reloads it from the backup. That
+            // is slow, and reorders a `HashMap`, so that the next patch has the whole state.
+            let before = written.as_deref().or(backup.state());
+            let is_same = |before: &Blob| {
+                encoding::rewrite_state(G::VERSION, value, Some(before)).as_ref() == Ok(before)
+            };
+            // A refused first call must leave no actor.
+            if backup.state().is_none() || !before.is_some_and(is_same) {
+                discard(state.take());
+            }
+            return Ok(Done::plain(reply, StateChange::None));
+        }
+        let mail = match (cx.take_sends(), delivery) {
+            (sends, None) if sends.is_empty() => MailChange::None,
+            (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
+        };
+        jobs.append(&mut cx.take_jobs());
+        list::check_changes(backup.jobs(), &jobs)?;
+        let change = BackupChange {
+            state: StateChange::None,
+            timers,
+            mail,
+            jobs,
+            history: None,
+        };
+        let editor = HistoryEditor {
+            backup,
+            instance,
+            this_node,
+        };
+        let mut done = Done {
+            reply,
+            change,
+            casts,
+        };
+        if cx.deletes() {
+            discard(state.take());
+            (done.change.timers, done.change.jobs) = (Vec::new(), Vec::new());
+            if backup.state().is_some() {
+                done.change.state = StateChange::Deleted;
+            }
+            return editor.delete_with_actor::<G>(&mut done).map(|()| done);
+        }
+        if let Some(edit) = cx.take_history_edit() {
+            editor.edit::<G>(&mut done, edit)?;
+        }
+        let is_read = is_unchanged && backup.state().is_some();
+        if is_read && !cfg!(debug_assertions) && !hosting.checks_read() {
+            return Ok(done);
+        }
+        let before = written.as_deref().or(backup.state());
+        let now = encoding::rewrite_state(G::VERSION, value, before);
+        let now = now.map_err(|reason| state_failed(name, &reason))?;
+        // The first call always writes the state.
+        let is_changed = before != Some(&now);
+        if is_read && is_changed {
+            let reason = "the handler has changed it, and says that it has not";
+            return Err(state_failed(name, reason));
+        }
+        let checked = hosting.check(value, &now, is_changed);
+        checked.map_err(|reason| state_failed(name, &reason))?;
+        if is_changed {
+            *written = None;
+            done.change.state = StateChange::State(now);
+        }
+        Ok(done)
+    }
+
+    /// Whether the state and this call can be deserialized. A codec failure then means that the
+    /// handler has left a state that cannot be stored. Otherwise another release may succeed.
+    pub(super) fn can_read<G: GenServer>(&self, call: &[u8]) -> bool {
+        self.state.is_some() && encoding::read::<G::Call>(call).is_ok()
+    }
+}
+
+/// Converts a handler's error to a failure.
+fn failed<G: GenServer>(cx: &Context<G>) -> impl FnOnce(BoxError) -> CallFailure {
+    |error| CallFailure::of_handler(&*error, cx.last_failure())
+}
