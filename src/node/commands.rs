@@ -153,7 +153,7 @@ impl Node {
             }
             ["servers", server] => {
                 let kind = self.kind(server)?;
-                let _turn = self.shared.listing.lock().await;
+                let _turn = self.shared.queries.listing_turn().await;
                 let found = self.list(kind).await.map_err(failed)?;
                 let line = |(key, _, version, keepers): ListedServer| {
                     let at = Whereis {

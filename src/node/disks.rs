@@ -18,10 +18,14 @@ impl Node {
     /// The status and lag of each member's [disk](crate::NodeBuilder::disk), sorted by name. Empty
     /// if no member has a disk, and while this node is not in a serving cluster.
     pub fn disks(&self) -> Vec<DiskInfo> {
-        let statuses = self.shared.standings.borrow().1.clone();
+        let statuses = self.shared.disk.progress().1.clone();
         let now = self.shared.lease.now();
         let info = |status: DiskStatus| {
-            let own = self.shared.writer().filter(|_| status.node == *self.name());
+            let own = self
+                .shared
+                .disk
+                .writer()
+                .filter(|_| status.node == *self.name());
             DiskInfo {
                 behind: status
                     .behind
@@ -50,10 +54,7 @@ impl Node {
     /// [`DiskError::NotSafe`] if the timeout expires first, or this node leaves.
     #[doc(alias = "rolling restart")]
     pub async fn wait_safe(&self, max_wait: Duration) -> Result<(), DiskError> {
-        let (mut info, mut statuses) = (
-            self.shared.info.subscribe(),
-            self.shared.standings.subscribe(),
-        );
+        let (mut info, mut statuses) = (self.shared.members.watch(), self.shared.disk.watch());
         let safe = async {
             while !self.is_leaving() {
                 if self.unsafe_reason().is_none()
@@ -104,7 +105,7 @@ impl Node {
         // given up.
         let max_wait = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
         if self.view().status.answers() && !self.flush(max_wait).await {
-            let mut statuses = self.shared.standings.subscribe();
+            let mut statuses = self.shared.disk.watch();
             let reported = statuses.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
             let _ = timeout(Duration::from_secs(1), reported).await;
         }
@@ -125,7 +126,7 @@ impl Node {
 
     /// Why it is not safe to stop the next node now, if it is not.
     fn unsafe_reason(&self) -> Option<String> {
-        let (view, epoch) = (self.view(), self.shared.standings.borrow().0);
+        let (view, epoch) = (self.view(), self.shared.disk.progress().0);
         let (disks, backups) = (self.disks(), self.shared.stats.backups.load(Relaxed));
         let lacks =
             |disk: &&DiskInfo| disk.behind.is_some() && (disk.is_given_up || !disk.has_all_copies);

@@ -12,13 +12,16 @@ impl Node {
         if let Some(net) = self.shared.net() {
             net.crash().await;
         }
-        self.shared.fail("a test has killed it".to_owned());
+        self.shared
+            .lifecycle
+            .fail("a test has killed it".to_owned());
         self.shutdown.stopped().await;
     }
 
     /// Simulates a power loss: no further write reaches the node's disk.
     pub(crate) fn lose_power(&self) {
         self.shared
+            .disk
             .writer()
             .into_iter()
             .for_each(DiskWriter::simulate_power_loss);
@@ -28,7 +31,7 @@ impl Node {
     #[cfg(debug_assertions)]
     #[doc(hidden)]
     pub fn break_down(&self) {
-        if let Some(actor) = self.shared.members.actor() {
+        if let Some(actor) = self.shared.members.inbox.actor() {
             actor.kill();
         }
     }

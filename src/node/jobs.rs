@@ -131,6 +131,7 @@ pub(super) async fn release(shared: &Shared) {
     let release = |task: Arc<JobTask>| {
         let request = call::of_job(&JobRequest::Release(task.id));
         shared
+            .this_node
             .transport
             .ask(task.key.borrowed(), request, None)
             .ok()

@@ -40,7 +40,6 @@ use std::fmt;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use serde::de::DeserializeOwned;
@@ -127,7 +126,7 @@ impl Node {
     /// Whether the node has been told to leave.
     #[doc(hidden)]
     pub fn is_draining(&self) -> bool {
-        self.shared.drains.load(Ordering::Acquire)
+        self.shared.lifecycle.is_draining()
     }
 
     /// Joins this node and `peer` (`NAME[@HOST[:PORT]]`) into one cluster. Nodes of the same user
@@ -148,17 +147,15 @@ impl Node {
         let place = resolve(&spec, registry).map_err(ConnectError::Address)?;
         let dialled = net.dial(Some(&place.expect), &place.addr).await;
         let peer = dialled.map_err(|error| connect_error(peer, error))?;
-        let (reply_tx, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::Connect {
-            peer: peer.id,
-            reply_tx,
-        });
+        let peer = peer.id;
+        let connect = |reply_tx| ToMembers::Connect { peer, reply_tx };
+        let answer = self.shared.members.ask(connect);
         Ok(answer.await.map_err(|_| ConnectError::Stopped)??)
     }
 
     /// The other members of the cluster, sorted.
     pub fn nodes(&self) -> Vec<NodeName> {
-        let mut nodes = self.shared.info.borrow().members.clone();
+        let mut nodes = self.shared.members.info().members.clone();
         nodes.retain(|name| name != self.name());
         nodes
     }
@@ -173,7 +170,7 @@ impl Node {
     /// The cluster as this node sees it.
     #[doc(alias = "membership")]
     pub fn view(&self) -> ViewInfo {
-        let mut info = self.shared.info.borrow().clone();
+        let mut info = self.shared.members.info().clone();
         if self.is_leaving() {
             info.status = Status::Leaving;
         }
@@ -211,7 +208,7 @@ impl Node {
     /// Waits until `condition` holds for this node's view of the cluster. If the node stops first,
     /// this never returns (see [`stopped`](Self::stopped)).
     pub async fn wait_for(&self, mut condition: impl FnMut(&ViewInfo) -> bool) -> ViewInfo {
-        let mut info = self.shared.info.subscribe();
+        let mut info = self.shared.members.watch();
         match info.wait_for(|info| condition(info)).await {
             Ok(info) => info.clone(),
             // The channel cannot close, because `self.shared` holds the sender.
@@ -232,7 +229,7 @@ impl Node {
     /// # Errors
     /// See [`CallError`].
     pub async fn local<G: GenServer>(&self) -> Result<Vec<LocalServer<G::State>>, CallError> {
-        let _turn = self.shared.listing.lock().await;
+        let _turn = self.shared.queries.listing_turn().await;
         let local = self.list(ActorKind::of(G::NAME)).await?;
         // There may be millions of actors: deserializing them would block a thread of the runtime.
         match tokio::task::spawn_blocking(|| read_local::<G>(local)).await {
@@ -248,14 +245,12 @@ impl Node {
     /// have responded. It needs no other node. If the node hangs, this does not return.
     #[doc(alias = "liveness")]
     pub async fn respond(&self) {
-        let (reply_tx, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::Respond(reply_tx));
         // A node that has stopped does not answer, but it does not hang either.
-        let _ = answer.await;
+        let _ = self.shared.members.ask(ToMembers::Respond).await;
         let _ = self.list(ActorKind::of("")).await;
     }
 
-    /// Copies all local actors of that type. The caller must hold the `listing` lock meanwhile.
+    /// Copies all local actors of that type. The caller must hold the turn of a listing.
     async fn list(&self, kind: ActorKind) -> Result<Vec<ListedServer>, CallError> {
         let mut local = Vec::new();
         for shard in &self.shared.shards {
@@ -337,7 +332,7 @@ impl Node {
     /// See [`Failure`].
     #[doc(alias = "evict", alias = "down")]
     pub async fn forget(&self, names: &[&str]) -> Result<(), Failure> {
-        let info = self.shared.info.borrow().clone();
+        let info = self.shared.members.info().clone();
         let known: BTreeSet<&NodeName> = info.waiting_for.iter().chain(&info.members).collect();
         let whole = |name: &&str| {
             let name = NodeName::new(*name);
@@ -353,10 +348,8 @@ impl Node {
             }
         };
         let names = names.iter().map(whole).collect::<Result<_, _>>()?;
-        let (reply_tx, answer) = oneshot::channel();
-        self.shared
-            .members
-            .push(ToMembers::Forget { names, reply_tx });
+        let forget = |reply_tx| ToMembers::Forget { names, reply_tx };
+        let answer = self.shared.members.ask(forget);
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
@@ -369,8 +362,8 @@ impl Node {
     /// [`Failure::NoLoss`]. With disks the members must agree, which fails with [`Failure::Waits`]
     /// without a majority.
     pub async fn accept_loss(&self) -> Result<(), Failure> {
-        let (reply_tx, answer) = oneshot::channel();
-        self.shared.members.push(ToMembers::AcceptLoss { reply_tx });
+        let accept = |reply_tx| ToMembers::AcceptLoss { reply_tx };
+        let answer = self.shared.members.ask(accept);
         answer.await.unwrap_or(Err(Failure::NotMember))
     }
 
@@ -460,7 +453,7 @@ impl Node {
     }
 
     fn is_leaving(&self) -> bool {
-        self.shared.leaving.load(Ordering::Acquire)
+        self.shared.lifecycle.is_leaving()
     }
 }
 

@@ -2,7 +2,6 @@
 //! only reads the courier's report.
 
 use std::fmt;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 use crate::log::one_line;
@@ -58,8 +57,8 @@ pub(super) fn waiting(shared: &Shared) -> Vec<WaitingSends> {
 
 /// The courier's report. A node that leaves has stopped its courier, and hands its sends over.
 pub(super) fn report(shared: &Shared) -> CourierReport {
-    let mut report = lock(&shared.sends().report).clone();
-    if shared.leaving.load(Relaxed) {
+    let mut report = lock(&shared.sends.report).clone();
+    if shared.lifecycle.is_leaving() {
         (report.waiting, report.pairs) = (0, Vec::new());
     }
     report
@@ -96,14 +95,12 @@ fn stuck_in(
 
 /// A function that adds the current type names and the current pause to a pair.
 fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
-    let hosted = shared.info.borrow().hosts.clone().into_keys();
+    let hosted = shared.members.info().hosts.clone().into_keys();
     let own = shared.types.values().map(|it| it.name().to_owned());
     let types = Vec::from_iter(own.chain(hosted).map(|name| (ActorKind::of(&name), name)));
-    let disks = shared.standings.borrow().1.clone();
-    let given_up = disks.into_iter().filter(|it| it.is_given_up);
-    let given_up = Vec::from_iter(given_up.map(|it| it.node));
-    let is_exporting = *shared.sends().paused.borrow();
-    let pause = pause(&shared.conditions(), &given_up, is_exporting);
+    let given_up = shared.disk.members(|it| it.is_given_up);
+    let is_exporting = *shared.sends.paused().borrow();
+    let pause = pause(&shared.members.conditions(), &given_up, is_exporting);
     move |pair| {
         let type_of = |key: &Key| {
             let found = types.iter().find(|(kind, _)| *kind == key.kind());

@@ -93,5 +93,5 @@ fn threshold(shared: &Shared) -> Duration {
 }
 
 fn older_than(shared: &Shared, age: Duration) -> Vec<Suspension> {
-    shared.shards[0].this_node.suspensions.older_than(age)
+    shared.this_node.suspensions.older_than(age)
 }

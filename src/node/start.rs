@@ -37,10 +37,11 @@ use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::membership::MembersActor;
 use crate::runtime::membership::address_book::AddressBook;
 use crate::runtime::membership::solo::{self, SoloActor};
+use crate::runtime::network::CONTROL_LANE;
 use crate::runtime::sends::courier;
 use crate::runtime::shard::net_events::NetEventRouter;
 use crate::runtime::shard::runner::{self, Runner, ShardActor};
-use crate::runtime::shared::{CONTROL_LANE, Shared};
+use crate::runtime::shared::Shared;
 use crate::runtime::ticker;
 use crate::storage::Store;
 
@@ -115,7 +116,7 @@ impl Node {
             create_runtime(id.clone(), cluster, (config, &platform), types, planted);
         let router = NetEventRouter {
             runners: runners.clone(),
-            members: Arc::clone(&shared.members),
+            members: Arc::clone(&shared.members.inbox),
         };
         let site = Some(Site::of(&boot::machine(), &platform.zone));
         let member = |addr: SocketAddr| Member {
@@ -131,7 +132,7 @@ impl Node {
         )
         .await?;
         let addr = net.local_addr();
-        shared.attach(net);
+        shared.network.attach(net);
         let claim = Arc::new(claim);
         let recorded = claim.record(addr, id.incarnation, &former);
         let admin_socket = Arc::default();
@@ -242,14 +243,17 @@ impl Node {
         let Some(store_info) = store_info else {
             // There is no membership, so close its inbox: no caller must wait for an answer from
             // it.
-            shared.members.close();
+            shared.members.inbox.close();
             solo::serve(&shared, &view);
             return Ok(node);
         };
         let actor = SoloActor { shared };
         let actor =
             Actor::spawn_linked(None, actor, (view, store_info), node.shutdown.root.clone());
-        node.shared.members.bind(actor.await.map_err(failed)?.0);
+        node.shared
+            .members
+            .inbox
+            .bind(actor.await.map_err(failed)?.0);
         tokio::select! {
             _ = node.wait_for(|view| view.status == Status::Serving) => {}
             stopped = node.stopped() => return Err(StartError::Other(stopped.to_string())),
@@ -268,10 +272,10 @@ impl Node {
             shared.name.clone(),
             (store, store_info.manifest().clone()),
             (shared.shards.clone(), runner::for_writer(runners)),
-            Arc::clone(&shared.members),
+            Arc::clone(&shared.members.inbox),
         );
         let no_thread = |error| StartError::Other(format!("no thread for the disk: {error}"));
-        shared.set_writer(writer.map_err(no_thread)?);
+        shared.disk.set_writer(writer.map_err(no_thread)?);
         Ok(store_info)
     }
 
@@ -285,7 +289,7 @@ impl Node {
             let actor = Actor::spawn_linked(None, actor, view.clone(), self.shutdown.root.clone());
             shard.inbox.bind(actor.await.map_err(failed)?.0);
         }
-        self.shared.install_conditions(view, &[]);
+        self.shared.members.install_conditions(view, &[]);
         tokio::spawn(courier::run(Arc::clone(&self.shared)));
         tokio::spawn(ticker::run(Arc::clone(&self.shared), runners));
         Ok(())
@@ -303,7 +307,7 @@ impl Node {
         let config = &shared.config;
         if let Some(command) = &config.guardian {
             match Guardian::start(command) {
-                Ok(guardian) => shared.guard(guardian),
+                Ok(guardian) => shared.network.guard(guardian),
                 Err(error) => {
                     warn!(node = %shared.name, %error, "no guardian: should this process crash, the others wait until its lease has run out")
                 }
@@ -322,7 +326,7 @@ impl Node {
         let arguments = (machine, address_book);
         let members = Actor::spawn_linked(None, members, arguments, self.shutdown.root.clone());
         let (actor, _) = members.await.map_err(failed)?;
-        shared.members.bind(actor);
+        shared.members.inbox.bind(actor);
         Ok(())
     }
 }

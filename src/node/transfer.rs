@@ -44,7 +44,8 @@ impl Node {
     /// Executes a transfer request. An error is permanent: no retry will succeed.
     pub(super) async fn transfer(&self, request: TransferRequest) -> Result<TransferReply, String> {
         if !matches!(request, TransferRequest::Export { .. }) {
-            self.shared.imports.record_request(self.shared.lease.now());
+            let now = self.shared.lease.now();
+            self.shared.stats.imports.record_request(now);
         }
         match request {
             TransferRequest::Export {
@@ -73,7 +74,7 @@ impl Node {
                 Ok(TransferReply::Imported(join_all(resumes).await))
             }
             TransferRequest::Begin => Ok(match self.shared.shard_that_serves(0) {
-                Ok(_) => TransferReply::Synced(self.shared.conditions().epoch.0),
+                Ok(_) => TransferReply::Synced(self.shared.members.conditions().epoch.0),
                 Err(error) => TransferReply::Later(error.to_string()),
             }),
             TransferRequest::Sync(since) => self.sync_import(Epoch(since)).await,
@@ -82,9 +83,9 @@ impl Node {
 
     /// Exports a page while the sends of all members are paused: see `protocol/src/sends/pause.rs`.
     async fn export_paused(&self, cursor: Option<ExportCursor>) -> Result<TransferReply, String> {
-        let shared = &self.shared;
+        let (sends, lease) = (&self.shared.sends, &self.shared.lease);
         let id = cursor.map_or_else(|| rand::random::<u64>().max(1), |it| it.pause);
-        let renew = |time| shared.change_pause(|it| it.renew(id, shared.lease.now() + time));
+        let renew = |time| sends.change_pause(|it| it.renew(id, lease.now() + time));
         let awaited = match cursor {
             None => self.begin_pause(id).await,
             Some(_) => Vec::new(),
@@ -103,7 +104,7 @@ impl Node {
         };
         match reply {
             Err(_) | Ok(TransferReply::Exported { next: None, .. }) => {
-                shared.change_pause(|it| it.end(id));
+                sends.change_pause(|it| it.end(id));
             }
             Ok(TransferReply::Later(_)) if cursor.is_none() => renew(RETRY_WINDOW),
             Ok(_) => renew(PAUSE_TIMEOUT),
@@ -114,10 +115,10 @@ impl Node {
     /// Pauses the sends for a new export. Returns the members that have not echoed that in time.
     async fn begin_pause(&self, id: u64) -> Vec<NodeName> {
         let until = self.shared.lease.now() + PAUSE_TIMEOUT;
-        self.shared.change_pause(|it| it.begin(id, until));
-        let mut pause = self.shared.export_pause.subscribe();
+        self.shared.sends.change_pause(|it| it.begin(id, until));
+        let mut pause = self.shared.sends.export_pause();
         let _ = timeout(ECHO_TIMEOUT, pause.wait_for(|it| it.awaited().is_empty())).await;
-        self.shared.export_pause.borrow().awaited()
+        pause.borrow().awaited()
     }
 
     /// Exports a page. `pause` is the id of the export.
@@ -163,6 +164,7 @@ impl Node {
         )?;
         let remembered = self
             .shared
+            .disk
             .writer()
             .map(DiskWriter::types)
             .unwrap_or_default();
@@ -198,7 +200,7 @@ impl Node {
 
     /// Checks that the sends have been paused since an export began.
     fn check_pause(&self, id: u64) -> Result<(), String> {
-        match self.shared.export_pause.borrow().holds(id) {
+        match self.shared.sends.export_pause().borrow().holds(id) {
             true => Ok(()),
             false => Err(format!(
                 "sends resumed before the export ended, so it would be inconsistent: its reader took no page for {} s, or its node or the cluster restarted or lost data",
@@ -208,7 +210,7 @@ impl Node {
     }
 
     async fn import_actor(&self, saved: &Saved, replaces: bool) -> Imported {
-        if let Err(reason) = check_content(&saved.content, &self.shared.conditions()) {
+        if let Err(reason) = check_content(&saved.content, &self.shared.members.conditions()) {
             return Imported::Refused(reason);
         }
         let request = call::import(replaces, &transfer::serialize(&saved.content));
@@ -217,7 +219,8 @@ impl Node {
 
     /// Waits until the lines of an import that began in the epoch `since` are durable.
     async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
-        let (conditions, transport) = (self.shared.conditions(), &self.shared.transport);
+        let transport = &self.shared.this_node.transport;
+        let conditions = transport.conditions();
         if since < conditions.rolled_back_at() {
             return Err("imported actors may be missing, since the cluster had a cold start or a possible loss meanwhile".to_owned());
         }

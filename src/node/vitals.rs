@@ -58,7 +58,7 @@ impl Node {
                 .map(|it| it.load.clients() as u64)
                 .sum(),
             waiting_bytes: self.waiting_bytes() as u64,
-            crashes: shared.shards[0].this_node.throttles.crashes.total(),
+            crashes: shared.this_node.throttles.crashes.total(),
             disk_behind_ms: behind.map(clock::ms_of),
             disk_bytes,
             calls: stats.meters.get().map(Meters::counts).unwrap_or_default(),
@@ -71,7 +71,7 @@ impl Node {
             memory_after_failover: ledger.after_failover(),
             writes_refused: memory.refused(),
             actors_max: shared.config.actors_max as u64,
-            disk_max: shared.writer().map(DiskWriter::bytes_max),
+            disk_max: shared.disk.writer().map(DiskWriter::bytes_max),
             state_max: encoding::VALUE_BYTES_MAX as u64,
             largest_states: shared.largest_states(),
             busy: activity.busy.iter().map(|(_, count)| count).sum(),
@@ -126,7 +126,7 @@ impl Node {
     /// How many calls this node's actors have dropped because another call had their id.
     #[doc(hidden)]
     pub fn reused_ids(&self) -> u64 {
-        self.shared.shards[0].this_node.throttles.reused_ids.total()
+        self.shared.this_node.throttles.reused_ids.total()
     }
 
     /// Lists this node's active alarms, the most severe first. The log records when each alarm is

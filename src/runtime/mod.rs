@@ -14,6 +14,8 @@
 //! | `load/` | memory admission control, and rebalancing |
 //! | `report/` | the cluster log, and statistics |
 //! | `inbox/` | carries messages to the shards and the membership |
+//! | `network.rs` | sends the membership's messages, and instructs the guardian |
+//! | `lifecycle.rs` | whether the node accepts requests, and how far its shutdown has come |
 //! | `ticker.rs` | the periodic work of the node |
 //! | `shared.rs`, `this_node.rs` | the state that all tasks share, and the subset that actors see |
 //!
@@ -24,8 +26,10 @@ pub(crate) mod client;
 pub(crate) mod disk_writer;
 pub(crate) mod inbox;
 pub(crate) mod jobs;
+pub(crate) mod lifecycle;
 pub(crate) mod load;
 pub(crate) mod membership;
+pub(crate) mod network;
 pub(crate) mod report;
 pub(crate) mod sends;
 pub(crate) mod shard;

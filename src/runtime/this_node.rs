@@ -13,6 +13,7 @@ use super::actor::poison::attempts::NodeAttempts;
 use super::actor::suspensions::Suspensions;
 use super::client::deadlock::OpenCalls;
 use super::jobs::tasks::NodeJobs;
+use super::lifecycle::LeaveSignal;
 use super::load::memory::NodeMemory;
 
 /// The node, as its actors see it.
@@ -32,9 +33,27 @@ pub(crate) struct ThisNode {
     pub(crate) throttles: Throttles,
     pub(crate) memory: NodeMemory,
     pub(crate) jobs: Arc<NodeJobs>,
+    pub(crate) leave: LeaveSignal,
 }
 
 impl ThisNode {
+    /// A node that writes no crash files, and never leaves.
+    pub(crate) fn new(name: NodeName, transport: Arc<dyn CallTransport>) -> Self {
+        Self {
+            name,
+            transport,
+            crashes: None,
+            release: String::new(),
+            open_calls: OpenCalls::default(),
+            suspensions: Suspensions::default(),
+            attempts: Arc::default(),
+            throttles: Throttles::default(),
+            memory: NodeMemory::default(),
+            jobs: Arc::default(),
+            leave: LeaveSignal::default(),
+        }
+    }
+
     /// Counts and logs a call that is refused with [`CallError::Full`].
     pub(super) fn report_refusal(&self) {
         self.memory.count_refusal();

@@ -17,7 +17,7 @@ use super::shared::Shared;
 
 /// Ticks the shards and the membership, and monitors the links, until all shards have ended.
 pub(crate) async fn run(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
-    let (begin, mut interval) = (Instant::now(), shared.tick_interval.subscribe());
+    let (begin, mut interval) = (Instant::now(), shared.members.tick_interval.subscribe());
     let mut path_monitor = shared.net().map(Net::path_monitor);
     let (mut shards_at, mut members_at) = (Duration::ZERO, Duration::MAX);
     let (mut is_idle, mut sampler) = (false, LoadSampler::default());

@@ -23,9 +23,7 @@ use crate::runtime::this_node::ThisNode;
 
 use super::linear::{self, ObservedCall};
 use super::no_others::NoOthers;
-use super::world::{
-    BEGIN_MS, STEPS_MAX, SimTypes, World, WorldPort, YIELDS_MAX, shown, this_node, value,
-};
+use super::world::{BEGIN_MS, STEPS_MAX, SimTypes, World, WorldPort, YIELDS_MAX, shown, value};
 
 /// The number of calls in a run. It is smaller than the dedup window, so that no retry comes too
 /// late.
@@ -191,7 +189,7 @@ fn check<G: GenServer>(
     key: &Key,
     history: &[ObservedCall],
 ) -> Result<(), String> {
-    let node = this_node(
+    let node = ThisNode::new(
         NodeName::new("simulated"),
         Arc::new(NoOthers { now_ms: BEGIN_MS }),
     );

@@ -64,7 +64,7 @@ pub(super) fn actors_near_limit(shared: &Shared) -> Option<String> {
 }
 
 pub(super) fn disk_near_limit(shared: &Shared) -> Option<String> {
-    let writer = shared.writer()?;
+    let writer = shared.disk.writer()?;
     is_near(writer.bytes(), writer.bytes_max()).then(|| {
         let (bytes, max) = (Mib(writer.bytes()), Mib(writer.bytes_max()));
         format!("the store of this node takes {bytes}, and at {max} the node goes on without it; raise the limit (--disk-max), or add a node")

@@ -49,7 +49,7 @@ struct Causes(Vec<(Alarm, Instant)>);
 
 /// Keeps the alarms of a node up to date, until the future is dropped.
 pub(super) async fn watch(shared: &Shared) -> Infallible {
-    let (mut views, mut causes) = (shared.info.subscribe(), Causes::default());
+    let (mut views, mut causes) = (shared.members.watch(), Causes::default());
     let (start, mut should_serve) = (Instant::now(), false);
     let mut slow_handler_log = SlowHandlerLog::default();
     loop {
@@ -135,12 +135,12 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared),
-        AlarmKind::DiskFull => shared.writer()?.trouble().map(|DiskTrouble { cause, remedy }| {
+        AlarmKind::DiskFull => shared.disk.writer()?.trouble().map(|DiskTrouble { cause, remedy }| {
             format!("the disk of this node accepts no writes: {cause}; a power loss would cost all changes since then; {remedy}")
         }),
         AlarmKind::DiskBehind => {
-            let standings = shared.standings.borrow();
-            let own = standings.1.iter().find(|it| it.node == shared.name)?;
+            let progress = shared.disk.progress();
+            let own = progress.1.iter().find(|it| it.node == shared.name)?;
             (own.behind? > BEHIND_MAX).then(|| {
                 "the disk of this node is more than 5 s behind, and a power loss would cost as much; see whether it is full, slow or hangs".to_owned()
             })
@@ -159,7 +159,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::SendsStuck => super::sends::stuck(shared),
         AlarmKind::SlowHandler => slow_handlers::overdue(shared),
         AlarmKind::PoisonMessage => {
-            let (at, text) = lock(&shared.attempts().last_dropped).clone()?;
+            let (at, text) = lock(&shared.this_node.attempts.last_dropped).clone()?;
             (at.elapsed() < POISON_ALARM).then_some(text)
         }
         AlarmKind::ImportPaused => import_paused(shared),
@@ -169,7 +169,7 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
 
 fn import_paused(shared: &Shared) -> Option<String> {
     let paused = shared.paused_actors();
-    (paused > 0 && !shared.imports.is_any_running(shared.lease.now())).then(|| {
+    (paused > 0 && !shared.stats.imports.is_any_running(shared.lease.now())).then(|| {
         format!(
             "an import has not ended, so the timers, sends and jobs of {paused} actors and replicas on this node are paused; repeat the import if lines are missing, or else type 'resume_imported' to go on with the actors that it has brought"
         )

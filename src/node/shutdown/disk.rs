@@ -19,14 +19,14 @@ const CLIENTS_MAX: Duration = Duration::from_millis(500);
 
 /// Waits until the durability rules have reached `ending`, or a later stage of the shutdown.
 pub(super) async fn reached(shared: &Shared, ending: ShutdownMode) {
-    let mut endings = shared.ending.subscribe();
+    let mut endings = shared.lifecycle.shutdown_mode();
     // This cannot fail, because `shared` owns the sender.
     let _ = endings.wait_for(|it| *it >= Some(ending)).await;
 }
 
 /// Whether this is a full shutdown, in which all members stop together.
 pub(super) fn is_full_shutdown(shared: &Shared) -> bool {
-    *shared.ending.borrow() == Some(ShutdownMode::Together)
+    *shared.lifecycle.shutdown_mode().borrow() == Some(ShutdownMode::Together)
 }
 
 /// Announces to the members that this node is stopping. Returns only if this is no full shutdown,
@@ -40,7 +40,7 @@ pub(super) async fn announce(shared: &Shared) {
     let _ = timeout(CLIENTS_MAX, answered).await;
     let stopping = ToDisks::Input(Input::Stopping);
     shared.members.push(ToMembers::Disk(stopping));
-    let mut endings = shared.ending.subscribe();
+    let mut endings = shared.lifecycle.shutdown_mode();
     let _ = endings
         .wait_for(|it| *it == Some(ShutdownMode::HandsOver))
         .await;
@@ -55,14 +55,14 @@ pub(super) async fn close(
     for_good: bool,
     until: Instant,
 ) -> Stopped {
-    let Some(writer) = shared.writer() else {
+    let Some(writer) = shared.disk.writer() else {
         return why;
     };
     // Nothing else ends the lease of a solo node, and it must answer no call after its final
     // checkpoint.
     shared.lease.end();
-    let has_successors = shared.info.borrow().members.len() > 1
-        && !shared.standings.borrow().1.is_empty()
+    let has_successors = shared.members.info().members.len() > 1
+        && shared.disk.epoch().is_some()
         && !is_full_shutdown(shared);
     let is_handed_over = has_successors && why == Stopped::Left(Ok(()));
     let last = match why {

@@ -34,7 +34,7 @@ pub(super) fn log_start(shared: &Shared, platform: &Platform, claim: &NameClaim)
 /// Logs the last line: whether other nodes have this node's data.
 pub(super) fn log_end(shared: &Shared, why: &Stopped) {
     let node = &shared.name;
-    let info = shared.info.borrow().clone();
+    let info = shared.members.info().clone();
     let stays = |name: &&NodeName| *name != node && !info.leaving.contains(name);
     let others: Vec<&str> = info
         .members
@@ -44,7 +44,7 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped) {
         .collect();
     let others = others.join(", ");
     let refusing = shared.refusing_members().join(", ");
-    let waits_for_stores = shared.writer().is_some() && shared.standings.borrow().1.is_empty();
+    let waits_for_stores = shared.disk.writer().is_some() && shared.disk.epoch().is_none();
     match why {
         // The reason is already in the log.
         Stopped::Failed(_) => {}
@@ -53,7 +53,7 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped) {
         }
         Stopped::Left(Err(_)) if is_full_shutdown(shared) => {}
         // The disk writer has already logged what went wrong.
-        Stopped::Left(Err(_)) if others.is_empty() && shared.writer().is_some() => {}
+        Stopped::Left(Err(_)) if others.is_empty() && shared.disk.writer().is_some() => {}
         Stopped::Left(Ok(())) if others.is_empty() || waits_for_stores => {
             info!(target: TARGET, %node, "this node has left; no other one was there to hand over to");
         }

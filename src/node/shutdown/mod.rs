@@ -28,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::platform::Platform;
@@ -198,11 +198,6 @@ async fn run(
     for_good: &AtomicBool,
     root_ended: impl Future<Output = ()>,
 ) -> (Stopped, bool, Instant) {
-    let mut failure = shared.failure.subscribe();
-    let failed = async {
-        let reason = failure.wait_for(Option::is_some).await;
-        reason.ok().and_then(|reason| reason.clone())
-    };
     let left = async {
         tokio::select! {
             () = drained(shared, asked, drain) => {}
@@ -220,7 +215,7 @@ async fn run(
     };
     let reason = tokio::select! {
         biased;
-        reason = failed => reason.unwrap_or_default(),
+        reason = shared.lifecycle.failed() => reason,
         () = root_ended => "its root actor ended".to_owned(),
         left = left => return left,
     };
@@ -234,24 +229,24 @@ async fn run(
 /// Waits until the node is told to leave, and then for the time `drain` if it is serving.
 async fn drained(shared: &Shared, asked: &Notify, drain: Duration) {
     asked.notified().await;
-    shared.drains.store(true, Ordering::Release);
-    if !drain.is_zero() && !shared.refuses.load(Ordering::Acquire) {
+    shared.lifecycle.begin_drain();
+    if !drain.is_zero() && !shared.lifecycle.refuses() {
         sleep(drain).await;
     }
 }
 
 async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
-    let has_members = shared.net().is_some() && shared.members.actor().is_some();
-    if !has_members && shared.refuses.load(Ordering::Acquire) {
+    let has_members = shared.net().is_some() && shared.members.inbox.actor().is_some();
+    if !has_members && shared.lifecycle.refuses() {
         return Ok(()); // the start has failed
     }
     shared.begin_leave();
-    if has_members && !for_good && shared.writer().is_some() {
+    if has_members && !for_good && shared.disk.writer().is_some() {
         disk::announce(shared).await;
     }
     // Without a majority, the leave cannot be agreed and the waiting calls cannot be acknowledged.
     // If the others are only slow, as on a busy machine, they answer within the suspicion timeout.
-    let mut info = shared.info.subscribe();
+    let mut info = shared.members.watch();
     let answered = async {
         let answered = info.wait_for(|info| info.status != Status::Suspended);
         answered.await.is_ok()
@@ -264,8 +259,8 @@ async fn hand_over(shared: &Shared, for_good: bool) -> Result<(), Failure> {
     if !has_members {
         return Ok(()); // a solo node has nobody to hand over to
     }
-    let (reply_tx, answer) = oneshot::channel();
-    shared.members.push(ToMembers::Leave { for_good, reply_tx });
+    let leave = |reply_tx| ToMembers::Leave { for_good, reply_tx };
+    let answer = shared.members.ask(leave);
     answer.await.unwrap_or(Err(Failure::NotHandedOver))
 }
 
@@ -287,11 +282,8 @@ async fn quiesce(shared: &Shared) {
 /// Says farewell if the leave did not, and closes the network.
 async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
     if why != Stopped::Left(Ok(())) {
-        let (reply_tx, said) = oneshot::channel();
-        shared
-            .members
-            .push(ToMembers::Farewell { for_good, reply_tx });
-        let _ = timeout(DEPART_MAX / 2, said).await;
+        let farewell = |reply_tx| ToMembers::Farewell { for_good, reply_tx };
+        let _ = timeout(DEPART_MAX / 2, shared.members.ask(farewell)).await;
     }
     if let Some(net) = shared.net() {
         net.stop().await;
@@ -299,7 +291,7 @@ async fn depart(shared: Arc<Shared>, why: Stopped, for_good: bool) {
     if matches!(why, Stopped::Left(_)) {
         // Dismiss the guardian only after a leave. After a failure the others may not know that the
         // node is gone, so the guardian notifies them when the process has exited.
-        shared.dismiss_guardian().await;
+        shared.network.dismiss_guardian().await;
     }
 }
 
@@ -360,6 +352,7 @@ impl Actor for Root {
             _ => return Ok(()),
         };
         self.shared
+            .lifecycle
             .fail(format!("actor {}: {reason}", actor.get_id()));
         Ok(())
     }

@@ -84,18 +84,7 @@ impl CallTransport for LossyTransport {
 }
 
 fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
-    ThisNode {
-        memory: Default::default(),
-        name: NodeName::new("a@h"),
-        transport,
-        crashes: None,
-        release: String::new(),
-        open_calls: Default::default(),
-        jobs: Arc::default(),
-        suspensions: Default::default(),
-        attempts: Default::default(),
-        throttles: Default::default(),
-    }
+    ThisNode::new(NodeName::new("a@h"), transport)
 }
 
 #[tokio::test]

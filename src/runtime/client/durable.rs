@@ -4,13 +4,11 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
-use crate::protocol::durability::DiskStatus;
-use crate::protocol::types::{Epoch, NodeName};
+use crate::protocol::types::Epoch;
 use crate::util::clock;
 
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
@@ -18,17 +16,13 @@ use crate::runtime::shared::Shared;
 
 /// Checks that each member has a disk, and that none is given up.
 pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
-    let names = |is_it: fn(&DiskStatus) -> bool| -> Vec<NodeName> {
-        let statuses = shared.standings.borrow();
-        let named = statuses.1.iter().filter(|status| is_it(status));
-        named.map(|status| status.node.clone()).collect()
-    };
-    let (without, given_up) = (names(|it| it.behind.is_none()), names(|it| it.is_given_up));
+    let without = shared.disk.members(|it| it.behind.is_none());
+    let given_up = shared.disk.members(|it| it.is_given_up);
     if !without.is_empty() {
         Err(DiskError::NoDisk(without))
-    } else if shared.writer().is_none() {
+    } else if shared.disk.writer().is_none() {
         // No disk status is published if no member has a disk, or if this node is not a member yet.
-        let mut members = shared.info.borrow().members.clone();
+        let mut members = shared.members.info().members.clone();
         members.extend(members.is_empty().then(|| shared.name.clone()));
         Err(DiskError::NoDisk(members))
     } else if !given_up.is_empty() {
@@ -52,12 +46,8 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
         }
         why => CallError::Failed(format!("its answer must be on disk, and {why}")),
     })?;
-    match &*shared.standings.borrow() {
-        (epoch, statuses) if !statuses.is_empty() => Ok(*epoch),
-        _ => Err(CallError::Suspended(
-            shared.info.borrow().waiting_for.clone(),
-        )),
-    }
+    let not_serving = || CallError::Suspended(shared.members.info().waiting_for.clone());
+    shared.disk.epoch().ok_or_else(not_serving)
 }
 
 /// Waits until the result of a call that was made in the epoch `since` is durable on all disks.
@@ -66,10 +56,8 @@ pub(crate) fn wait(
     since: Epoch,
     max_wait: Duration,
 ) -> BoxFuture<'static, Result<(), CallError>> {
-    let (reply_tx, on_disk) = oneshot::channel();
-    shared
-        .members
-        .push(ToMembers::Disk(ToDisks::Durable { since, reply_tx }));
+    let durable = |reply_tx| ToMembers::Disk(ToDisks::Durable { since, reply_tx });
+    let on_disk = shared.members.ask(durable);
     Box::pin(async move {
         match timeout(max_wait, on_disk).await {
             Ok(Ok(true)) => Ok(()),

@@ -7,13 +7,14 @@
 //! | `durable.rs` | adds the wait for fsync |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
+//! | `limits.rs` | limits concurrent key scans and listings |
 
 pub(crate) mod deadlock;
 pub(crate) mod durable;
+pub(crate) mod limits;
 pub(crate) mod pending_replies;
 pub(crate) mod subscriptions;
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -44,20 +45,12 @@ use super::shared::Shared;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 impl Shared {
-    /// Stops accepting calls from clients, and ends their subscriptions and the node's jobs.
-    pub(crate) fn begin_leave(&self) {
-        self.jobs().close();
-        self.attempts().is_leaving.send_replace(true);
-        self.leaving.store(true, Ordering::Release);
-        self.leaves.send_replace(true);
-    }
-
     /// The shard with that index, if this node is serving.
     pub(crate) fn shard_that_serves(&self, shard: usize) -> Result<&ShardHandle, CallError> {
-        if self.leaving.load(Ordering::Acquire) {
+        if self.lifecycle.is_leaving() {
             return Err(CallError::Leaving);
         }
-        if self.refuses.load(Ordering::Acquire) {
+        if self.lifecycle.refuses() {
             return Err(self.not_serving());
         }
         Ok(&self.shards[shard])
@@ -96,7 +89,7 @@ impl Shared {
         from: u64,
         selection: Selection,
     ) -> Result<Page, CallError> {
-        let turn = timeout(self.config.call_timeout, self.key_scans.acquire()).await;
+        let turn = timeout(self.config.call_timeout, self.queries.scan_turn()).await;
         let _turn = turn.map_err(|_| CallError::Overloaded)?;
         let shard = self.shard_that_serves(shard)?;
         self.found(shard, shard.keys(kind, from, Box::new(selection)))
@@ -119,7 +112,7 @@ impl Shared {
         match answer {
             CallAnswer::Overloaded => CallError::Overloaded,
             CallAnswer::Full => {
-                self.shards[0].this_node.report_refusal();
+                self.this_node.report_refusal();
                 CallError::Full
             }
             CallAnswer::Unavailable => self.unavailable(),
@@ -135,7 +128,7 @@ impl Shared {
 
     /// The error for a key or a list that is unavailable until missing members return.
     pub(crate) fn unavailable(&self) -> CallError {
-        CallError::PossibleLoss(self.info.borrow().missing_nodes())
+        CallError::PossibleLoss(self.members.info().missing_nodes())
     }
 
     /// The crash report for a quarantined poison message, if no other node is left to produce it.
@@ -146,7 +139,7 @@ impl Shared {
     }
 
     fn not_serving(&self) -> CallError {
-        let info = self.info.borrow();
+        let info = self.members.info();
         if info.status == Status::Refusing {
             let lost = info.possible_loss.last().map(|(_, nodes)| nodes.clone());
             return CallError::PossibleLoss(lost.unwrap_or_else(|| info.waiting_for.clone()));
@@ -191,15 +184,15 @@ impl CallTransport for NodeTransport {
     }
 
     fn conditions(&self) -> Arc<ClusterConditions> {
-        self.shared.conditions()
+        self.shared.members.conditions()
     }
 
     fn feeds(&self) -> Arc<Feeds> {
-        Arc::clone(&self.shared.feeds)
+        Arc::clone(&self.shared.subscriptions.feeds)
     }
 
     fn is_leaving(&self) -> bool {
-        self.shared.leaving.load(Ordering::Acquire)
+        self.shared.lifecycle.is_leaving()
     }
 
     fn begin_durable(&self) -> Result<Epoch, CallError> {
@@ -265,7 +258,7 @@ impl CallTransport for NodeTransport {
     ) -> Result<StartedCall, CallError> {
         let shared = &self.shared;
         let is_handler = self.is_handler;
-        let shard = match is_handler && shared.leaving.load(Ordering::Acquire) {
+        let shard = match is_handler && shared.lifecycle.is_leaving() {
             true => &shared.shards[shard_of(key)],
             false => shared.shard_that_serves(shard_of(key))?,
         };
@@ -327,7 +320,7 @@ impl WeakNodeTransport {
 impl CallTransport for WeakNodeTransport {
     fn conditions(&self) -> Arc<ClusterConditions> {
         let node = self.0.upgrade();
-        node.map_or_else(Arc::default, |node| node.conditions())
+        node.map_or_else(Arc::default, |node| node.members.conditions())
     }
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
@@ -341,12 +334,8 @@ impl CallTransport for WeakNodeTransport {
     }
 
     fn wake_courier(&self, actor: &Key, has_marks: bool) {
-        if let Some(node) = self
-            .0
-            .upgrade()
-            .filter(|it| !it.leaving.load(Ordering::Acquire))
-        {
-            node.sends().wake(actor, has_marks);
+        if let Some(node) = self.0.upgrade().filter(|it| !it.lifecycle.is_leaving()) {
+            node.sends.wake(actor, has_marks);
         }
     }
 
@@ -399,12 +388,12 @@ impl CallTransport for WeakNodeTransport {
 
 /// Polls an actor's version until no subscriber is left, or the node begins to leave.
 async fn follow(shared: Weak<Shared>, key: Key, subscription: Subscription) {
-    let Some(mut leaves) = shared.upgrade().map(|node| node.leaves.subscribe()) else {
+    let Some(leave) = shared.upgrade().map(|node| node.lifecycle.leave.clone()) else {
         return;
     };
     tokio::select! {
         biased;
-        _ = leaves.wait_for(|leaves| *leaves) => {}
+        () = leave.wait() => {}
         () = poll_version(&shared, &key, subscription) => return,
     }
     if let Some(node) = shared.upgrade() {
@@ -414,7 +403,7 @@ async fn follow(shared: Weak<Shared>, key: Key, subscription: Subscription) {
 
 async fn poll_version(shared: &Weak<Shared>, key: &Key, subscription: Subscription) {
     while let Some(node) = shared.upgrade() {
-        let mut view = node.info.subscribe();
+        let mut view = node.members.watch();
         let pause = match version(&node, key).await {
             Ok(version) => {
                 subscription.set(version);
@@ -439,6 +428,7 @@ async fn poll_version(shared: &Weak<Shared>, key: &Key, subscription: Subscripti
 /// Requests an actor's version, and a notification of its next change.
 async fn version(node: &Shared, key: &Key) -> Result<Version, CallError> {
     let asked = node
+        .this_node
         .transport
         .ask(key.borrowed(), requests::watch(&node.name), None)?;
     let answer = asked.outcome().await?;

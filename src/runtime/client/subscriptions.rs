@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 use crate::call::Version;
+use crate::call::feeds::Feeds;
 use crate::protocol::shard::WATCH_POLL_MS;
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
@@ -18,7 +19,11 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(WATCH_POLL_MS);
 
 /// The actors to which local clients are subscribed.
 #[derive(Default)]
-pub(crate) struct Subscriptions(Mutex<HashMap<Key, Subscription>>);
+pub(crate) struct Subscriptions {
+    versions: Mutex<HashMap<Key, Subscription>>,
+    /// The buffers of the readers of events.
+    pub(super) feeds: Arc<Feeds>,
+}
 
 /// The subscription to one actor's version.
 #[derive(Clone)]
@@ -36,7 +41,7 @@ impl Subscriptions {
         key: &Key,
         begin: impl FnOnce(Subscription),
     ) -> watch::Receiver<Version> {
-        match lock(&self.0).entry(key.clone()) {
+        match lock(&self.versions).entry(key.clone()) {
             Entry::Occupied(subscription) => subscription.get().version.subscribe(),
             Entry::Vacant(entry) => {
                 let (version, latest) = watch::channel(Version::default());
@@ -49,20 +54,20 @@ impl Subscriptions {
 
     /// Handles a change notification from the actor's owner.
     pub(crate) fn notify(&self, key: &Key) {
-        if let Some(subscription) = lock(&self.0).get(key) {
+        if let Some(subscription) = lock(&self.versions).get(key) {
             subscription.changed.notify_one();
         }
     }
 
     /// Ends the subscription to an actor. Its subscribers learn that the node is leaving.
     pub(crate) fn end(&self, key: &Key) {
-        lock(&self.0).remove(key);
+        lock(&self.versions).remove(key);
     }
 
     /// Removes the subscription to an actor if it has no subscribers left. Returns whether it is
     /// gone.
     pub(crate) fn remove_if_unused(&self, key: &Key) -> bool {
-        let mut subscription = lock(&self.0);
+        let mut subscription = lock(&self.versions);
         let is_over = |it: &Subscription| it.version.receiver_count() == 0;
         subscription.get(key).is_none_or(is_over) && {
             subscription.remove(key);

@@ -8,9 +8,11 @@
 //! ```
 //! At most one checkpoint is requested at a time, so the command queue stays short and each shard
 //! has one batch. `checkpoint_job.rs` fills it, and `load.rs` reads the stores for a cold start.
+//! `state.rs` has what the other tasks know about disks.
 
 pub(crate) mod checkpoint_job;
 mod load;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use tokio::task::JoinHandle;
@@ -13,7 +13,6 @@ use crate::error::DiskError;
 use crate::protocol::codec::is_default;
 use crate::protocol::load::NodeLoad;
 use crate::protocol::membership::Status;
-use crate::protocol::sends::pause::ExportPause;
 use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -31,7 +30,7 @@ pub(crate) struct LoadSampler(Option<JoinHandle<()>>);
 impl LoadSampler {
     /// Takes a sample. The shards read the result on their next tick.
     pub(crate) fn tick(&mut self, shared: &Arc<Shared>) {
-        let (me, status) = (shared.me(), shared.info.borrow().status);
+        let (me, status) = (shared.me(), shared.members.info().status);
         let mut counts = MemoryCounts::default();
         let mut busy = BTreeMap::<ActorKind, u64>::new();
         let (mut moves, mut scans) = (0, (u64::MAX, 0));
@@ -52,10 +51,10 @@ impl LoadSampler {
         let memory = shared.memory();
         memory.sample(&me, counts, status == Status::Syncing);
         let short = memory.limits().map(|it| it.room.short).unwrap_or_default();
-        let is_available = status == Status::Serving && !shared.drains.load(Acquire);
+        let is_available = status == Status::Serving && !shared.lifecycle.is_draining();
         let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
         lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
-        shared.change_pause(|pause| pause.tick(shared.lease.now()));
+        shared.sends.change_pause(|it| it.tick(shared.lease.now()));
         let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
         if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
             self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
@@ -69,17 +68,18 @@ impl Shared {
         NodeLoad {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
-            pause: Some(self.export_pause.borrow().report()).filter(|it| !is_default(it)),
-            import_ms: self.imports.report_ms(self.lease.now()),
+            pause: Some(self.sends.export_pause().borrow().report()).filter(|it| !is_default(it)),
+            import_ms: self.stats.imports.report_ms(self.lease.now()),
         }
     }
 
     /// Records the load that a peer has reported.
     pub(crate) fn record_peer_load(&self, from: &NodeId, load: NodeLoad) {
+        let (now, pause) = (self.lease.now(), load.pause.unwrap_or_default());
         self.memory().record_peer_usage(from, load.memory);
-        self.imports.record_peer(load.import_ms, self.lease.now());
+        self.stats.imports.record_peer(load.import_ms, now);
         lock(&self.rebalancer).record_peer_activity(from, load.actors);
-        self.change_pause(|pause| pause.record(from, &load.pause.unwrap_or_default()));
+        self.sends.change_pause(|it| it.record(from, &pause));
     }
 
     /// Passes the members of a view to memory admission control, the rebalancer and the export
@@ -87,18 +87,7 @@ impl Shared {
     pub(crate) fn set_members(&self, view: &View) {
         self.memory().install(&self.me(), view);
         lock(&self.rebalancer).install(view);
-        self.change_pause(|pause| pause.install(&self.me(), view));
-    }
-
-    /// Changes the export pause. The courier gets the result under the same lock, so no ping echoes
-    /// an export before the courier is paused.
-    pub(crate) fn change_pause(&self, change: impl FnOnce(&mut ExportPause)) {
-        self.export_pause.send_modify(|pause| {
-            change(pause);
-            let is_paused = pause.is_paused();
-            let replace = |old: &mut bool| std::mem::replace(old, is_paused) != is_paused;
-            self.sends().paused.send_if_modified(replace);
-        });
+        self.sends.change_pause(|it| it.install(&self.me(), view));
     }
 }
 
@@ -110,7 +99,7 @@ async fn drop_surplus(shared: Arc<Shared>) {
         let Ok(since) = durable::begin(&shared) else {
             return;
         };
-        let mut views = shared.info.subscribe();
+        let mut views = shared.members.watch();
         let is_durable = tokio::select! {
             written = durable::wait(&shared, since, shared.config.call_timeout) => written.is_ok(),
             _ = views.wait_for(|view| view.epoch != since) => false,

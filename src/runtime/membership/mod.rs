@@ -3,6 +3,7 @@
 //!
 //! | file | job |
 //! | --- | --- |
+//! | `handle.rs` | its inbox, and what it publishes for the other tasks |
 //! | `lease.rs` | the node's lease, readable without a lock |
 //! | `address_book.rs` | peer discovery |
 //! | `dial.rs` | dials the nodes that the state machine asks for |
@@ -14,6 +15,7 @@
 pub(crate) mod address_book;
 mod blocked_joins;
 mod dial;
+pub(crate) mod handle;
 pub(crate) mod lease;
 pub(crate) mod solo;
 mod status;
@@ -88,7 +90,7 @@ const ALL: u32 = (1 << SHARDS) - 1;
 impl Drop for MembersActor {
     fn drop(&mut self) {
         // Drop the queued commands, so that their callers learn that the membership has ended.
-        self.shared.members.close();
+        self.shared.members.inbox.close();
     }
 }
 
@@ -105,7 +107,7 @@ impl Actor for MembersActor {
         let epoch = machine.view().epoch;
         let seen = ClusterState {
             view: machine.view().clone(),
-            info: self.shared.info.borrow().clone(),
+            info: self.shared.members.info().clone(),
         };
         let mut state = MembersState {
             machine,
@@ -139,7 +141,7 @@ impl Actor for MembersActor {
         s: &mut MembersState,
     ) -> Result<(), ActorProcessingErr> {
         let mut items = Vec::new();
-        if self.shared.members.take(&mut items) {
+        if self.shared.members.inbox.take(&mut items) {
             let are_messages = items
                 .iter()
                 .all(|it| matches!(it, ToMembers::Control { .. }));
@@ -165,7 +167,7 @@ impl MembersActor {
     fn set_tick_interval(&self, s: &MembersState) {
         let interval = Some(Duration::from_millis(s.machine.pace().0));
         let replace = |old: &mut _| std::mem::replace(old, interval) != interval;
-        self.shared.tick_interval.send_if_modified(replace);
+        self.shared.members.tick_interval.send_if_modified(replace);
     }
 
     fn item(&self, s: &mut MembersState, item: ToMembers) {
@@ -175,7 +177,7 @@ impl MembersActor {
                 if self.shared.memory().is_refused_anywhere() {
                     self.step(s, Input::OutOfMemory(s.epoch));
                 }
-                if self.shared.attempts().is_any_blocked() {
+                if self.shared.this_node.attempts.is_any_blocked() {
                     self.step(s, Input::Hung);
                 }
                 self.step(s, Input::Tick);
@@ -212,7 +214,7 @@ impl MembersActor {
                         "a refusal names incarnation {known} of this node, which lies in the future; expected at most {}",
                         incarnation::latest()
                     );
-                    self.shared.refused(&from, &reason);
+                    self.shared.network.refused(&from, &reason);
                 }
                 Ok(mut msg) => {
                     match &mut msg {
@@ -253,10 +255,11 @@ impl MembersActor {
                     }
                     self.step(s, Input::Message { from, msg });
                 }
-                Err(DecodeError::NotKnown(what)) => {
-                    self.shared.send_control(&from, &Msg::NotKnown(what))
-                }
-                Err(error) => self.shared.malformed(&from, &error),
+                Err(DecodeError::NotKnown(what)) => self
+                    .shared
+                    .network
+                    .send_control(&from, &Msg::NotKnown(what)),
+                Err(error) => self.shared.network.malformed(&from, &error),
             },
             ToMembers::Answered { called, peer } => {
                 s.address_book.learn(&called, &peer.id.name);
@@ -344,7 +347,7 @@ impl MembersActor {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
             self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
-            self.shared.set_repaired();
+            self.shared.members.set_repaired();
             self.step(
                 s,
                 Input::Synced {
@@ -379,7 +382,7 @@ impl MembersActor {
                     if let Msg::Ping { load, .. } = &mut msg {
                         *load = Some(Box::new(self.shared.load()));
                     }
-                    self.shared.send_control(&to, &msg);
+                    self.shared.network.send_control(&to, &msg);
                 }
                 Effect::Install(view) => self.install(s, view),
                 Effect::Disk(effect) => {
@@ -413,11 +416,11 @@ impl MembersActor {
                     }
                 }
                 Effect::Rejoin(me) => {
-                    if self.shared.info.borrow().members.len() > 1 {
+                    if self.shared.members.info().members.len() > 1 {
                         warn!(node = %self.shared.name, incarnation = me.id.incarnation,
                             "view.evicted: the others went on without this node; it starts over and joins them again");
                     }
-                    self.shared.set_me(me.id.clone());
+                    self.shared.members.set_me(me.id.clone());
                     s.storage.end_incarnation(&self.shared);
                     s.registry_due = Millis(0);
                     let view = s.machine.view();
@@ -430,7 +433,7 @@ impl MembersActor {
                     if let Some(net) = self.shared.net() {
                         net.set_identity(Member::new(me.id, me.addr));
                     }
-                    self.shared.update_guardian(s.machine.view());
+                    self.shared.network.update_guardian(&self.shared.me(), view);
                 }
                 Effect::Answer { token, result } => {
                     // Publish first, so that the receiver of the result can observe its effect.
@@ -439,7 +442,7 @@ impl MembersActor {
                         let _ = reply_tx.send(result.map_err(Failure::of));
                     }
                 }
-                Effect::Refused { from, reason } => self.shared.refused(&from, &reason),
+                Effect::Refused { from, reason } => self.shared.network.refused(&from, &reason),
                 Effect::Bootstrapped { former: None } => {
                     info!(target: cluster_log::TARGET, node = %self.shared.name,
                         "bootstraps a cluster, which begins empty");
@@ -456,7 +459,7 @@ impl MembersActor {
                     self.pass_last_manifest(s);
                     let view = s.machine.view();
                     let is_last = view.members.len() == 1 && view.epoch > Epoch(1);
-                    if is_last && self.shared.writer().is_none() {
+                    if is_last && self.shared.disk.writer().is_none() {
                         warn!(target: cluster_log::TARGET, node = %self.shared.name,
                             "this node is the last of its cluster: what it has ends with it");
                     }
@@ -474,6 +477,7 @@ impl MembersActor {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
             for store in shared
+                .disk
                 .writer()
                 .map(|it| it.unused_stores())
                 .unwrap_or_default()
@@ -487,7 +491,7 @@ impl MembersActor {
 
     /// Gives the disk writer the manifest for its last checkpoint.
     fn pass_last_manifest(&self, s: &MembersState) {
-        if let (Some(writer), Some(manifest)) = (self.shared.writer(), s.machine.manifest()) {
+        if let (Some(writer), Some(manifest)) = (self.shared.disk.writer(), s.machine.manifest()) {
             writer.send(WriterCommand::FinalManifest {
                 incarnation: self.shared.me().incarnation,
                 manifest: Box::new(manifest.clone()),
@@ -499,12 +503,14 @@ impl MembersActor {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
         (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
-        self.shared.update_guardian(&view);
+        self.shared
+            .network
+            .update_guardian(&self.shared.me(), &view);
         self.shared.set_members(&view);
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));
         let left = Vec::from_iter(left.map(|(id, _)| id.clone()));
-        self.shared.install_conditions(&view, &left);
+        self.shared.members.install_conditions(&view, &left);
         self.shared.for_all_shards(|| ToShard::Install {
             view: view.clone(),
             left: left.clone(),
@@ -607,7 +613,7 @@ mod tests {
                 bytes: Arrival::of(wire::control(&refusal)),
             });
         }
-        shared.members.bind(actor);
+        shared.members.inbox.bind(actor);
         let has_gone_on = || shared.me().incarnation > 1;
         until("it takes the next incarnation", has_gone_on).await;
         assert_eq!(shared.me().incarnation, now + 1);

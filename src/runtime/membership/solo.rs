@@ -3,7 +3,6 @@
 //! and a final one.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -37,8 +36,8 @@ pub(crate) struct SoloState {
 /// Gives a solo node an unlimited lease in `view`, so that it serves calls.
 pub(crate) fn serve(shared: &Shared, view: &View) {
     shared.lease.set(view, Millis(u64::MAX));
-    shared.refuses.store(false, Ordering::Release);
-    shared.info.send_replace(ViewInfo {
+    shared.lifecycle.set_refuses(false);
+    shared.members.info.send_replace(ViewInfo {
         status: Status::Serving,
         ..ViewInfo::of(view)
     });
@@ -46,7 +45,7 @@ pub(crate) fn serve(shared: &Shared, view: &View) {
 
 impl Drop for SoloActor {
     fn drop(&mut self) {
-        self.shared.members.close();
+        self.shared.members.inbox.close();
     }
 }
 
@@ -74,7 +73,7 @@ impl Actor for SoloActor {
         };
         self.install(&mut state, next);
         let pace = Duration::from_millis(durability::TICK.0);
-        self.shared.tick_interval.send_replace(Some(pace));
+        self.shared.members.tick_interval.send_replace(Some(pace));
         self.drive(&mut state)?;
         Ok(state)
     }
@@ -86,7 +85,7 @@ impl Actor for SoloActor {
         s: &mut SoloState,
     ) -> Result<(), ActorProcessingErr> {
         let mut items = Vec::new();
-        if !self.shared.members.take(&mut items) {
+        if !self.shared.members.inbox.take(&mut items) {
             return Ok(());
         }
         let now = self.shared.lease.now();
@@ -143,7 +142,7 @@ impl SoloActor {
         }
         let statuses = s.durability.disk_statuses(now, &shared.me(), s.view.epoch);
         storage_driver::publish(shared, s.view.epoch, statuses);
-        if !s.durability.holds_answers() && shared.refuses.load(Ordering::Acquire) {
+        if !s.durability.holds_answers() && shared.lifecycle.refuses() {
             serve(shared, &s.view);
             shared.for_all_shards(|| ToShard::Leased);
         }
@@ -154,7 +153,7 @@ impl SoloActor {
         let (now, mut effects) = (self.shared.lease.now(), Vec::new());
         s.durability
             .install(now, &self.shared.me(), &view, &mut effects);
-        self.shared.install_conditions(&view, &[]);
+        self.shared.members.install_conditions(&view, &[]);
         s.view = view;
         self.carry_out(s, effects);
         self.shared.for_all_shards(|| ToShard::Install {

@@ -1,7 +1,5 @@
 //! Publishes the status of the node, and logs what it waits for.
 
-use std::sync::atomic::Ordering;
-
 use crate::error::waits_for;
 use crate::info::ViewInfo;
 use crate::log::unlinked::{self, Why};
@@ -59,8 +57,8 @@ impl MembersActor {
     pub(super) fn publish(&self, s: &mut MembersState) {
         let status = self.status(s);
         let mut now = info_of(&s.machine, status);
-        let standings = s.machine.standings(self.shared.lease.now());
-        storage_driver::publish(&self.shared, now.epoch, standings);
+        let disk_progress = s.machine.standings(self.shared.lease.now());
+        storage_driver::publish(&self.shared, now.epoch, disk_progress);
         self.record_waits(s);
         let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);
         s.blocked_joins.update(&s.machine, time, timings.heartbeat);
@@ -75,11 +73,11 @@ impl MembersActor {
             .cloned()
             .collect();
         let refuses = self.refuses(s, status);
-        self.shared.refuses.store(refuses, Ordering::Release);
+        self.shared.lifecycle.set_refuses(refuses);
         if refuses {
             self.log_waits(s, &now);
         }
-        if *self.shared.info.borrow() == now {
+        if *self.shared.members.info() == now {
             return;
         }
         let now = ClusterState {
@@ -103,7 +101,7 @@ impl MembersActor {
             .stats
             .record_view_change(&s.seen.view, &now.view, &s.ends);
         s.ends.retain(|id, _| now.view.contains(id));
-        self.shared.info.send_replace(now.info.clone());
+        self.shared.members.info.send_replace(now.info.clone());
         s.seen = now;
     }
 

@@ -45,7 +45,7 @@ impl StorageDriver {
                 Some(Input::Read(found))
             }
             ToDisks::TooLarge(reason) => {
-                shared.fail(reason);
+                shared.lifecycle.fail(reason);
                 None
             }
             ToDisks::Durable { since, reply_tx } => {
@@ -127,6 +127,7 @@ impl StorageDriver {
             }
             Effect::Stalled => {
                 return shared
+                    .disk
                     .writer()
                     .into_iter()
                     .for_each(DiskWriter::mark_stalled);
@@ -141,16 +142,16 @@ impl StorageDriver {
             }
             Effect::AwaitDrained => {
                 let quiet = shared.ask_all_shards(ToShard::Mute);
-                let members = Arc::clone(&shared.members);
+                let members = Arc::clone(&shared.members.inbox);
                 tokio::spawn(async move {
                     quiet.await;
                     members.push(ToMembers::Disk(ToDisks::Input(Input::Drained)));
                 });
                 return;
             }
-            Effect::End(ending) => return shared.ending.send_modify(|it| *it = Some(ending)),
+            Effect::End(ending) => return shared.lifecycle.set_shutdown_mode(ending),
         };
-        if let Some(writer) = shared.writer() {
+        if let Some(writer) = shared.disk.writer() {
             writer.send(order);
         }
     }
@@ -159,7 +160,7 @@ impl StorageDriver {
     /// writer.
     pub(super) fn end_incarnation(&mut self, shared: &Shared) {
         drop(take(&mut self.loaded));
-        if let Some(writer) = shared.writer() {
+        if let Some(writer) = shared.disk.writer() {
             writer.send(WriterCommand::Detach);
         }
     }
@@ -168,10 +169,10 @@ impl StorageDriver {
 /// Publishes the status of all disks in `epoch`. Logs when a disk is given up, and when it has
 /// caught up again.
 pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) {
-    if statuses.is_empty() && shared.standings.borrow().1.is_empty() {
+    if statuses.is_empty() && shared.disk.epoch().is_none() {
         return;
     }
-    let (_, before) = shared.standings.send_replace((epoch, statuses.clone()));
+    let before = shared.disk.publish(epoch, statuses.clone());
     for DiskStatus {
         node, is_given_up, ..
     } in &statuses

@@ -13,6 +13,7 @@ use crate::vitals::Alarm;
 
 use super::cluster_log::{self, Departure};
 use super::config_log;
+use super::imports::RunningImports;
 
 /// The statistics of one node.
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub(crate) struct NodeStats {
     pub(crate) backups: AtomicU64,
     /// Describes the members of that view that were started with a different cluster config.
     pub(crate) config_mismatch: Mutex<Option<String>>,
+    pub(crate) imports: RunningImports,
     /// The active alarms.
     pub(crate) alarms: Mutex<Vec<Alarm>>,
 }

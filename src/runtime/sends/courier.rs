@@ -30,10 +30,9 @@ const PAUSE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs the courier until the node begins to leave. The actors' next owners continue its work.
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut leaves = shared.leaves.subscribe();
     tokio::select! {
         biased;
-        _ = leaves.wait_for(|leaves| *leaves) => {}
+        () = shared.lifecycle.leave.wait() => {}
         () = drive(&shared) => {}
     }
 }
@@ -47,7 +46,7 @@ async fn drive(shared: &Shared) {
     let (mut needs_tick, mut next_sync) = (false, Instant::now());
     loop {
         tokio::select! {
-            woken = shared.sends().take_woken() => {
+            woken = shared.sends.take_woken() => {
                 for (actor, has_marks) in woken {
                     courier.handle(CourierInput::Wake { actor, has_marks });
                 }
@@ -56,7 +55,7 @@ async fn drive(shared: &Shared) {
             Some(input) = unconstrained(open.next()) => courier.handle(input),
             _ = ticks.tick(), if needs_tick => {
                 courier.handle(CourierInput::Tick);
-                *lock(&shared.sends().report) = courier.report();
+                *lock(&shared.sends.report) = courier.report();
                 needs_tick = !courier.is_idle();
             }
         }
@@ -65,7 +64,7 @@ async fn drive(shared: &Shared) {
             courier.handle(input);
         }
         // An epoch that is too early only makes the wait for the disks more cautious.
-        let since = shared.conditions().epoch;
+        let since = shared.members.conditions().epoch;
         while let Some(effect) = courier.next_effect() {
             match effect {
                 CourierEffect::Ask {
@@ -79,7 +78,7 @@ async fn drive(shared: &Shared) {
                         reply: call::mail_reply(outcome),
                     };
                     let request = requests::mail(&request);
-                    match shared.transport.ask(to.borrowed(), request, None) {
+                    match shared.this_node.transport.ask(to.borrowed(), request, None) {
                         Ok(StartedCall::Later(outcome)) => open.push(outcome.map(answered).boxed()),
                         Ok(StartedCall::Now(outcome)) => courier.handle(answered(Ok(outcome))),
                         Err(error) => courier.handle(answered(Err(error))),
@@ -92,7 +91,7 @@ async fn drive(shared: &Shared) {
                     open.push(stable.map(CourierInput::Stable).boxed());
                 }
                 CourierEffect::Dropped { from, to, reason } => {
-                    if let Some(suppressed) = shared.shards[0].this_node.throttles.sends.pass() {
+                    if let Some(suppressed) = shared.this_node.throttles.sends.pass() {
                         let (from, to) = (label(shared, &from), label(shared, &to));
                         let reason = one_line(&reason);
                         warn!(node = %shared.name, suppressed, "a send from {from} to {to} is dropped, since it has no 'or_else' call: {reason}");
@@ -111,18 +110,18 @@ async fn drive(shared: &Shared) {
 /// Waits until the replies to requests that began in the epoch `since` are stable. A sync round
 /// starts no earlier than `begin`.
 async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(), String> {
-    if shared.conditions().has_stores {
+    if shared.members.conditions().has_stores {
         if begin > Instant::now() {
             sleep_until(begin).await;
         }
         let durable = async {
-            shared.transport.begin_durable()?;
-            shared.transport.on_disk(since, None).await
+            shared.this_node.transport.begin_durable()?;
+            shared.this_node.transport.on_disk(since, None).await
         };
         let not_written = |error| format!("the disks have not confirmed it: {error}");
         durable.await.map_err(not_written)?;
     }
-    let mut paused = shared.sends().paused.subscribe();
+    let mut paused = shared.sends.paused();
     let resumed = timeout(PAUSE_WAIT_MAX, paused.wait_for(|it| !it)).await;
     let is_paused = |_| "sends are paused for an export".to_owned();
     resumed.map(drop).map_err(is_paused)

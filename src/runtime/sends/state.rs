@@ -6,14 +6,17 @@ use std::sync::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::protocol::sends::CourierReport;
+use crate::protocol::sends::pause::ExportPause;
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
 
 /// The state of one node's sends.
 #[derive(Default)]
 pub(crate) struct NodeSends {
+    /// The exports that sends wait for.
+    export_pause: watch::Sender<ExportPause>,
     /// Whether an export may be running, so that no new fact is stable.
-    pub(crate) paused: watch::Sender<bool>,
+    paused: watch::Sender<bool>,
     /// As of the courier's last tick.
     pub(crate) report: Mutex<CourierReport>,
     /// The wake-ups since the courier last ran. Each belongs to a request that was admitted.
@@ -22,6 +25,25 @@ pub(crate) struct NodeSends {
 }
 
 impl NodeSends {
+    /// Changes the export pause. The courier gets the result under the same lock, so no ping echoes
+    /// an export before the courier is paused.
+    pub(crate) fn change_pause(&self, change: impl FnOnce(&mut ExportPause)) {
+        self.export_pause.send_modify(|pause| {
+            change(pause);
+            let is_paused = pause.is_paused();
+            let replace = |old: &mut bool| std::mem::replace(old, is_paused) != is_paused;
+            self.paused.send_if_modified(replace);
+        });
+    }
+
+    pub(crate) fn export_pause(&self) -> watch::Receiver<ExportPause> {
+        self.export_pause.subscribe()
+    }
+
+    pub(crate) fn paused(&self) -> watch::Receiver<bool> {
+        self.paused.subscribe()
+    }
+
     pub(crate) fn wake(&self, actor: &Key, has_marks: bool) {
         lock(&self.woken).push((actor.clone(), has_marks));
         self.has_woken.notify_one();

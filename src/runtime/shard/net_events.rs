@@ -7,7 +7,7 @@ use crate::net::NetEvent;
 use super::runner::Runner;
 use crate::runtime::inbox::Inbox;
 use crate::runtime::inbox::messages::{ToMembers, ToShard};
-use crate::runtime::shared::CONTROL_LANE;
+use crate::runtime::network::CONTROL_LANE;
 
 /// Routes network events to inboxes. It does not hold [`Shared`](crate::runtime::shared::Shared),
 /// which holds the network, which holds this router. That reference cycle would leak all three.

@@ -56,7 +56,7 @@ use tasks::Tasks;
 
 pub(super) use event_queue::BEGIN_MS;
 pub(super) use port::{WorldCommand, WorldPort};
-pub(super) use servers::{SimTypes, needs_runtime, this_node};
+pub(super) use servers::{SimTypes, needs_runtime};
 pub(super) use trace::{shown, value};
 
 /// The default limit on the steps of a run.

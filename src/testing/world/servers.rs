@@ -13,13 +13,12 @@ use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
 use crate::protocol::shard::{FinalSnapshot, Input};
-use crate::protocol::types::{ActorKind, Epoch, Key, NodeId, NodeName};
+use crate::protocol::types::{ActorKind, Epoch, Key, NodeId};
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::actor::active::{ActiveServer, Served};
 use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::actor::poison::attempt_context::Announce;
 use crate::runtime::jobs::tasks::NodeJobs;
-use crate::runtime::load::memory::NodeMemory;
 use crate::runtime::this_node::ThisNode;
 
 use super::super::no_others::NoOthers;
@@ -84,22 +83,6 @@ impl<G: GenServer> AnyServer for ActiveServer<G> {
 
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot> {
         self.final_snapshot(node)
-    }
-}
-
-/// An actor's view of a simulated node.
-pub(crate) fn this_node(name: NodeName, transport: Arc<dyn CallTransport>) -> ThisNode {
-    ThisNode {
-        memory: NodeMemory::default(),
-        name,
-        transport,
-        crashes: None,
-        release: String::new(),
-        open_calls: Default::default(),
-        jobs: Arc::default(),
-        suspensions: Default::default(),
-        attempts: Arc::default(),
-        throttles: Default::default(),
     }
 }
 
@@ -169,7 +152,7 @@ impl SimServers {
             sim_calls,
             node: Rc::new(ThisNode {
                 jobs: Arc::clone(self.jobs.entry(id.clone()).or_default()),
-                ..this_node(id.name.clone(), calls)
+                ..ThisNode::new(id.name.clone(), calls)
             }),
             queue: VecDeque::new(),
             server: Some(host(data, ver)),

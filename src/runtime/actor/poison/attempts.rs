@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use slab::Slab;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::call::CallTransport;
 use crate::util::sync::lock;
@@ -27,18 +27,12 @@ pub(crate) const HOLD_MAX: Duration = Duration::from_millis(300);
 /// An attempt that keeps its thread for this long hangs.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
-/// How long the attempt of a send or a timer may go on once its node leaves. This is well within
-/// the time for which a leaver waits for its handlers.
-const LEAVE_GRACE: Duration = Duration::from_secs(1);
-
 /// The attempts of the handlers of one node.
 #[derive(Default)]
 pub(crate) struct NodeAttempts {
     pub(crate) isolation: Isolation,
     /// Since when each attempt that is being polled has had its thread.
     polled: Mutex<Slab<Instant>>,
-    /// Whether the node has begun to leave.
-    pub(crate) is_leaving: watch::Sender<bool>,
     /// When a send or a timer was last dropped as a poison message, and the text for the alarm.
     pub(crate) last_dropped: Mutex<Option<(Instant, String)>>,
 }
@@ -66,14 +60,6 @@ impl NodeAttempts {
             let _guard = PollGuard(self, lock(&self.polled).insert(Instant::now()));
             attempt.as_mut().poll(cx)
         })
-    }
-
-    /// Completes when the attempts of sends and timers must end, since the node leaves. After a
-    /// full shutdown, no node may remember that it has stopped gracefully.
-    pub(crate) async fn must_end(&self, transport: &dyn CallTransport) {
-        // The channel cannot close, because this holds the sender.
-        let _ = self.is_leaving.subscribe().wait_for(|it| *it).await;
-        transport.sleep(LEAVE_GRACE).await;
     }
 
     /// Whether an attempt blocks its thread. That can get a node evicted whose other threads run.

@@ -29,6 +29,10 @@ use crate::runtime::this_node::ThisNode;
 /// The interval at which a message that waits is judged again.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long the attempt of a send or a timer may go on once its node leaves. This is well within
+/// the time for which a leaver waits for its handlers.
+const LEAVE_GRACE: Duration = Duration::from_secs(1);
+
 /// Why the handler of a message has not run.
 pub(crate) enum NotRun {
     /// The message cannot have an attempt now.
@@ -84,7 +88,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
             if let MessageId::Request(_) = message.id {
                 return Ok(handler.await);
             }
-            let must_end = pin!(this_node.attempts.must_end(&*this_node.transport));
+            // After a full shutdown, no node may remember that this one has stopped gracefully.
+            let must_end = pin!(async {
+                this_node.leave.wait().await;
+                this_node.transport.sleep(LEAVE_GRACE).await;
+            });
             if let Either::Left((handled, _)) = select(pin!(handler), must_end).await {
                 return Ok(handled);
             }

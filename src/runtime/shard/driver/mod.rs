@@ -396,7 +396,7 @@ impl Driver {
             self.shard.receive_frame(self.lease, frame)
         });
         if let Err(error) = read {
-            self.shared.malformed(from, &error);
+            self.shared.network.malformed(from, &error);
         }
         self.carry_out();
     }
@@ -540,12 +540,16 @@ impl Driver {
             }
             Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
 
-            Effect::FrameTimedOut(peer) => shared.give_up(&peer, shard),
-            Effect::ShowView(peer) => shared.show_view(&peer, self.shard.engine().view()),
-            Effect::WantView(peer) => shared.want_view(&peer),
+            Effect::FrameTimedOut(peer) => shared.network.give_up(&peer, shard),
+            Effect::ShowView(peer) => shared.network.show_view(&peer, self.shard.engine().view()),
+            Effect::WantView(peer) => shared.network.want_view(&peer),
             Effect::Progress(epoch, progress) => {
                 debug!(node = %shared.name, epoch = epoch.0, part = shard, "barrier {progress:?}");
-                shared.progress(shard, epoch, progress == BarrierProgress::Complete);
+                shared.members.push(ToMembers::Progress {
+                    shard,
+                    epoch,
+                    complete: progress == BarrierProgress::Complete,
+                });
             }
             Effect::Renew(epoch) => shared.members.push(ToMembers::Renew(epoch)),
             Effect::TurnOver(epoch) => {
@@ -557,7 +561,7 @@ impl Driver {
             Effect::Broken(what) => {
                 error!(node = %shared.name, part = shard, "broken invariant: {what}")
             }
-            Effect::Refused { from, reason } => shared.refused(&from, &reason),
+            Effect::Refused { from, reason } => shared.network.refused(&from, &reason),
         }
     }
 
@@ -601,7 +605,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         servers_max: (config.actors_max / SHARDS).max(1),
         tombstone_ticks: REMEMBERED_MS / TICK_MS,
         timeout_ticks: in_ticks(config.call_timeout),
-        has_disk: shared.writer().is_some(),
+        has_disk: shared.disk.writer().is_some(),
         planted: shared.planted,
         ..Settings::default()
     }

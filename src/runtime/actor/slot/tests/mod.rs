@@ -207,18 +207,7 @@ impl Bench {
         let permits = Arc::new(Semaphore::new(0));
         let is_fixed = Arc::default();
         let load = ShardLoad::new(1 << 20, clients_max);
-        let this_node = ThisNode {
-            memory: Default::default(),
-            crashes: None,
-            release: String::new(),
-            open_calls: Default::default(),
-            jobs: Arc::default(),
-            suspensions: Default::default(),
-            attempts: Default::default(),
-            throttles: Default::default(),
-            name: NodeName::new("a@h"),
-            transport: Arc::new(NoTransport),
-        };
+        let this_node = ThisNode::new(NodeName::new("a@h"), Arc::new(NoTransport));
         let shard = Arc::new(ShardHandle::new(
             0,
             Arc::new(this_node),

@@ -1,0 +1,60 @@
+//! What the tasks of a node know about disks: its own writer, and the progress of all members.
+
+use std::sync::OnceLock;
+
+use tokio::sync::watch;
+
+use crate::protocol::durability::DiskStatus;
+use crate::protocol::types::{Epoch, NodeName};
+
+use super::DiskWriter;
+
+/// The status of each member's disk, and the epoch that it refers to. The list is empty if no
+/// member has a disk, or if this node is not a member yet.
+type DiskProgress = (Epoch, Vec<DiskStatus>);
+
+/// The disks, as one node sees them.
+#[derive(Default)]
+pub(crate) struct DiskState {
+    writer: OnceLock<DiskWriter>,
+    disk_progress: watch::Sender<DiskProgress>,
+}
+
+impl DiskState {
+    /// Gives the node a disk writer, before its shards start.
+    pub(crate) fn set_writer(&self, writer: DiskWriter) {
+        let _ = self.writer.set(writer);
+    }
+
+    /// The disk writer thread, if the node has one.
+    pub(crate) fn writer(&self) -> Option<&DiskWriter> {
+        self.writer.get()
+    }
+
+    pub(crate) fn progress(&self) -> watch::Ref<'_, DiskProgress> {
+        self.disk_progress.borrow()
+    }
+
+    /// Subscribes to the changes of the progress.
+    pub(crate) fn watch(&self) -> watch::Receiver<DiskProgress> {
+        self.disk_progress.subscribe()
+    }
+
+    /// Publishes the progress, and returns the statuses before it.
+    pub(crate) fn publish(&self, epoch: Epoch, statuses: Vec<DiskStatus>) -> Vec<DiskStatus> {
+        self.disk_progress.send_replace((epoch, statuses)).1
+    }
+
+    /// The epoch of the progress. None while there is none.
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        let (epoch, statuses) = &*self.progress();
+        (!statuses.is_empty()).then_some(*epoch)
+    }
+
+    /// The members whose disks have such a status.
+    pub(crate) fn members(&self, is_it: fn(&DiskStatus) -> bool) -> Vec<NodeName> {
+        let progress = self.progress();
+        let found = progress.1.iter().filter(|status| is_it(status));
+        found.map(|status| status.node.clone()).collect()
+    }
+}
