@@ -8,7 +8,8 @@
 //! | `timers.rs` | the answer to a request for an actor's timers |
 //! | `id.rs` | call ids (idempotency keys) |
 //! | `version.rs` | the version of a state |
-//! | `transport.rs` | the trait that carries calls, in a real node or in the simulator |
+//! | `transport.rs` | the traits that carry calls, in a real node or in the simulator |
+//! | `stub.rs` | a stub transport for an actor in isolation |
 //! | `handler.rs` | what a running handler needs to call other actors |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
 //! | `meter.rs` | call counts and latency histograms |
@@ -19,6 +20,7 @@ mod id;
 pub(crate) mod meter;
 mod outcome;
 mod payload;
+mod stub;
 mod timers;
 mod transport;
 mod version;
@@ -37,6 +39,9 @@ pub(crate) use payload::{
     of_another_release, of_encoded, of_handler, of_job, request, resume, running, set_running,
     state, timers, without_id,
 };
+pub(crate) use stub::StubTransport;
 pub(crate) use timers::ListedTimer;
-pub(crate) use transport::{CallTransport, StartedCall};
+pub(crate) use transport::{
+    CallTransport, Calls, Changes, Commits, Confirmation, Executor, StartedCall,
+};
 pub use version::Version;

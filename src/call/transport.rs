@@ -1,5 +1,5 @@
-//! The trait through which clients and handlers call actors. A real node and the simulation
-//! implement it.
+//! The traits through which clients, handlers and jobs reach their node. A real node, the
+//! simulation and `stub.rs` implement them. No method has a default, so none can be forgotten.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,18 +8,24 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use super::feeds::Feeds;
-use super::meter;
+use super::meter::Meter;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
-use crate::util::clock;
 
-/// The transport that carries calls to their actors. It also provides the clock and the RNG for
-/// calls. A node implements it, and so does the simulation.
-pub(crate) trait CallTransport: Send + Sync {
+/// All four traits behind one pointer.
+pub(crate) trait CallTransport: Calls + Commits + Changes + Executor {}
+
+impl<T: Calls + Commits + Changes + Executor> CallTransport for T {}
+
+/// A wait for replication or for the disks.
+pub(crate) type Confirmation = BoxFuture<'static, Result<(), CallError>>;
+
+/// Carries calls to their actors.
+pub(crate) trait Calls {
     /// Begins a call. The outcome may be available at once. If the client stops waiting, the call
     /// continues.
     ///
@@ -32,6 +38,15 @@ pub(crate) trait CallTransport: Send + Sync {
         timeout: Option<Duration>,
     ) -> Result<StartedCall, CallError>;
 
+    /// Whether the node has begun to leave, or has left. Retrying is then useless.
+    fn is_leaving(&self) -> bool;
+
+    /// The call metrics of that actor type. None if calls are not counted.
+    fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter>;
+}
+
+/// Follows a committed change until it is replicated and durable, and has its sends delivered.
+pub(crate) trait Commits {
     /// Waits until all keepers have this version of a local actor.
     ///
     /// # Errors
@@ -41,75 +56,53 @@ pub(crate) trait CallTransport: Send + Sync {
         key: KeyRef<'_>,
         version: Version,
         timeout: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>>;
+    ) -> Confirmation;
 
+    /// Checks that all disks can take a durable call, before the call is made. Returns the current
+    /// epoch.
+    ///
+    /// # Errors
+    /// The call must not be made.
+    fn begin_durable(&self) -> Result<Epoch, CallError>;
+
+    /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
+    ///
+    /// # Errors
+    /// The answer may or may not survive a power loss.
+    fn on_disk(&self, since: Epoch, timeout: Option<Duration>) -> Confirmation;
+
+    /// The facts about the cluster that the rules for sends and jobs depend on.
+    fn conditions(&self) -> Arc<ClusterConditions>;
+
+    /// Tells the courier that a local actor has new sends, or marks to check.
+    fn wake_courier(&self, actor: &Key, has_marks: bool);
+}
+
+/// Lets clients follow the changes of actors.
+pub(crate) trait Changes {
     /// Subscribes to the latest version of an actor that this node has seen.
     ///
     /// # Errors
     /// The node has stopped.
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError>;
 
-    /// Checks that all disks can take a durable call, before the call is made. Returns the current
-    /// epoch. A simulation has no disks that could lag.
-    ///
-    /// # Errors
-    /// The call must not be made.
-    fn begin_durable(&self) -> Result<Epoch, CallError> {
-        Ok(Epoch(0))
-    }
-
-    /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
-    ///
-    /// # Errors
-    /// The answer may or may not survive a power loss.
-    fn on_disk(
-        &self,
-        _since: Epoch,
-        _timeout: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        Box::pin(async { Ok(()) })
-    }
-
-    /// The facts about the cluster that the rules for sends and jobs depend on.
-    fn conditions(&self) -> Arc<ClusterConditions> {
-        Arc::default()
-    }
-
-    /// Tells the courier that a local actor has new sends, or marks to check.
-    fn wake_courier(&self, _actor: &Key, _has_marks: bool) {}
-
-    /// Runs the task of a job or a feed beside the handlers. An actor in isolation has neither.
-    fn spawn(&self, _task: BoxFuture<'static, ()>) {}
-
     /// The feeds that the readers of this node share.
-    fn feeds(&self) -> Arc<Feeds> {
-        Arc::default()
-    }
+    fn feeds(&self) -> Arc<Feeds>;
+}
 
-    /// The call metrics of that actor type. None if calls are not counted.
-    fn meter(&self, _kind: ActorKind, _name: &'static str) -> Option<&meter::Meter> {
-        None
-    }
-
-    /// Whether the node has begun to leave, or has left. Retrying is then useless.
-    fn is_leaving(&self) -> bool {
-        false
-    }
+/// Tasks, time and randomness, which a simulation makes deterministic.
+pub(crate) trait Executor: Send + Sync {
+    /// Runs a task beside the handlers, such as that of a job or a feed.
+    fn spawn(&self, task: BoxFuture<'static, ()>);
 
     /// The Unix time in milliseconds.
-    fn now_ms(&self) -> u64 {
-        clock::now_ms()
-    }
+    fn now_ms(&self) -> u64;
 
     /// Sleeps for that time.
-    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        Box::pin(tokio::time::sleep(time))
-    }
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
 
     /// A number that no other call of this function returns.
-    fn random(&self) -> u128 {
-        rand::random()
-    }
+    fn random(&self) -> u128;
 }
 
 impl dyn CallTransport + '_ {

@@ -32,7 +32,7 @@ use crate::protocol::types::{
 };
 use crate::protocol::view::View;
 use crate::runtime::actor::hosted::ServerType;
-use crate::runtime::client::{NodeTransport, WeakNodeTransport};
+use crate::runtime::client::NodeTransport;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::membership::MembersActor;
 use crate::runtime::membership::address_book::AddressBook;
@@ -144,7 +144,7 @@ impl Node {
                 Arc::clone(&admin_socket),
             )),
             admin_socket,
-            transport: Arc::new(NodeTransport::new(&shared)),
+            transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
             shared,
             addr,
             registry: Some(registry),
@@ -230,7 +230,7 @@ impl Node {
                 Arc::clone(&admin_socket),
             )),
             admin_socket,
-            transport: Arc::new(NodeTransport::new(&shared)),
+            transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
             shared,
             addr,
             registry: None,
@@ -380,7 +380,7 @@ fn create_runtime(
     platform.limit_waiting(&mut config);
     set_table_secret(rand::random());
     let shared = Arc::new_cyclic(|itself| {
-        let transport = Arc::new(WeakNodeTransport(itself.clone()));
+        let transport = Arc::new(NodeTransport::Inside(itself.clone()));
         Shared::new(transport, id, cluster, config, types, planted)
     });
     platform.apply(&shared);

@@ -10,11 +10,9 @@
 // | `world/` | the simulator |
 // | `simulate.rs`, `linear.rs` | a ready-made linearizability test, and its checker |
 // | `sleep.rs` | a sleep for mocks, in virtual time |
-// | `no_others.rs` | a stub environment for an actor in isolation |
 
 mod cluster;
 mod linear;
-mod no_others;
 mod simulate;
 mod simulation;
 mod sleep;
@@ -23,13 +21,12 @@ mod world;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::call::{CallChain, CallTransport};
+use crate::call::{CallChain, StubTransport};
 use crate::crash_file::CrashFile;
 use crate::encoding;
 use crate::gen_server::{BoxError, Context, GenServer, HandlerTime};
 use crate::protocol::types::{ActorKind, Key};
 use crate::util::clock;
-use no_others::NoOthers;
 
 pub use cluster::Cluster;
 pub use simulate::simulate;
@@ -64,7 +61,7 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
     let call = encoding::read(&file.call)?;
     let key = Key::new(ActorKind::of(G::NAME), file.key);
     let now_ms = file.now_ms.unwrap_or_else(clock::now_ms);
-    let calls: Arc<dyn CallTransport> = Arc::new(NoOthers { now_ms });
+    let calls = Arc::new(StubTransport::at(now_ms));
     let moment = HandlerTime {
         now_ms,
         due: file.due,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::call::{self, CallFailure, CallTransport};
+use crate::call::{self, CallFailure, CallTransport, StubTransport};
 use crate::encoding;
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
@@ -22,7 +22,6 @@ use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::this_node::ThisNode;
 
 use super::linear::{self, ObservedCall};
-use super::no_others::NoOthers;
 use super::world::{BEGIN_MS, STEPS_MAX, SimTypes, World, WorldPort, YIELDS_MAX, shown, value};
 
 /// The number of calls in a run. It is smaller than the dedup window, so that no retry comes too
@@ -191,7 +190,7 @@ fn check<G: GenServer>(
 ) -> Result<(), String> {
     let node = ThisNode::new(
         NodeName::new("simulated"),
-        Arc::new(NoOthers { now_ms: BEGIN_MS }),
+        Arc::new(StubTransport::at(BEGIN_MS)),
     );
     let instance = Instance::new(key.clone(), Epoch(1), 0);
     let mut apply = |state: &Blob, call: &ObservedCall| {

@@ -4,11 +4,11 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::call::CallTransport;
+use crate::call::Executor;
 
 thread_local! {
     /// The clock of the simulation that runs on this thread.
-    static CLOCK: RefCell<Option<Arc<dyn CallTransport>>> = const { RefCell::new(None) };
+    static CLOCK: RefCell<Option<Arc<dyn Executor>>> = const { RefCell::new(None) };
 }
 
 /// Sleeps in virtual time inside a [`Simulation`](super::Simulation), and like tokio's `sleep`
@@ -21,10 +21,10 @@ pub async fn sleep(time: Duration) {
 }
 
 /// Lets [`sleep`] use a simulation's clock on this thread, until it is dropped.
-pub(super) struct ClockGuard(Option<Arc<dyn CallTransport>>);
+pub(super) struct ClockGuard(Option<Arc<dyn Executor>>);
 
 impl ClockGuard {
-    pub(super) fn enter(clock: Arc<dyn CallTransport>) -> Self {
+    pub(super) fn enter(clock: Arc<dyn Executor>) -> Self {
         Self(CLOCK.replace(Some(clock)))
     }
 }

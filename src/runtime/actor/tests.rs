@@ -2,12 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use tokio::sync::watch;
-
-use crate::call::{self, CallTransport, StartedCall, Version};
+use crate::call::{self, StubTransport, Version};
 use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, ReplyTo};
@@ -16,9 +12,9 @@ use crate::protocol::dedup::{DedupWindow, REMEMBERED_MS};
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::shard::{Retry, requests};
 use crate::protocol::snapshot::{self, SnapshotContent, SnapshotRef, StoredTimer};
-use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeName, RequestId};
+use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
 use crate::util::clock;
-use crate::util::sync::{Mutex, lock};
+use crate::util::sync::lock;
 
 use super::activation::Instance;
 use super::active::{ActiveServer, of_retry};
@@ -52,38 +48,14 @@ impl GenServer for Asking {
 }
 
 /// A transport on which every call to another actor is lost.
-#[derive(Default)]
-struct LossyTransport {
-    /// The version whose replication a handler awaited before its call.
-    backed_up: Mutex<Option<Version>>,
+fn lossy() -> Arc<StubTransport> {
+    Arc::new(StubTransport {
+        on_ask: Box::new(|_| Err(CallError::Lost)),
+        ..StubTransport::at(clock::now_ms())
+    })
 }
 
-impl CallTransport for LossyTransport {
-    fn backed_up(
-        &self,
-        _: KeyRef<'_>,
-        version: Version,
-        _: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        *lock(&self.backed_up) = Some(version);
-        Box::pin(async { Ok(()) })
-    }
-
-    fn ask(
-        &self,
-        _: KeyRef<'_>,
-        _: Request,
-        _: Option<Duration>,
-    ) -> Result<StartedCall, CallError> {
-        Err(CallError::Lost)
-    }
-
-    fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        Err(CallError::Lost)
-    }
-}
-
-fn this_node(transport: Arc<LossyTransport>) -> ThisNode {
+fn this_node(transport: Arc<StubTransport>) -> ThisNode {
     ThisNode::new(NodeName::new("a@h"), transport)
 }
 
@@ -92,7 +64,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
     let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
-    let this_node = this_node(Arc::default());
+    let this_node = this_node(lossy());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
     let of_node = |id| Request {
         id: Some(RequestId(id)),
@@ -121,17 +93,17 @@ async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
     let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
-    let transport = Arc::new(LossyTransport::default());
+    let transport = lossy();
     let this_node = this_node(Arc::clone(&transport));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
         server.serve(&instance, &this_node, &call, &drop).await;
-        assert_eq!(*lock(&transport.backed_up), None, "it asked nobody");
+        assert_eq!(*lock(&transport.awaited), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
         server.serve(&instance, &this_node, &call, &drop).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
-        assert_eq!(lock(&transport.backed_up).take(), seen);
+        assert_eq!(lock(&transport.awaited).take(), seen);
     }
 }
 
@@ -159,7 +131,7 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
         let mut server = ActiveServer::new(hosting, backup, 1);
         let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
-        let this_node = this_node(Arc::default());
+        let this_node = this_node(lossy());
         let served = server
             .serve(&instance, &this_node, &requests::timer(now, now), &drop)
             .await;
@@ -211,7 +183,7 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
     let mut server = ActiveServer::new(hosting, backup.encode().expect("it is written"), 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
-    let this_node = this_node(Arc::default());
+    let this_node = this_node(lossy());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
     while let Some(request) = next {
         let mut served = server.serve(&instance, &this_node, &request, &drop).await;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
+use crate::call::Confirmation;
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
 use crate::protocol::types::Epoch;
@@ -51,11 +51,7 @@ pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
 }
 
 /// Waits until the result of a call that was made in the epoch `since` is durable on all disks.
-pub(crate) fn wait(
-    shared: &Shared,
-    since: Epoch,
-    max_wait: Duration,
-) -> BoxFuture<'static, Result<(), CallError>> {
+pub(crate) fn wait(shared: &Shared, since: Epoch, max_wait: Duration) -> Confirmation {
     let durable = |reply_tx| ToMembers::Disk(ToDisks::Durable { since, reply_tx });
     let on_disk = shared.members.ask(durable);
     Box::pin(async move {

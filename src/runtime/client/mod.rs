@@ -15,6 +15,7 @@ pub(crate) mod limits;
 pub(crate) mod pending_replies;
 pub(crate) mod subscriptions;
 
+use std::borrow::Cow;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,7 +25,9 @@ use tokio::time::{Instant, timeout};
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
-use crate::call::{self, CallTransport, ExistenceProbe, StartedCall, Version};
+use crate::call::{
+    self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
+};
 use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
@@ -33,6 +36,7 @@ use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
+use crate::util::clock;
 
 use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
 use self::subscriptions::{POLL_INTERVAL, Subscription};
@@ -154,110 +158,34 @@ impl Shared {
     }
 }
 
-/// The transport from a node's clients to local and remote actors.
-pub(crate) struct NodeTransport {
-    shared: Arc<Shared>,
-    /// Whether the callers are handlers.
-    is_handler: bool,
+/// The transport from a node to local and remote actors.
+pub(crate) enum NodeTransport {
+    /// For the application's clients.
+    Client(Arc<Shared>),
+    /// For handlers and the node's own tasks. It does not keep the node alive, and its calls run
+    /// even while the node is leaving.
+    Inside(Weak<Shared>),
 }
 
 impl NodeTransport {
-    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
-        Self {
-            shared: Arc::clone(shared),
-            is_handler: false,
+    /// The node, unless it is gone. A client only borrows it, and so touches no reference count.
+    #[inline]
+    fn node(&self) -> Result<Cow<'_, Arc<Shared>>, CallError> {
+        match self {
+            Self::Client(shared) => Ok(Cow::Borrowed(shared)),
+            Self::Inside(shared) => shared.upgrade().map(Cow::Owned).ok_or(CallError::Leaving),
         }
     }
 }
 
-/// The same transport for use inside the node. It does not keep the node alive.
-pub(crate) struct WeakNodeTransport(pub(crate) Weak<Shared>);
-
-impl CallTransport for NodeTransport {
-    fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {
-        self.shared.stats.meters.get()?.of(kind, name)
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        // Spawn on the node's runtime, because the client's runtime may shut down sooner.
-        drop(self.shared.shards[0].runtime.spawn(task));
-    }
-
-    fn conditions(&self) -> Arc<ClusterConditions> {
-        self.shared.members.conditions()
-    }
-
-    fn feeds(&self) -> Arc<Feeds> {
-        Arc::clone(&self.shared.subscriptions.feeds)
-    }
-
-    fn is_leaving(&self) -> bool {
-        self.shared.lifecycle.is_leaving()
-    }
-
-    fn begin_durable(&self) -> Result<Epoch, CallError> {
-        if !self.is_handler {
-            self.shared.shard_that_serves(0)?;
-        }
-        durable::begin(&self.shared)
-    }
-
-    fn on_disk(
-        &self,
-        since: Epoch,
-        time_limit: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        let time_limit = time_limit.unwrap_or(self.shared.config.call_timeout);
-        durable::wait(&self.shared, since, time_limit)
-    }
-
-    fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        if self.is_leaving() {
-            return Err(CallError::Leaving);
-        }
-        let key = key.to_key();
-        let begin = |subscription| {
-            let task = follow(Arc::downgrade(&self.shared), key.clone(), subscription);
-            self.spawn(Box::pin(task));
-        };
-        Ok(self.shared.subscriptions.follow(&key, begin))
-    }
-
-    fn backed_up(
-        &self,
-        key: KeyRef<'_>,
-        version: Version,
-        time_limit: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        let shard = &self.shared.shards[shard_of(key)];
-        let (reply_tx, backed_up) = oneshot::channel();
-        let server = shard.residents.get(key);
-        let server = server.map(|server| Arc::clone(server.instance()));
-        if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
-            let ver = version.number;
-            shard.inbox.push(ToShard::AwaitBackup {
-                server,
-                ver,
-                reply_tx,
-            });
-        }
-        let time_limit = time_limit.unwrap_or(self.shared.config.call_timeout);
-        Box::pin(async move {
-            match timeout(time_limit, backed_up).await {
-                Ok(backed_up) => backed_up.map_err(|_| CallError::Lost),
-                Err(_) => Err(timed_out(time_limit)),
-            }
-        })
-    }
-
+impl Calls for NodeTransport {
     fn ask(
         &self,
         key: KeyRef<'_>,
         request: Request,
         time_limit: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
-        let shared = &self.shared;
-        let is_handler = self.is_handler;
+        let (shared, is_handler) = (&*self.node()?, matches!(self, Self::Inside(_)));
         let shard = match is_handler && shared.lifecycle.is_leaving() {
             true => &shared.shards[shard_of(key)],
             false => shared.shard_that_serves(shard_of(key))?,
@@ -272,7 +200,7 @@ impl CallTransport for NodeTransport {
             CallReply::Later(wait) => (wait, true),
             CallReply::FromHandler(wait) => (wait, false),
         };
-        let (shard, shared) = (shard_of(key), Arc::clone(shared));
+        let (shard, node) = (shard_of(key), Arc::clone(shared));
         let outcome = async move {
             let answer = match is_limited {
                 true => wait.answer().await,
@@ -282,8 +210,8 @@ impl CallTransport for NodeTransport {
                 Some(CallAnswer::Reply(outcome)) => Ok(outcome),
                 // This does not count as a refused write.
                 Some(CallAnswer::Full) if probe.is_some() => Err(CallError::Full),
-                Some(other) => Err(shared.refusal(&other)),
-                None => Err(unanswered(&shared.shards[shard], call_timeout)),
+                Some(other) => Err(node.refusal(&other)),
+                None => Err(unanswered(&node.shards[shard], call_timeout)),
             }
         };
         let outcome: BoxFuture<'static, _> = match of_handler {
@@ -296,7 +224,7 @@ impl CallTransport for NodeTransport {
         let Some(probe) = probe else {
             return Ok(StartedCall::Later(outcome));
         };
-        let (shared, key, began) = (Arc::clone(&self.shared), key.to_key(), Instant::now());
+        let (shared, key, began) = (Arc::clone(shared), key.to_key(), Instant::now());
         Ok(StartedCall::Later(Box::pin(async move {
             match outcome.await {
                 Err(CallError::Full) => {
@@ -307,82 +235,113 @@ impl CallTransport for NodeTransport {
             }
         })))
     }
-}
-
-impl WeakNodeTransport {
-    fn upgrade(&self) -> Result<NodeTransport, CallError> {
-        let shared = self.0.upgrade().ok_or(CallError::Leaving)?;
-        let is_handler = true;
-        Ok(NodeTransport { shared, is_handler })
-    }
-}
-
-impl CallTransport for WeakNodeTransport {
-    fn conditions(&self) -> Arc<ClusterConditions> {
-        let node = self.0.upgrade();
-        node.map_or_else(Arc::default, |node| node.members.conditions())
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        if let Ok(transport) = self.upgrade() {
-            transport.spawn(task);
-        }
-    }
-
-    fn feeds(&self) -> Arc<Feeds> {
-        self.upgrade().map(|it| it.feeds()).unwrap_or_default()
-    }
-
-    fn wake_courier(&self, actor: &Key, has_marks: bool) {
-        if let Some(node) = self.0.upgrade().filter(|it| !it.lifecycle.is_leaving()) {
-            node.sends.wake(actor, has_marks);
-        }
-    }
 
     fn is_leaving(&self) -> bool {
-        self.upgrade()
-            .ok()
-            .is_none_or(|transport| transport.is_leaving())
+        self.node().ok().is_none_or(|it| it.lifecycle.is_leaving())
     }
 
+    fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {
+        match self {
+            Self::Client(shared) => shared.stats.meters.get()?.of(kind, name),
+            Self::Inside(_) => None,
+        }
+    }
+}
+
+impl Commits for NodeTransport {
     fn backed_up(
         &self,
         key: KeyRef<'_>,
         version: Version,
         time_limit: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        match self.upgrade() {
-            Ok(transport) => transport.backed_up(key, version, time_limit),
-            Err(error) => Box::pin(async { Err(error) }),
+    ) -> Confirmation {
+        let Ok(shared) = self.node() else {
+            return Box::pin(async { Err(CallError::Leaving) });
+        };
+        let shard = &shared.shards[shard_of(key)];
+        let (reply_tx, backed_up) = oneshot::channel();
+        let server = shard.residents.get(key);
+        let server = server.map(|server| Arc::clone(server.instance()));
+        if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
+            let ver = version.number;
+            shard.inbox.push(ToShard::AwaitBackup {
+                server,
+                ver,
+                reply_tx,
+            });
         }
+        let time_limit = time_limit.unwrap_or(shared.config.call_timeout);
+        Box::pin(async move {
+            match timeout(time_limit, backed_up).await {
+                Ok(backed_up) => backed_up.map_err(|_| CallError::Lost),
+                Err(_) => Err(timed_out(time_limit)),
+            }
+        })
     }
 
     fn begin_durable(&self) -> Result<Epoch, CallError> {
-        self.upgrade()?.begin_durable()
+        if let Self::Client(shared) = self {
+            shared.shard_that_serves(0)?;
+        }
+        durable::begin(self.node()?.as_ref())
     }
 
-    fn on_disk(
-        &self,
-        since: Epoch,
-        time_limit: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        match self.upgrade() {
-            Ok(transport) => transport.on_disk(since, time_limit),
+    fn on_disk(&self, since: Epoch, time_limit: Option<Duration>) -> Confirmation {
+        match self.node() {
+            Ok(node) => durable::wait(&node, since, time_limit.unwrap_or(node.config.call_timeout)),
             Err(_) => Box::pin(async { Err(CallError::Lost) }),
         }
     }
 
-    fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        self.upgrade()?.versions(key)
+    fn conditions(&self) -> Arc<ClusterConditions> {
+        let conditions = self.node().map(|it| it.members.conditions());
+        conditions.unwrap_or_default()
     }
 
-    fn ask(
-        &self,
-        key: KeyRef<'_>,
-        request: Request,
-        time_limit: Option<Duration>,
-    ) -> Result<StartedCall, CallError> {
-        self.upgrade()?.ask(key, request, time_limit)
+    fn wake_courier(&self, actor: &Key, has_marks: bool) {
+        if let Some(node) = self.node().ok().filter(|it| !it.lifecycle.is_leaving()) {
+            node.sends.wake(actor, has_marks);
+        }
+    }
+}
+
+impl Changes for NodeTransport {
+    fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
+        let (shared, key) = (self.node()?, key.to_key());
+        if shared.lifecycle.is_leaving() {
+            return Err(CallError::Leaving);
+        }
+        let begin = |subscription| {
+            let task = follow(Arc::downgrade(&shared), key.clone(), subscription);
+            self.spawn(Box::pin(task));
+        };
+        Ok(shared.subscriptions.follow(&key, begin))
+    }
+
+    fn feeds(&self) -> Arc<Feeds> {
+        let feeds = self.node().map(|it| Arc::clone(&it.subscriptions.feeds));
+        feeds.unwrap_or_default()
+    }
+}
+
+impl Executor for NodeTransport {
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        if let Ok(node) = self.node() {
+            // Spawn on the node's runtime, because the client's runtime may shut down sooner.
+            drop(node.shards[0].runtime.spawn(task));
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        clock::now_ms()
+    }
+
+    fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
+        Box::pin(tokio::time::sleep(time))
+    }
+
+    fn random(&self) -> u128 {
+        rand::random()
     }
 }
 

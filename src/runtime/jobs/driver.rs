@@ -183,70 +183,37 @@ fn may_pass(error: &CallError) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::future::{pending, ready};
     use std::sync::Mutex;
     use std::time::Instant;
 
-    use futures_util::future::BoxFuture;
-    use tokio::sync::watch;
-
     use super::super::tasks::NodeJobs;
     use super::*;
-    use crate::call::{StartedCall, Version};
+    use crate::call::{StartedCall, StubTransport};
     use crate::protocol::engine::Request;
     use crate::protocol::jobs::StoredJob;
-    use crate::protocol::types::{ActorKind, KeyRef};
+    use crate::protocol::types::ActorKind;
 
-    /// Plays an actor that asks for an isolated attempt. Only a wait of [`HOLD_MAX`] ends.
-    #[derive(Default)]
-    struct Isolating {
-        /// The actor needs a turn of these attempts before each reply.
-        attempts: Arc<NodeAttempts>,
-        tasks: Mutex<Vec<BoxFuture<'static, ()>>>,
-    }
-
-    impl CallTransport for Isolating {
-        fn ask(
-            &self,
-            _: KeyRef<'_>,
-            request: Request,
-            _: Option<Duration>,
-        ) -> Result<StartedCall, CallError> {
+    /// Plays an actor that asks for an isolated attempt, and needs a turn of `attempts` before each
+    /// reply. Only a wait of [`HOLD_MAX`] ends, and no task does.
+    fn isolating(attempts: Arc<NodeAttempts>) -> StubTransport {
+        let on_ask = move |request: Request| {
             let reply = match call::job_request(request.call()) {
                 Some(JobRequest::Begin(_)) => JobReply::Isolate,
                 Some(JobRequest::BeginIsolated(_)) => JobReply::Run(Box::default()),
                 _ => JobReply::Gone,
             };
-            let attempts = Arc::clone(&self.attempts);
+            let attempts = Arc::clone(&attempts);
             let outcome = async move {
-                attempts.isolation.turn(false, &Self::default()).await;
+                attempts.isolation.turn(false, &StubTransport::at(0)).await;
                 call::answered(&reply).map_err(CallError::Codec)
             };
             Ok(StartedCall::Later(outcome.boxed()))
-        }
-
-        fn backed_up(
-            &self,
-            _: KeyRef<'_>,
-            _: Version,
-            _: Option<Duration>,
-        ) -> BoxFuture<'static, Result<(), CallError>> {
-            pending().boxed()
-        }
-
-        fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-            Err(CallError::Lost)
-        }
-
-        fn spawn(&self, task: BoxFuture<'static, ()>) {
-            lock(&self.tasks).push(task);
-        }
-
-        fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-            match time == HOLD_MAX {
-                true => ready(()).boxed(),
-                false => pending().boxed(),
-            }
+        };
+        StubTransport {
+            on_ask: Box::new(on_ask),
+            on_spawn: std::mem::forget,
+            skipped_sleep: Some(HOLD_MAX),
+            ..StubTransport::at(0)
         }
     }
 
@@ -259,10 +226,8 @@ mod tests {
         );
         let (guard, _) = Arc::new(NodeJobs::default()).update(&key, &table).pop()?;
         let (attempts, seen) = (Arc::<NodeAttempts>::default(), Arc::new(Mutex::new(None)));
-        let mut actor = Isolating::default();
-        if is_busy {
-            actor.attempts = Arc::clone(&attempts);
-        }
+        let of_actor = is_busy.then(|| Arc::clone(&attempts));
+        let actor = isolating(of_actor.unwrap_or_default());
         let shared = (Arc::clone(&attempts), Arc::clone(&seen));
         let run = move |_| {
             let (attempts, seen) = shared.clone();
@@ -283,7 +248,7 @@ mod tests {
     }
 
     fn handlers_wait(attempts: &NodeAttempts) -> bool {
-        let transport = Isolating::default();
+        let transport = StubTransport::at(0);
         attempts
             .isolation
             .turn(false, &transport)

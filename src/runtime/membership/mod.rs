@@ -582,7 +582,7 @@ mod tests {
     use crate::net::until;
     use crate::protocol::defect::Planted;
     use crate::protocol::types::ClusterId;
-    use crate::runtime::client::WeakNodeTransport;
+    use crate::runtime::client::NodeTransport;
 
     #[tokio::test]
     async fn a_node_ignores_a_refusal_with_an_implausible_incarnation() {
@@ -590,7 +590,7 @@ mod tests {
         let (me, peer, cluster) = (member("a@h"), member("b@h"), ClusterId(1));
         let config = Config::new("a@h");
         let machine = Members::new(me.clone(), cluster, config.timings, config.backups, 1);
-        let transport = Arc::new(WeakNodeTransport(Weak::new()));
+        let transport = Arc::new(NodeTransport::Inside(Weak::new()));
         let types = HashMap::new();
         let shared = Shared::new(transport, me.id, cluster, config, types, Planted::NONE);
         let shared = Arc::new(shared);

@@ -24,6 +24,7 @@ use crate::protocol::types::{ActorKind, KeyRef};
 use super::backpressure::ShardLoad;
 use super::idle::WheelTime;
 use super::residents::Residents;
+use crate::runtime::actor::contain;
 use crate::runtime::client::pending_replies::{
     CallRejection, CallReply, ClientInfo, ReplyReceiver, ReplySender,
 };

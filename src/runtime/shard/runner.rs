@@ -265,7 +265,7 @@ mod tests {
     use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
     use crate::runtime::actor::activation::Instance;
     use crate::runtime::actor::hosted::{Hosted, ServerType};
-    use crate::runtime::client::WeakNodeTransport;
+    use crate::runtime::client::NodeTransport;
     use crate::runtime::client::pending_replies::{
         CallRejection, CallReply, ClientInfo, ReplySender,
     };
@@ -367,7 +367,7 @@ mod tests {
         let idlers: Arc<dyn ServerType> = Arc::new(Hosted::new(Idlers, true));
         let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
         let shared = Arc::new_cyclic(|itself| {
-            let transport = Arc::new(WeakNodeTransport(itself.clone()));
+            let transport = Arc::new(NodeTransport::Inside(itself.clone()));
             Shared::new(
                 transport,
                 me.id.clone(),

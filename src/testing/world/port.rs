@@ -13,12 +13,13 @@ use tokio::sync::{oneshot, watch};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::call::feeds::Feeds;
-use crate::call::{self, CallTransport, StartedCall, Version};
+use crate::call::meter::Meter;
+use crate::call::{self, Calls, Changes, Commits, Confirmation, Executor, StartedCall, Version};
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{Epoch, Key, KeyRef, NodeId};
+use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::runtime::client::deadlock::{self, OpenCalls};
 use crate::util::clock;
@@ -211,7 +212,7 @@ impl SimCalls {
     }
 }
 
-impl CallTransport for SimCalls {
+impl Calls for SimCalls {
     fn ask(
         &self,
         key: KeyRef<'_>,
@@ -238,12 +239,22 @@ impl CallTransport for SimCalls {
         })))
     }
 
+    fn is_leaving(&self) -> bool {
+        lock(&self.port.commands).is_none()
+    }
+
+    fn meter(&self, _: ActorKind, _: &'static str) -> Option<&Meter> {
+        None
+    }
+}
+
+impl Commits for SimCalls {
     fn backed_up(
         &self,
         _: KeyRef<'_>,
         version: Version,
         timeout: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
+    ) -> Confirmation {
         let outcome = self.wait(Err(CallError::Lost), |reply| WorldCommand::AwaitBackup {
             from: self
                 .from
@@ -256,6 +267,30 @@ impl CallTransport for SimCalls {
         Box::pin(async { outcome.await.map(drop) })
     }
 
+    /// A simulation has no disks that could lag.
+    fn begin_durable(&self) -> Result<Epoch, CallError> {
+        Ok(Epoch(0))
+    }
+
+    fn on_disk(&self, _: Epoch, _: Option<Duration>) -> Confirmation {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn conditions(&self) -> Arc<ClusterConditions> {
+        let mut conditions = lock(&self.port.conditions).clone();
+        conditions.me = self.from.as_ref().map(|(node, _)| node.clone());
+        Arc::new(conditions)
+    }
+
+    fn wake_courier(&self, _: &Key, has_marks: bool) {
+        if let Some(place) = self.from.clone() {
+            self.port
+                .command(WorldCommand::WakeCourier(place, has_marks));
+        }
+    }
+}
+
+impl Changes for SimCalls {
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
         self.port.check_room()?;
         // Each follower has its own channel, since tokio wakes the receivers of one channel in a
@@ -271,29 +306,14 @@ impl CallTransport for SimCalls {
         Ok(versions)
     }
 
-    fn conditions(&self) -> Arc<ClusterConditions> {
-        let mut conditions = lock(&self.port.conditions).clone();
-        conditions.me = self.from.as_ref().map(|(node, _)| node.clone());
-        Arc::new(conditions)
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.port.command(WorldCommand::Spawn(task));
-    }
-
     fn feeds(&self) -> Arc<Feeds> {
         Arc::clone(&self.feeds)
     }
+}
 
-    fn wake_courier(&self, _: &Key, has_marks: bool) {
-        if let Some(place) = self.from.clone() {
-            self.port
-                .command(WorldCommand::WakeCourier(place, has_marks));
-        }
-    }
-
-    fn is_leaving(&self) -> bool {
-        lock(&self.port.commands).is_none()
+impl Executor for SimCalls {
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.port.command(WorldCommand::Spawn(task));
     }
 
     fn now_ms(&self) -> u64 {

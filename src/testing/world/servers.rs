@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 
-use crate::call::{self, CallTransport, DeadlockProbe};
+use crate::call::{self, CallTransport, DeadlockProbe, Executor, StubTransport};
 use crate::gen_server::GenServer;
 use crate::protocol::blob::Blob;
 use crate::protocol::engine::Request;
@@ -21,7 +21,6 @@ use crate::runtime::actor::poison::attempt_context::Announce;
 use crate::runtime::jobs::tasks::NodeJobs;
 use crate::runtime::this_node::ThisNode;
 
-use super::super::no_others::NoOthers;
 use super::super::sleep::ClockGuard;
 use super::event_queue::BEGIN_MS;
 use super::port::{ServerOnNode, SimCalls, WorldCommand, WorldPort};
@@ -144,7 +143,7 @@ impl SimServers {
             .or_insert_with(&*self.types.0[&kind].1);
         let sim_calls = SimCalls::new(&self.port, Some(place.clone()));
         let calls: Arc<dyn CallTransport> = match self.is_single_server {
-            true => Arc::new(NoOthers { now_ms: BEGIN_MS }),
+            true => Arc::new(StubTransport::at(BEGIN_MS)),
             false => Arc::new(sim_calls.clone()),
         };
         let slot = SimSlot {
@@ -267,7 +266,7 @@ impl SimServers {
             Rc::clone(&slot.node),
             request.clone(),
         );
-        let clock: Arc<dyn CallTransport> = Arc::new(slot.sim_calls.clone());
+        let clock: Arc<dyn Executor> = Arc::new(slot.sim_calls.clone());
         let port = Arc::clone(&self.port);
         slot.task = Some(self.handlers.spawn(Box::pin(async move {
             let instance = Instance::new(place.1.clone(), gen_, 0);

@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, Either, select};
 use slab::Slab;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::call::CallTransport;
+use crate::call::Executor;
 use crate::util::sync::lock;
 
 /// The most attempts that begin side by side.
@@ -80,11 +80,11 @@ impl Isolation {
     pub(crate) async fn turn(
         &self,
         is_isolated: bool,
-        transport: &dyn CallTransport,
+        executor: &dyn Executor,
     ) -> Option<AttemptTurn> {
         let permits = if is_isolated { CONCURRENT_MAX } else { 1 };
         let acquired = pin!(Arc::clone(&self.0).acquire_many_owned(permits));
-        match select(acquired, transport.sleep(WAIT_MAX)).await {
+        match select(acquired, executor.sleep(WAIT_MAX)).await {
             Either::Left((permit, _)) => permit.ok().map(AttemptTurn),
             Either::Right(_) => None,
         }
@@ -93,16 +93,16 @@ impl Isolation {
 
 impl AttemptTurn {
     /// Begins the attempt. Its turn ends after [`HOLD_MAX`] at the latest.
-    pub(crate) fn begin(self, transport: &dyn CallTransport) -> TurnEnd {
+    pub(crate) fn begin(self, executor: &dyn Executor) -> TurnEnd {
         let (end_tx, end) = oneshot::channel::<BoxFuture<'static, ()>>();
-        let timeout = transport.sleep(HOLD_MAX);
+        let timeout = executor.sleep(HOLD_MAX);
         let hold = async move {
             if let Either::Left((Ok(backed_up), _)) = select(end, timeout).await {
                 backed_up.await;
             }
             drop(self.0);
         };
-        transport.spawn(hold.boxed());
+        executor.spawn(hold.boxed());
         end_tx
     }
 }

@@ -7,14 +7,12 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use ractor::SupervisionEvent;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
-use crate::call::{self, CallTransport, Operation, StartedCall, Version};
+use crate::call::{self, Operation, StubTransport};
 use crate::encoding;
-use crate::error::CallError;
 use crate::gen_server::{self, BoxError, Context, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
@@ -22,9 +20,10 @@ use crate::protocol::dedup::DedupWindow;
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{SnapshotContent, SnapshotRef, StoredTimer, due};
 use crate::protocol::types::{
-    ActorKind, ClusterId, Epoch, Key, KeyRef, Member, Millis, NodeId, NodeName, RequestId,
+    ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName, RequestId,
 };
 use crate::protocol::view::View;
+use crate::util::clock;
 use crate::util::sync::{Mutex, lock};
 
 use super::*;
@@ -125,33 +124,6 @@ impl GenServer for PanicsInInit {
     }
 }
 
-/// A transport for actors that call no others.
-struct NoTransport;
-
-impl CallTransport for NoTransport {
-    fn backed_up(
-        &self,
-        _: KeyRef<'_>,
-        _: Version,
-        _: Option<Duration>,
-    ) -> BoxFuture<'static, Result<(), CallError>> {
-        Box::pin(async { Ok(()) })
-    }
-
-    fn ask(
-        &self,
-        _: KeyRef<'_>,
-        _: Request,
-        _: Option<Duration>,
-    ) -> Result<StartedCall, CallError> {
-        Err(CallError::Leaving)
-    }
-
-    fn versions(&self, _: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        Err(CallError::Leaving)
-    }
-}
-
 type Actors = Arc<Mutex<HashMap<ActorId, Arc<Instance>>>>;
 
 /// Stands in for the shard's ractor actor, which notifies the shard when an actor's ractor actor
@@ -207,7 +179,8 @@ impl Bench {
         let permits = Arc::new(Semaphore::new(0));
         let is_fixed = Arc::default();
         let load = ShardLoad::new(1 << 20, clients_max);
-        let this_node = ThisNode::new(NodeName::new("a@h"), Arc::new(NoTransport));
+        let transport = Arc::new(StubTransport::at(clock::now_ms()));
+        let this_node = ThisNode::new(NodeName::new("a@h"), transport);
         let shard = Arc::new(ShardHandle::new(
             0,
             Arc::new(this_node),
