@@ -138,9 +138,11 @@ impl<G: GenServer> Context<G> {
         NamedJob { cx: self, name }
     }
 
-    /// Tells the handler which jobs its actor has.
-    pub(crate) fn set_jobs(&mut self, jobs: &JobTable) {
-        self.job_names = jobs.0.iter().map(|it| it.name.clone()).collect();
+    /// Tells the handler which jobs its actor has. One that `end` removes does not count.
+    pub(crate) fn set_jobs(&mut self, jobs: &JobTable, end: Option<&JobChange>) {
+        let stays = |name: &SmolStr| !matches!(end, Some(JobChange::Remove(it)) if it == name);
+        let names = jobs.0.iter().map(|it| it.name.clone());
+        self.job_names = names.filter(stays).collect();
     }
 
     /// Takes the changes that the handler has made to the jobs.

@@ -15,11 +15,11 @@ use crate::trace::CallSpan;
 use super::activation::Instance;
 use super::contain::{contained, discard};
 use super::handler::HandlerInput;
-use super::history;
 use super::hosting::Hosting;
 use super::live::{Live, made_ms};
 use super::poison::attempt_context::{Announce, AttemptContext};
 use super::poison::crash_report;
+use super::{history, sends};
 use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
 
@@ -131,7 +131,7 @@ impl<G: GenServer> ActiveServer<G> {
         request: &Request,
         attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
-        let name = instance.key.name();
+        let (name, at) = (instance.key.name(), (instance, this_node));
         if let ServerContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
             let mut backup = backup
@@ -163,25 +163,19 @@ impl<G: GenServer> ActiveServer<G> {
             Some(Operation::Call { waiting, call }) => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let call = HandlerInput {
-                    encoded: call,
                     waiting,
-                    now_ms: made_ms(request).unwrap_or_else(now_ms),
-                    delivery: None,
-                    jobs: Vec::new(),
+                    ..HandlerInput::new(call, made_ms(request).unwrap_or_else(now_ms))
                 };
                 if request.is_on_probation || !live.backup.attempts().0.is_empty() {
-                    let (at, asked) = ((instance, this_node), (request, attempt));
-                    Box::pin(live.try_request(&self.hosting, at, asked, call)).await
+                    Box::pin(live.try_request(&self.hosting, at, (request, attempt), call)).await
                 } else {
                     live.handle(&self.hosting, instance, this_node, call).await
                 }
             }
             Some(Operation::Mail) => {
-                let at = (instance, this_node);
                 return Box::pin(live.mail(&self.hosting, at, request, attempt)).await;
             }
             Some(Operation::Job(asked)) => {
-                let at = (instance, this_node);
                 return Box::pin(live.job(&self.hosting, at, (request, attempt), asked)).await;
             }
             Some(Operation::History(query)) => history::answer(&live.backup, query),
@@ -189,13 +183,11 @@ impl<G: GenServer> ActiveServer<G> {
             Some(Operation::Timers) => live.timers(),
             Some(Operation::State) => live.serialized_state(),
             Some(Operation::Import { replaces, content }) => {
-                let (at, asked) = ((instance, this_node), (request, attempt));
-                Box::pin(live.try_import::<G>(at, asked, (replaces, content))).await
+                Box::pin(live.try_import::<G>(at, (request, attempt), (replaces, content))).await
             }
             Some(Operation::DeadlockProbe) => live.answer_deadlock_probe(),
             Some(Operation::Version) => live.version(instance),
             Some(Operation::Timer) => {
-                let at = (instance, this_node);
                 Box::pin(live.fire_timer(&self.hosting, at, request, attempt)).await
             }
             None => Err(match request.quarantined() {
@@ -205,8 +197,10 @@ impl<G: GenServer> ActiveServer<G> {
                     if let Some(timer) = live.backup.skip_timer(request) {
                         attempt.drop_call(&timer.call, timer.time(), &crash);
                     }
-                    let at = (instance, this_node);
-                    if let Some(ran) = live.quarantine_send(at, (request, attempt), &crash) {
+                    if let Some(send) = sends::delivery_in(request)
+                        && let Some(ran) =
+                            live.quarantine_send(at, (request, attempt), &send, &crash)
+                    {
                         return (ran, Vec::new());
                     }
                     CallFailure::Crashed(crash)
@@ -214,7 +208,7 @@ impl<G: GenServer> ActiveServer<G> {
                 None => call::of_another_release(),
             }),
         };
-        live.commit(instance, this_node, request, done)
+        live.commit(at, request, done)
     }
 
     /// See [`Backup::final_snapshot`].

@@ -11,20 +11,34 @@ use super::activation::Instance;
 use super::admission::WriteAdmission;
 use super::contain::discard;
 use super::done::Done;
-use super::live::{Live, state_failed};
+use super::live::{Live, state_error};
 use crate::runtime::this_node::ThisNode;
 
 impl<S: Serialize + Send + 'static> Live<S> {
-    /// Commits the result of a request, if there is memory for it.
+    /// Commits the result of a request. If the backup refuses the change, the request has failed.
     #[inline]
     pub(super) fn commit(
         &mut self,
-        instance: &Instance,
-        this_node: &ThisNode,
+        at: (&Instance, &ThisNode),
         request: &Request,
         done: Result<Done, CallFailure>,
     ) -> (Ran, Vec<Cast>) {
-        let (name, now_ms) = (instance.key.name(), || this_node.transport.now_ms());
+        let committed = self.try_commit(at, request, done);
+        committed.unwrap_or_else(|reason| self.fail(at, request, &CallFailure::Codec(reason)))
+    }
+
+    /// Commits the result of a request, if there is memory for it.
+    ///
+    /// # Errors
+    /// The backup has refused the change, and would refuse it at each retry. The caller must record
+    /// a failure.
+    #[inline]
+    pub(super) fn try_commit(
+        &mut self,
+        at @ (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        done: Result<Done, CallFailure>,
+    ) -> Result<(Ran, Vec<Cast>), String> {
         let admission = WriteAdmission {
             instance,
             this_node,
@@ -33,41 +47,57 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if let Err(why) = admission.admit(&self.backup, done.as_ref().ok()) {
             // The handler may have changed the state. The next call reloads it from the backup.
             discard(self.state.take());
-            return (
-                admission.refuse(&mut self.backup, done.ok(), why),
-                Vec::new(),
-            );
+            let refusal = admission.refuse(&mut self.backup, done.ok(), why);
+            return Ok((refusal, Vec::new()));
         }
         if instance.drops_state() {
             discard(self.state.take());
         }
-        let is_read = request.once && done.as_ref().is_ok_and(|it| it.is_read(&self.backup));
-        let is_handled = done.is_ok();
-        let written = done.and_then(|done| {
-            let (sends, changes) = (done.has_sends(), done.change);
-            let data = self
-                .backup
-                .write_with(request, &done.reply, changes, now_ms);
-            if sends {
-                this_node.transport.wake_courier(&instance.key, false);
-            }
-            let data = data.map_err(|reason| state_failed(name, &reason))?;
-            Ok((done.reply, data, done.casts))
-        });
-        let (reply, data, mut casts) = match written {
-            Ok((reply, data, casts)) if is_read => return (Ran::Unchanged { reply, data }, casts),
-            Ok(written) => written,
-            Err(failure) => {
-                // The backup has refused the change, and would refuse it at each retry of a send.
-                if let (true, CallFailure::Codec(reason)) = (is_handled, &failure)
-                    && let Some(ran) = self.refuse_send(instance, this_node, request, reason)
-                {
-                    return (ran, Vec::new());
-                }
-                let (reply, data) = self.failed(request, &failure, now_ms);
-                (reply, data, Vec::new())
-            }
+        let done = match done {
+            Ok(done) => done,
+            Err(failure) => return Ok(self.fail(at, request, &failure)),
         };
+        let (is_read, has_sends) = (request.once && done.is_read(&self.backup), done.has_sends());
+        let (reply, now_ms) = (done.reply, || this_node.transport.now_ms());
+        let data = self.backup.write_with(request, &reply, done.change, now_ms);
+        if has_sends {
+            this_node.transport.wake_courier(&instance.key, false);
+        }
+        let data = data.map_err(|reason| state_error(instance.key.name(), &reason))?;
+        Ok(match is_read {
+            true => (Ran::Unchanged { reply, data }, done.casts),
+            false => self.with_next_timer(instance, request, (reply, data), done.casts),
+        })
+    }
+
+    /// Records in the dedup window that a request failed.
+    pub(super) fn fail(
+        &mut self,
+        (instance, this_node): (&Instance, &ThisNode),
+        request: &Request,
+        failure: &CallFailure,
+    ) -> (Ran, Vec<Cast>) {
+        // The handler may have changed the state before it failed. The next call reloads it from
+        // the backup.
+        discard(self.state.take());
+        let (reply, now_ms) = (call::failed(failure), || this_node.transport.now_ms());
+        let failure = match failure {
+            CallFailure::Transient(_) => FailureKind::Transient,
+            _ => FailureKind::Final,
+        };
+        let data = self.backup.fail(request, &reply, failure, now_ms);
+        self.with_next_timer(instance, request, (reply, data), Vec::new())
+    }
+
+    /// The outcome of a request and its casts. A timer that has fired fires the next due one.
+    #[inline]
+    fn with_next_timer(
+        &self,
+        instance: &Instance,
+        request: &Request,
+        (reply, data): (Blob, Option<Blob>),
+        mut casts: Vec<Cast>,
+    ) -> (Ran, Vec<Cast>) {
         if data.is_some()
             && let Some(request) = self.backup.next_timer_request(request)
         {
@@ -75,24 +105,5 @@ impl<S: Serialize + Send + 'static> Live<S> {
             casts.push(Cast { key, request });
         }
         (Ran::Done { reply, data }, casts)
-    }
-
-    /// Records in the dedup window that a request failed.
-    fn failed(
-        &mut self,
-        request: &Request,
-        failure: &CallFailure,
-        now_ms: impl Fn() -> u64,
-    ) -> (Blob, Option<Blob>) {
-        // The handler may have changed the state before it failed. The next call reloads it from
-        // the backup.
-        discard(self.state.take());
-        let reply = call::failed(failure);
-        let failure = match failure {
-            CallFailure::Transient(_) => FailureKind::Transient,
-            _ => FailureKind::Final,
-        };
-        let data = self.backup.fail(request, &reply, failure, now_ms);
-        (reply, data)
     }
 }

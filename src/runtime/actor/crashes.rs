@@ -26,6 +26,7 @@ use super::contain::contained;
 use super::hosting::Hosting;
 use super::live::made_ms;
 use super::poison::attempt_context::DroppedCall;
+use super::sends;
 use crate::runtime::this_node::ThisNode;
 
 impl<G: GenServer> ActiveServer<G> {
@@ -57,7 +58,8 @@ impl<G: GenServer> ActiveServer<G> {
         };
         // If the state cannot be deserialized, a send waits for a release that can.
         if (live.state.is_some() || live.backup.state().is_none())
-            && let Some(ran) = live.refuse_send(instance, this_node, request, &reason)
+            && let Some(send) = sends::delivery_in(request)
+            && let Some(ran) = live.refuse_send((instance, this_node), request, &send, &reason)
         {
             return (ran, health);
         }

@@ -1,6 +1,8 @@
 //! The result of a request at its actor, before any of it is committed.
 
-use crate::call;
+use serde::Serialize;
+
+use crate::call::{self, CallFailure};
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::MailChange;
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange};
@@ -23,6 +25,12 @@ impl Done {
             },
             casts: Vec::new(),
         }
+    }
+
+    /// An outcome with this answer, which changes nothing.
+    pub(super) fn answering(answer: &impl Serialize) -> Result<Self, CallFailure> {
+        let reply = call::answered(answer).map_err(CallFailure::Codec)?;
+        Ok(Self::plain(reply, StateChange::None))
     }
 
     /// The same outcome, with this change of the mailbox.

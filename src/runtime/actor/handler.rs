@@ -18,7 +18,7 @@ use super::contain::discard;
 use super::done::Done;
 use super::history::HistoryEditor;
 use super::hosting::{DecodedState, Hosting};
-use super::live::{Live, state_failed};
+use super::live::{Live, state_error};
 use crate::runtime::jobs::list;
 use crate::runtime::sends::outbox;
 use crate::runtime::this_node::ThisNode;
@@ -31,8 +31,21 @@ pub(super) struct HandlerInput<'a> {
     pub(super) now_ms: u64,
     /// The send that brings the call, if one does.
     pub(super) delivery: Option<&'a Delivery>,
-    /// The changes of the jobs that precede those of the handler.
-    pub(super) jobs: Vec<JobChange>,
+    /// The removal of the job whose last call this is. It precedes the changes of the handler.
+    pub(super) job_end: Option<JobChange>,
+}
+
+impl<'a> HandlerInput<'a> {
+    /// A call that no other actor waits for.
+    pub(super) fn new(encoded: &'a [u8], now_ms: u64) -> Self {
+        Self {
+            encoded,
+            waiting: CallChain::new(),
+            now_ms,
+            delivery: None,
+            job_end: None,
+        }
+    }
 }
 
 impl<S: Serialize + Send + 'static> Live<S> {
@@ -47,7 +60,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             waiting,
             now_ms,
             delivery,
-            mut jobs,
+            job_end,
         }: HandlerInput<'_>,
     ) -> Result<Done, CallFailure> {
         let Self {
@@ -57,6 +70,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         } = self;
         let name = instance.key.name();
         let unread = |reason| CallFailure::Codec(format!("the call of '{name}': {reason}"));
+        let bad_state = |reason: String| CallFailure::Codec(state_error(name, &reason));
         let call = encoding::read(encoded).map_err(unread)?;
         let next = instance.version(backup.ver() + 1);
         let call_transport = transport.take();
@@ -70,7 +84,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             waiting,
         );
         if !backup.jobs().0.is_empty() {
-            cx.set_jobs(&backup.jobs().after(&jobs));
+            cx.set_jobs(backup.jobs(), job_end.as_ref());
         }
         if let Some(history) = backup.history() {
             cx.set_last_event(history.end.number());
@@ -86,10 +100,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 let written = None;
                 state.insert(DecodedState { value, written })
             }
-            (None, Some(backup)) => {
-                let read = hosting.read(backup);
-                state.insert(read.map_err(|reason| state_failed(name, &reason))?)
-            }
+            (None, Some(backup)) => state.insert(hosting.read(backup).map_err(bad_state)?),
         };
         // Only now end the timer: if this release cannot deserialize the call or the state, the
         // timer stays for one that can.
@@ -123,7 +134,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             (sends, None) if sends.is_empty() => MailChange::None,
             (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
-        jobs.append(&mut cx.take_jobs());
+        let mut jobs = cx.take_jobs();
+        if let Some(job_end) = job_end {
+            jobs.insert(0, job_end);
+        }
         list::check_changes(backup.jobs(), &jobs)?;
         let change = BackupChange {
             state: StateChange::None,
@@ -158,16 +172,15 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Ok(done);
         }
         let before = written.as_deref().or(backup.state());
-        let now = encoding::rewrite_state(G::VERSION, value, before);
-        let now = now.map_err(|reason| state_failed(name, &reason))?;
+        let now = encoding::rewrite_state(G::VERSION, value, before).map_err(bad_state)?;
         // The first call always writes the state.
         let is_changed = before != Some(&now);
         if is_read && is_changed {
             let reason = "the handler has changed it, and says that it has not";
-            return Err(state_failed(name, reason));
+            return Err(bad_state(reason.to_owned()));
         }
         let checked = hosting.check(value, &now, is_changed);
-        checked.map_err(|reason| state_failed(name, &reason))?;
+        checked.map_err(bad_state)?;
         if is_changed {
             *written = None;
             done.change.state = StateChange::State(now);
@@ -175,10 +188,22 @@ impl<S: Serialize + Send + 'static> Live<S> {
         Ok(done)
     }
 
-    /// Whether the state and this call can be deserialized. A codec failure then means that the
-    /// handler has left a state that cannot be stored. Otherwise another release may succeed.
-    pub(super) fn can_read<G: GenServer>(&self, call: &[u8]) -> bool {
-        self.state.is_some() && encoding::read::<G::Call>(call).is_ok()
+    /// The result of the handler of a send or of a job's last call, which no client waits for. A
+    /// refusal fails it for good, and so does a state that cannot be stored. If the state or the
+    /// call cannot be deserialized, another release may still succeed.
+    pub(super) fn without_client<G: GenServer>(
+        &self,
+        call: &[u8],
+        handled: Result<Done, CallFailure>,
+    ) -> Result<Done, CallFailure> {
+        let can_read = || self.state.is_some() && encoding::read::<G::Call>(call).is_ok();
+        match handled {
+            Ok(done) if call::is_refusal(&done.reply) => {
+                Err(CallFailure::Failed("refused".to_owned()))
+            }
+            Err(CallFailure::Codec(reason)) if can_read() => Err(CallFailure::Failed(reason)),
+            other => other,
+        }
     }
 }
 

@@ -21,7 +21,7 @@ use super::activation::Instance;
 use super::contain::discard;
 use super::done::Done;
 use super::live::Live;
-use crate::runtime::jobs::list::type_of;
+use crate::runtime::jobs::list::runnable;
 use crate::runtime::this_node::ThisNode;
 
 impl<S: Send + 'static> Live<S> {
@@ -113,7 +113,7 @@ fn jobs<G: GenServer>(before: &JobTable, saved: Vec<SavedJob>) -> Result<Vec<Job
     let mut changes = Vec::from_iter(before.0.iter().map(|it| JobChange::Remove(it.name.clone())));
     for job in saved {
         let mut job = job.into_stored()?;
-        type_of::<G>(&job)?;
+        runnable::<G>(&job)?;
         // The number of an attempt that still runs must not be used again.
         job.attempt = job
             .attempt

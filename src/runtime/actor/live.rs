@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use crate::call::{self, CallFailure, CallTransport, ListedTimer};
+use crate::call::{CallFailure, CallTransport, ListedTimer};
 use crate::gen_server::GenServer;
 use crate::protocol::engine::Request;
 use crate::protocol::history::EXPIRY_TIMER;
@@ -30,8 +30,7 @@ pub(super) struct Live<S> {
 impl<S: Serialize + Send + 'static> Live<S> {
     /// Answers a deadlock probe. No handler is running, so the actor waits for nobody.
     pub(super) fn answer_deadlock_probe(&self) -> Result<Done, CallFailure> {
-        let reply = call::answered(&(false, [(); 0])).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, StateChange::None))
+        Done::answering(&(false, [(); 0]))
     }
 
     /// Answers with the timers.
@@ -42,21 +41,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
             .iter()
             .filter(|it| it.name != EXPIRY_TIMER);
         let timers: Vec<_> = own.map(ListedTimer::of).collect();
-        let reply = call::answered(&timers).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, StateChange::None))
+        Done::answering(&timers)
     }
 
     /// Answers with the serialized state.
     pub(super) fn serialized_state(&self) -> Result<Done, CallFailure> {
-        let reply = call::answered(&self.backup.state()).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, StateChange::None))
+        Done::answering(&self.backup.state())
     }
 
     /// Answers with the version.
     pub(super) fn version(&self, instance: &Instance) -> Result<Done, CallFailure> {
-        let version = instance.version(self.backup.ver());
-        let reply = call::answered(&version).map_err(CallFailure::Codec)?;
-        Ok(Done::plain(reply, StateChange::None))
+        Done::answering(&instance.version(self.backup.ver()))
     }
 
     /// Deletes the state without deserializing it, so that a corrupt state can be deleted too.
@@ -67,12 +62,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
     ) -> Result<Done, CallFailure> {
         discard(self.state.take());
         let existed = self.backup.state().is_some();
-        let change = match existed {
-            true => StateChange::Deleted,
-            false => StateChange::None,
-        };
-        let reply = call::answered(&existed).map_err(CallFailure::Codec)?;
-        let mut done = Done::plain(reply, change);
+        let mut done = Done::answering(&existed)?;
+        if existed {
+            done.change.state = StateChange::Deleted;
+        }
         self.editor(instance, this_node)
             .delete_with_actor::<G>(&mut done)?;
         Ok(done)
@@ -98,6 +91,7 @@ pub(super) fn made_ms(request: &Request) -> Option<u64> {
     (request.made_ms > 0).then_some(request.made_ms)
 }
 
-pub(super) fn state_failed(name: &str, reason: &str) -> CallFailure {
-    CallFailure::Codec(format!("the state of '{name}': {reason}"))
+/// Says why the state of the actor `name` cannot be serialized, deserialized or stored.
+pub(super) fn state_error(name: &str, reason: &str) -> String {
+    format!("the state of '{name}': {reason}")
 }

@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use crate::call::{self, CallChain, CallFailure, Transient};
+use crate::call::{self, CallFailure, Transient};
 use crate::error::Crash;
 use crate::gen_server::GenServer;
 use crate::protocol::attempts::Candidate;
@@ -35,7 +35,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     pub(super) async fn mail<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
-        (instance, this_node): (&Instance, &ThisNode),
+        at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
         attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
@@ -45,20 +45,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 "the import of its receiver has not ended; see 'alarms'".to_owned(),
             )),
             Some(MailRequest::Deliver(delivery)) => {
-                return self
-                    .receive(
-                        hosting,
-                        (instance, this_node),
-                        (request, attempt),
-                        &delivery,
-                    )
-                    .await;
+                let received = self.receive(hosting, at, (request, attempt), &delivery);
+                return received.await;
             }
             Some(MailRequest::Collect(asked)) => {
-                return (
-                    self.collect(instance, this_node, request, asked),
-                    Vec::new(),
-                );
+                let ran = self.collect(instance, this_node, request, asked);
+                return (ran, Vec::new());
             }
             Some(MailRequest::Wake) => {
                 let recent = recent_numbers(this_node.transport.now_ms());
@@ -91,20 +83,19 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             None => Err(call::of_another_release()),
         };
-        self.commit(instance, this_node, request, done)
+        self.commit(at, request, done)
     }
 
-    /// Commits that the send in a request has failed for good. None if the request has no send, or
-    /// if its outcome was decided before.
+    /// Commits that the send in a request has failed for good. None if its outcome was decided
+    /// before.
     pub(super) fn refuse_send(
         &mut self,
-        instance: &Instance,
-        this_node: &ThisNode,
+        (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
+        delivery: &Delivery,
         reason: &str,
     ) -> Option<Ran> {
-        let delivery = delivery_in(request)?;
-        let screening = mailbox_of(&self.backup).screen(&delivery, Planted::NONE);
+        let screening = mailbox_of(&self.backup).screen(delivery, Planted::NONE);
         // The send to a page may be the only copy of its events, so it is tried again.
         if matches!(screening, Screening::Reply(_)) || is_page(instance.key.kind()) {
             return None;
@@ -113,7 +104,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         discard(self.state.take());
         let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
-        let mail = Committed::of(&delivery, MarkOutcome::Refused, epoch);
+        let mail = Committed::of(delivery, MarkOutcome::Refused, epoch);
         let mail = MailChange::Commit(Box::new(mail));
         let (changes, now_ms) = (changing(mail), || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, changes, now_ms);
@@ -123,12 +114,13 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// Like [`refuse_send`](Self::refuse_send), for a poison message.
     pub(super) fn quarantine_send(
         &mut self,
-        (instance, this_node): (&Instance, &ThisNode),
+        at: (&Instance, &ThisNode),
         (request, attempt): (&Request, &mut AttemptContext<'_>),
+        delivery: &Delivery,
         crash: &Crash,
     ) -> Option<Ran> {
-        let ran = self.refuse_send(instance, this_node, request, &crash.to_string())?;
-        if let Some(delivery) = delivery_in(request).filter(|it| !it.has_or_else) {
+        let ran = self.refuse_send(at, request, delivery, &crash.to_string())?;
+        if !delivery.has_or_else {
             attempt.drop_call(&delivery.call, delivery.made_ms, crash);
         }
         Some(ran)
@@ -137,7 +129,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     async fn receive<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
-        (instance, this_node): (&Instance, &ThisNode),
+        at @ (instance, this_node): (&Instance, &ThisNode),
         (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
@@ -153,13 +145,10 @@ impl<S: Serialize + Send + 'static> Live<S> {
             Screening::Handle => {
                 instance.record_call(Some(Caller::of(request.id)));
                 let input = HandlerInput {
-                    encoded: &delivery.call,
-                    waiting: CallChain::new(),
-                    now_ms: delivery.made_ms,
                     delivery: Some(delivery),
-                    jobs: Vec::new(),
+                    ..HandlerInput::new(&delivery.call, delivery.made_ms)
                 };
-                let (at, conditions) = ((instance, this_node), this_node.transport.conditions());
+                let conditions = this_node.transport.conditions();
                 let message = Candidate::send(delivery, request, (instance.gen_, &conditions));
                 let handled = match is_page(instance.key.kind()) {
                     true => Ok(self.handle(hosting, instance, this_node, input).await),
@@ -169,31 +158,28 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     }
                 };
                 if let Err(NotRun::Quarantined(crash)) = &handled
-                    && let Some(ran) = self.quarantine_send(at, (request, attempt), crash)
+                    && let Some(ran) = self.quarantine_send(at, (request, attempt), delivery, crash)
                 {
                     return (ran, Vec::new());
                 }
-                match handled.unwrap_or_else(|why| Err(why.into())) {
-                    Ok(done) if call::is_refusal(&done.reply) => {
-                        Err(CallFailure::Failed("refused".to_owned()))
-                    }
-                    Ok(done) => Ok(Done {
-                        reply: mailbox_of(&self.backup).acceptance().outcome(),
-                        ..done
-                    }),
-                    Err(CallFailure::Codec(reason)) if self.can_read::<G>(&delivery.call) => {
-                        Err(CallFailure::Failed(reason))
-                    }
-                    Err(failure) => Err(failure),
-                }
+                let handled = handled.unwrap_or_else(|why| Err(why.into()));
+                let handled = self.without_client::<G>(&delivery.call, handled);
+                handled.map(|done| Done {
+                    reply: mailbox_of(&self.backup).acceptance().outcome(),
+                    ..done
+                })
             }
         };
         if let Err(CallFailure::Failed(reason)) = &done
-            && let Some(ran) = self.refuse_send(instance, this_node, request, reason)
+            && let Some(ran) = self.refuse_send(at, request, delivery, reason)
         {
             return (ran, Vec::new());
         }
-        self.commit(instance, this_node, request, done)
+        let committed = self.try_commit(at, request, done);
+        committed.unwrap_or_else(|why| match self.refuse_send(at, request, delivery, &why) {
+            Some(ran) => (ran, Vec::new()),
+            None => self.fail(at, request, &CallFailure::Codec(why)),
+        })
     }
 
     /// Settles, and answers with what is left to do. A courier of another node gets no work, since
@@ -248,7 +234,7 @@ fn changing(mail: MailChange) -> BackupChange {
 }
 
 /// The send in a request, which may be quarantined.
-fn delivery_in(request: &Request) -> Option<Delivery> {
+pub(super) fn delivery_in(request: &Request) -> Option<Delivery> {
     let call = request.quarantined().map_or(request.call(), |it| it.1);
     match requests::mail_of(call)? {
         MailRequest::Deliver(delivery) => Some(delivery),

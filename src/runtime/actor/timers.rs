@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::call::{CallChain, CallFailure};
+use crate::call::CallFailure;
 use crate::gen_server::{Answer, GenServer};
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
@@ -48,13 +48,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             let durable = transport.durable(instance.key.borrowed(), version, None);
             durable.await.map_err(waits)?;
         }
-        let input = HandlerInput {
-            encoded: &timer.call,
-            waiting: CallChain::new(),
-            now_ms: timer.time(),
-            delivery: None,
-            jobs: Vec::new(),
-        };
+        let input = HandlerInput::new(&timer.call, timer.time());
         let message = Candidate::timer(&timer, request, &conditions);
         match self
             .try_handle(hosting, at, (request, attempt), &message, input)

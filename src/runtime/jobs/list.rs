@@ -44,11 +44,18 @@ pub(crate) fn check_changes(table: &JobTable, changes: &[JobChange]) -> Result<(
         .map_err(CallFailure::Failed)
 }
 
-/// The type of a job, if this release can run the job.
+/// The type of a job, if this release has it.
 pub(crate) fn type_of<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<G>, String> {
-    let (kind, actor) = (one_line(&job.kind), G::NAME);
     let found = G::JOBS.iter().find(|it| it.name == job.kind);
-    let found = found.ok_or_else(|| format!("'{actor}' has no job type '{kind}' in its JOBS"))?;
-    (found.check)(&job.input).map_err(|reason| format!("the input of '{kind}': {reason}"))?;
-    Ok(found)
+    found.ok_or_else(|| {
+        let (kind, actor) = (one_line(&job.kind), G::NAME);
+        format!("'{actor}' has no job type '{kind}' in its JOBS")
+    })
+}
+
+/// The type of a job, if this release can also deserialize the job's input.
+pub(crate) fn runnable<G: GenServer>(job: &StoredJob) -> Result<&'static JobType<G>, String> {
+    let found = type_of::<G>(job)?;
+    let unread = |reason| format!("the input of '{}': {reason}", one_line(&job.kind));
+    (found.check)(&job.input).map(|()| found).map_err(unread)
 }
