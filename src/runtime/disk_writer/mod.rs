@@ -471,7 +471,10 @@ impl WriterThread {
 
     /// Advice for an operator whose disk accepts no writes.
     fn remedy(&self, error: &Error) -> String {
-        let old = old_stores(self.store.store_dir().dir());
+        let old = match error.is_full() {
+            true => old_stores(self.store.store_dir().dir()),
+            false => Vec::new(),
+        };
         match error {
             // Compaction needs space before it frees any. A node that rejoins starts with an empty
             // store.
@@ -481,7 +484,7 @@ impl WriterThread {
                 move_aside(dir)
             ),
             Error::Locked(_) => "locks do not work there, as on NFS with nolock: stop the node that its file 'folder' names, give that one a new data directory (--data), and restart this one".into(),
-            _ if error.is_full() && !old.is_empty() => format!(
+            _ if !old.is_empty() => format!(
                 "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
                 listed(&old)
             ),

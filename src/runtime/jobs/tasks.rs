@@ -190,18 +190,22 @@ impl NodeJobs {
         self.stop_where(key, |_| true);
     }
 
-    /// Stops all jobs, and returns them. The wake-ups of their actors start them again.
-    pub(crate) fn stop_all(&self) -> Vec<Arc<JobTask>> {
-        let mut tasks = lock(&self.tasks);
-        self.count.store(0, Relaxed);
-        let stopped = std::mem::take(&mut tasks.by_actor).into_values().flatten();
-        stopped.inspect(|it| it.abort.abort()).collect()
+    /// Stops all jobs of these actors, and returns them. The actors' wake-ups start them again.
+    pub(crate) fn stop_all(&self, is_it: impl Fn(&Key) -> bool) -> Vec<Arc<JobTask>> {
+        let (mut tasks, mut stopped) = (lock(&self.tasks), Vec::new());
+        tasks.by_actor.retain(|key, of_actor| {
+            stopped.extend(of_actor.extract_if(.., |_| is_it(key)));
+            !of_actor.is_empty()
+        });
+        self.count.fetch_sub(stopped.len(), Relaxed);
+        stopped.iter().for_each(|it| it.abort.abort());
+        stopped
     }
 
     /// Stops all jobs for good, and returns them.
     pub(crate) fn close(&self) -> Vec<Arc<JobTask>> {
         lock(&self.tasks).is_closed = true;
-        self.stop_all()
+        self.stop_all(|_| true)
     }
 
     /// Waits until fewer jobs run than the limit. The tasks get their turns in order.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use crate::call::{CallTransport, Operation, Version, read_outcome};
+use crate::call::{Operation, Version, read_outcome};
 use crate::error::CallError;
-use crate::log::throttle::Throttle;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
 use crate::protocol::sends::MailRequest;
@@ -28,15 +27,13 @@ pub(crate) fn spawn(shard: Arc<ShardHandle>, mut casts: Vec<Cast>) {
     if !wake_ups.is_empty() {
         tokio::spawn(send_spread(Arc::clone(&shard.this_node), wake_ups));
     }
+    if casts.is_empty() {
+        return;
+    }
     // A leaving node waits until the casts have been handled.
     let queued = shard.load.queue(REQUEST_BYTES);
     tokio::spawn(async move {
-        send(
-            &*shard.this_node.transport,
-            &shard.this_node.throttles.casts,
-            casts,
-        )
-        .await;
+        send(&shard.this_node, casts).await;
         drop(queued);
         shard.inbox.wake();
     });
@@ -50,11 +47,7 @@ async fn send_spread(this_node: Arc<ThisNode>, casts: Vec<Cast>) {
         if due > Instant::now() {
             sleep_until(due).await;
         }
-        sent.push(send(
-            &*this_node.transport,
-            &this_node.throttles.casts,
-            vec![cast],
-        ));
+        sent.push(send(&this_node, vec![cast]));
     }
     for outcome in sent {
         outcome.await;
@@ -78,7 +71,7 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
         if let Some(earlier) = earlier {
             let _ = earlier.await;
         }
-        let sent = durable.map(|()| send(&*transport, limit, casts));
+        let sent = durable.map(|()| send(&shard.this_node, casts));
         drop(begun);
         match sent {
             Ok(sent) => sent.await,
@@ -103,19 +96,13 @@ pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
 }
 
 /// Begins casts at once. The future logs those that fail, subject to the rate limit.
-fn send(
-    transport: &dyn CallTransport,
-    limit: &Throttle,
-    casts: Vec<Cast>,
-) -> impl Future<Output = ()> {
+fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
+    let (transport, limit) = (&this_node.transport, &this_node.throttles.casts);
     let begin = |Cast { key, request }| {
         let operation = Operation::read(request.call());
         let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Mail));
-        (
-            transport.ask(key.borrowed(), request, None),
-            key,
-            is_repeated,
-        )
+        let asked = transport.ask(key.borrowed(), request, None);
+        (asked, key, is_repeated)
     };
     let begun: Vec<_> = casts.into_iter().map(begin).collect();
     async move {

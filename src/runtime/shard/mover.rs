@@ -36,13 +36,21 @@ pub(super) struct Mover {
     has_skipped: bool,
     /// The number of the operator's request, and the tick at which it began here.
     request: Option<(u64, u32)>,
-    /// While actors must move: when an actor with jobs was first skipped since the last one without
-    /// was picked. This is the node's count of those picks, and how many scans have ended since.
-    jobs_skipped: Option<(u64, u8)>,
+    /// None unless actors must move, and one with jobs was skipped.
+    jobs_skipped: Option<SkippedJobs>,
     /// How many actors have moved.
     pub(crate) moves: u64,
     /// The actors whose requests are deferred, until they are idle.
     pub(super) draining: Vec<Arc<Instance>>,
+}
+
+/// For how long a shard has skipped its actors with jobs.
+#[derive(Clone, Copy)]
+struct SkippedJobs {
+    /// The node's count of picked actors without jobs. Each further pick restarts the wait.
+    picks: u64,
+    /// How many scans have ended since.
+    scans: u8,
 }
 
 impl Mover {
@@ -77,18 +85,14 @@ impl Mover {
         });
         let mut rebalancer = lock(&shared.rebalancer);
         for (instance, mut affinity) in candidates {
-            let (has_jobs, picks) = (
-                shared.jobs().has(&instance.key),
-                rebalancer.picked_without_jobs,
-            );
+            let has_jobs = shared.jobs().has(&instance.key);
             if has_jobs {
-                let skipped = self
-                    .jobs_skipped
-                    .filter(|it| it.0 == picks)
-                    .unwrap_or((picks, 0));
+                let picks = rebalancer.picked_without_jobs;
+                let skipped = self.jobs_skipped.filter(|it| it.picks == picks);
+                let skipped = skipped.unwrap_or(SkippedJobs { picks, scans: 0 });
                 self.jobs_skipped = rebalancer.has_quota().then_some(skipped);
                 // The scan in which it was skipped may have been nearly over.
-                if skipped.1 < 2 {
+                if skipped.scans < 2 {
                     self.has_skipped |= rebalancer.has_quota();
                     continue;
                 }
@@ -107,8 +111,10 @@ impl Mover {
         self.next = end;
         if end == buckets {
             self.next = 0;
-            let skipped = self.jobs_skipped.filter(|_| rebalancer.has_quota());
-            self.jobs_skipped = skipped.map(|(picks, scans)| (picks, scans.saturating_add(1)));
+            self.jobs_skipped.take_if(|_| !rebalancer.has_quota());
+            if let Some(skipped) = &mut self.jobs_skipped {
+                skipped.scans = skipped.scans.saturating_add(1);
+            }
             self.scans += u64::from(!std::mem::take(&mut self.has_skipped));
         }
         picked

@@ -18,7 +18,7 @@ use crate::protocol::types::{ActorKind, Epoch, Key, is_page};
 use crate::supervisor::{Exit, FailedStarts, RestartDecision};
 use crate::util::sync::lock;
 
-use super::handle::ShardHandle;
+use super::handle::{ShardHandle, shard_of};
 use super::idle::IdleWheel;
 use super::residents::Resident;
 use crate::runtime::actor::activation::{Instance, Traffic};
@@ -180,7 +180,8 @@ impl Servers {
 
     /// Stops all actors, because the node begins a new incarnation.
     pub(super) fn clear(&mut self) {
-        self.shared.jobs().stop_all();
+        let is_own = |key: &Key| shard_of(key.borrowed()) == self.shard.index;
+        self.shared.jobs().stop_all(is_own);
         self.shard.residents.clear();
         self.idle.clear();
         self.busy.clear();

@@ -9,13 +9,10 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use slab::Slab;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, oneshot};
 
 use crate::call::Executor;
 use crate::util::sync::lock;
-
-/// The most attempts that begin side by side.
-const CONCURRENT_MAX: u32 = 1 << 20;
 
 /// How long an attempt waits for its turn.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -38,10 +35,11 @@ pub(crate) struct NodeAttempts {
 }
 
 /// A fair readers-writer lock for attempts. An isolated attempt is a writer.
-pub(crate) struct Isolation(Arc<Semaphore>);
+#[derive(Default)]
+pub(crate) struct Isolation(Arc<RwLock<()>>);
 
 /// The turn of an attempt that has not begun yet.
-pub(crate) struct AttemptTurn(OwnedSemaphorePermit);
+pub(crate) struct AttemptTurn(Either<OwnedRwLockWriteGuard<()>, OwnedRwLockReadGuard<()>>);
 
 /// Ends the turn of a running attempt: when this is dropped, or when the future that it is given
 /// completes.
@@ -69,12 +67,6 @@ impl NodeAttempts {
     }
 }
 
-impl Default for Isolation {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(CONCURRENT_MAX as usize)))
-    }
-}
-
 impl Isolation {
     /// Waits for the turn of an attempt. None after [`WAIT_MAX`].
     pub(crate) async fn turn(
@@ -82,10 +74,14 @@ impl Isolation {
         is_isolated: bool,
         executor: &dyn Executor,
     ) -> Option<AttemptTurn> {
-        let permits = if is_isolated { CONCURRENT_MAX } else { 1 };
-        let acquired = pin!(Arc::clone(&self.0).acquire_many_owned(permits));
+        let acquired = pin!(async {
+            match is_isolated {
+                true => Either::Left(Arc::clone(&self.0).write_owned().await),
+                false => Either::Right(Arc::clone(&self.0).read_owned().await),
+            }
+        });
         match select(acquired, executor.sleep(WAIT_MAX)).await {
-            Either::Left((permit, _)) => permit.ok().map(AttemptTurn),
+            Either::Left((guard, _)) => Some(AttemptTurn(guard)),
             Either::Right(_) => None,
         }
     }
