@@ -465,9 +465,8 @@ fn with(nodes: &[NodeName]) -> String {
 }
 
 /// The full names, since nodes on different hosts often share a short one.
-fn names(nodes: &[NodeName]) -> String {
-    let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
-    names.join(", ")
+pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    Vec::from_iter(nodes.into_iter().map(NodeName::as_str)).join(", ")
 }
 
 /// The report of a crash, as a supervisor prints it.

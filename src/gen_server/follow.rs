@@ -1,6 +1,7 @@
 //! The API with which a client subscribes to an actor's changes.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
@@ -56,7 +57,9 @@ impl<G: GenServer> Server<G> {
             Err(CallError::Leaving) => return stream::empty().boxed(),
             Err(error) => return stream::iter([Err(error)]).boxed(),
         };
-        let begin = (self.for_reads(), ask, versions, Version::default());
+        // The stream does its own retries.
+        let server = self.for_reads().retry_for(Duration::ZERO);
+        let begin = (server, ask, versions, Version::default());
         let answers =
             stream::try_unfold(begin, |(server, mut ask, mut versions, seen)| async move {
                 let Ok(seen) = later(&mut versions, seen).await else {

@@ -208,11 +208,7 @@ impl<G: GenServer> Server<G> {
     pub async fn committed_state(&self) -> Result<Option<G::State>, CallError> {
         // The read waits for no handler, so it needs no call chain to detect a deadlock.
         let request = self.key().map(|key| (key, call::committed_state()));
-        let server = Self {
-            retries: self.retries,
-            ..self.for_reads()
-        };
-        Self::decode_state(server.answer(request).await?)
+        Self::decode_state(self.for_reads().answer(request).await?)
     }
 
     fn decode_state(written: Option<Blob>) -> Result<Option<G::State>, CallError> {
@@ -231,10 +227,7 @@ impl<G: GenServer> Server<G> {
         &self,
         asked: Request,
     ) -> Result<T, CallError> {
-        let server = Self {
-            retries: self.retries,
-            ..self.for_reads()
-        };
+        let server = self.for_reads();
         let request = server.request(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
         server.answer(request).await
     }
@@ -355,7 +348,6 @@ impl<G: GenServer> Server<G> {
     pub(super) fn for_reads(&self) -> Self {
         Self {
             once: None,
-            retries: None,
             is_durable: false,
             ..self.clone()
         }

@@ -74,12 +74,9 @@ pub(super) struct JobSummary {
 /// Lists the jobs, the oldest first.
 pub(super) fn list(shared: &Shared) -> Vec<JobInfo> {
     let describe = |task: &JobTask| {
-        let (hosted, status) = (
-            shared.types.get(&task.key.kind()),
-            lock(&task.status).clone(),
-        );
+        let status = lock(&task.status).clone();
         JobInfo {
-            actor_type: hosted.map_or("actor", |it| it.name()).to_owned(),
+            actor_type: shared.type_name(&task.key).to_owned(),
             key: task.key.name().to_owned(),
             name: task.name.to_string(),
             job_type: task.kind.to_string(),
@@ -130,11 +127,8 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
 pub(super) async fn release(shared: &Shared) {
     let release = |task: Arc<JobTask>| {
         let request = call::of_job(&JobRequest::Release(task.id));
-        shared
-            .this_node
-            .transport
-            .ask(task.key.borrowed(), request, None)
-            .ok()
+        let transport = &shared.this_node.transport;
+        transport.ask(task.key.borrowed(), request, None).ok()
     };
     let begun = Vec::from_iter(shared.jobs().close().into_iter().filter_map(release));
     let answered = async {

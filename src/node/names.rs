@@ -126,7 +126,7 @@ impl Names {
         }
     }
 
-    /// Requests each hash range of each shard, one after the other.
+    /// Checks the selection, and scans for it.
     fn ranges(&self, selection: Selection) -> BoxStream<'static, Result<Page, CallError>> {
         let check = |text: &str| {
             if text.is_empty() {
@@ -138,24 +138,7 @@ impl Names {
         if let Err(reason) = check(&selection.prefix).and(check(&selection.after)) {
             return stream::iter([Err(CallError::Key(reason))]).boxed();
         }
-        let (shared, kind) = (Arc::clone(&self.shared), self.kind);
-        let ranges = stream::try_unfold((0, 0, false), move |(shard, from, is_incomplete)| {
-            let (shared, selection) = (Arc::clone(&shared), selection.clone());
-            async move {
-                if shard == SHARDS {
-                    return if is_incomplete {
-                        Err(shared.unavailable())
-                    } else {
-                        Ok(None)
-                    };
-                }
-                let page = shared.keys(shard, kind, from, selection).await?;
-                let (shard, from) = next_range(shard, page.to);
-                let next = (shard, from, is_incomplete || page.is_incomplete);
-                Ok(Some((page, next)))
-            }
-        });
-        ranges.boxed()
+        scan(&self.shared, self.kind, selection)
     }
 }
 
@@ -165,6 +148,32 @@ impl fmt::Debug for Names {
             .field("prefix", &self.prefix)
             .finish_non_exhaustive()
     }
+}
+
+/// Requests each hash range of each shard, one after the other. If a page was incomplete, the
+/// stream ends with an error.
+pub(super) fn scan(
+    shared: &Arc<Shared>,
+    kind: ActorKind,
+    selection: Selection,
+) -> BoxStream<'static, Result<Page, CallError>> {
+    let shared = Arc::clone(shared);
+    let ranges = stream::try_unfold((0, 0, false), move |(shard, from, is_incomplete)| {
+        let (shared, selection) = (Arc::clone(&shared), selection.clone());
+        async move {
+            if shard == SHARDS {
+                return match is_incomplete {
+                    true => Err(shared.unavailable()),
+                    false => Ok(None),
+                };
+            }
+            let page = shared.keys(shard, kind, from, selection).await?;
+            let (shard, from) = next_range(shard, page.to);
+            let next = (shard, from, is_incomplete || page.is_incomplete);
+            Ok(Some((page, next)))
+        }
+    });
+    ranges.boxed()
 }
 
 /// The shard and the lowest hash of the range after the one that ends before `to`. After the last

@@ -4,13 +4,13 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use crate::error::names;
 use crate::log::one_line;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::sends::{CourierReport, WaitingPair};
-use crate::protocol::types::{ActorKind, Key, NodeName};
+use crate::protocol::types::{Key, NodeName};
 use crate::runtime::shared::Shared;
 use crate::util::clock::{self, Utc};
-use crate::util::sync::lock;
 
 /// The alarm threshold for the age of a send.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -51,13 +51,14 @@ impl fmt::Display for WaitingSends {
 
 /// Lists the waiting sends, the oldest first.
 pub(super) fn waiting(shared: &Shared) -> Vec<WaitingSends> {
-    let describe = describer(shared);
-    report(shared).pairs.iter().map(describe).collect()
+    let pairs = report(shared, usize::MAX).pairs;
+    pairs.iter().map(describer(shared)).collect()
 }
 
-/// The courier's report. A node that leaves has stopped its courier, and hands its sends over.
-pub(super) fn report(shared: &Shared) -> CourierReport {
-    let mut report = lock(&shared.sends.report).clone();
+/// The courier's report, with its oldest pairs. A node that leaves has stopped its courier, and
+/// hands its sends over.
+pub(super) fn report(shared: &Shared, pairs_max: usize) -> CourierReport {
+    let mut report = shared.sends.report(pairs_max);
     if shared.lifecycle.is_leaving() {
         (report.waiting, report.pairs) = (0, Vec::new());
     }
@@ -72,7 +73,7 @@ pub(super) fn oldest_ms(report: &CourierReport, now_ms: u64) -> u64 {
 
 /// The description and the advice for the alarm, if a send has waited too long.
 pub(super) fn stuck(shared: &Shared) -> Option<String> {
-    stuck_in(&report(shared), clock::now_ms(), |pair| {
+    stuck_in(&report(shared, 1), clock::now_ms(), |pair| {
         describer(shared)(pair)
     })
 }
@@ -95,17 +96,12 @@ fn stuck_in(
 
 /// A function that adds the current type names and the current pause to a pair.
 fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
-    let hosted = shared.members.info().hosts.clone().into_keys();
-    let own = shared.types.values().map(|it| it.name().to_owned());
-    let types = Vec::from_iter(own.chain(hosted).map(|name| (ActorKind::of(&name), name)));
+    let types = shared.type_names();
     let given_up = shared.disk.members(|it| it.is_given_up);
     let is_exporting = *shared.sends.paused().borrow();
     let pause = pause(&shared.members.conditions(), &given_up, is_exporting);
     move |pair| {
-        let type_of = |key: &Key| {
-            let found = types.iter().find(|(kind, _)| *kind == key.kind());
-            found.map(|(_, name)| name.clone())
-        };
+        let type_of = |key: &Key| types.get(&key.kind()).cloned();
         WaitingSends {
             sender_type: type_of(&pair.from).unwrap_or_default(),
             sender: pair.from.name().to_owned(),
@@ -124,7 +120,7 @@ fn pause(
     given_up: &[NodeName],
     is_exporting: bool,
 ) -> Option<String> {
-    let given_up = Vec::from_iter(given_up.iter().map(NodeName::as_str)).join(", ");
+    let given_up = names(given_up);
     if conditions.has_stores && !given_up.is_empty() {
         Some(format!(
             "paused by a disk: that of {given_up} accepts no writes; run 'alarms' there"
@@ -140,6 +136,7 @@ fn pause(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::types::ActorKind;
 
     #[test]
     fn a_send_is_stuck_after_30_seconds_and_the_alarm_names_the_oldest() {

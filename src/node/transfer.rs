@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use crate::call;
 use crate::encoding;
-use crate::error::CallError;
+use crate::error::{CallError, names};
 use crate::gen_server::history::pages::PageOwner;
 use crate::log::info;
 use crate::protocol::blob::Blob;
@@ -18,7 +19,7 @@ use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::sends::pause::PAUSE_TIMEOUT;
 use crate::protocol::shard::{Backup, import_pause};
 use crate::protocol::types::{
-    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, PAGE_TYPES, is_page,
+    ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, is_page,
 };
 use crate::protocol::{SHARDS, codec};
 use crate::runtime::disk_writer::DiskWriter;
@@ -31,7 +32,7 @@ use crate::transfer::{
 };
 
 use super::Node;
-use super::names::next_range;
+use super::names::{next_range, scan};
 
 /// How long the request for a first page waits for the members to pause their sends.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -97,7 +98,7 @@ impl Node {
             Ok(TransferReply::Exported { .. }) if !awaited.is_empty() => {
                 Ok(TransferReply::Later(format!(
                     "these nodes have not paused their sends: {}",
-                    listed(&awaited)
+                    names(&awaited)
                 )))
             }
             reply => reply,
@@ -162,17 +163,11 @@ impl Node {
         let backups = page.backups.ok_or(
             "a member has answered without its actors; run the same release on every node",
         )?;
-        let remembered = self
-            .shared
-            .disk
-            .writer()
-            .map(DiskWriter::types)
-            .unwrap_or_default();
-        let names = view.hosts.keys().map(String::as_str);
-        let names = names
-            .chain(PAGE_TYPES)
-            .chain(remembered.iter().map(|name| name.as_str()));
-        let types = names.map(|name| (ActorKind::of(name), name)).collect();
+        let remembered = self.shared.disk.writer().map(DiskWriter::types);
+        let (hosted, remembered) = (self.shared.type_names(), remembered.unwrap_or_default());
+        let known = hosted.values().map(String::as_str);
+        let known = known.chain(remembered.iter().map(|name| name.as_str()));
+        let types = known.map(|name| (ActorKind::of(name), name)).collect();
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
         let mut servers = Vec::with_capacity(backups.len());
         for backup in &backups {
@@ -258,12 +253,9 @@ impl Node {
 
     /// Resumes all actors that imports have left paused, and returns their number.
     pub(super) async fn resume_imported(&self) -> Result<usize, CallError> {
-        let (mut shard, mut from, mut resumed, mut is_incomplete) = (0, 0, 0, false);
-        while shard < SHARDS {
-            let scan = self
-                .shared
-                .keys(shard, ActorKind(0), from, Selection::backups());
-            let page = scan.await?;
+        let mut resumed = 0;
+        let mut pages = scan(&self.shared, ActorKind(0), Selection::backups());
+        while let Some(page) = pages.try_next().await? {
             let paused = page
                 .backups
                 .iter()
@@ -278,13 +270,8 @@ impl Node {
                     resumed += usize::from(was_paused?);
                 }
             }
-            is_incomplete |= page.is_incomplete;
-            (shard, from) = next_range(shard, page.to);
         }
-        match is_incomplete {
-            true => Err(self.shared.unavailable()),
-            false => Ok(resumed),
-        }
+        Ok(resumed)
     }
 
     /// Whether this page exists, and the history of its actor does not have it.
@@ -350,7 +337,7 @@ fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Resu
     } else if content.has_timers() && !content.is_paused {
         return Err("it has timers, which this shell cannot pause; import with the shell of a later release".to_owned());
     } else if content.has_timers() && !conditions.not_upgraded.is_empty() {
-        let older = listed(&conditions.not_upgraded);
+        let older = names(&conditions.not_upgraded);
         return Err(format!(
             "it has timers, so upgrade these nodes first: {older}"
         ));
@@ -365,10 +352,6 @@ fn check_batch(actors: usize) -> Result<(), String> {
             "got {actors} actors at once; expected at most {SERVERS_MAX}"
         )),
     }
-}
-
-fn listed(nodes: &[NodeName]) -> String {
-    Vec::from_iter(nodes.iter().map(NodeName::as_str)).join(", ")
 }
 
 fn saved(

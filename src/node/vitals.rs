@@ -36,7 +36,7 @@ impl Node {
         let disk = self.own_disk();
         let (behind, disk_bytes) = disk.map_or((None, None), |it| (it.behind, it.bytes));
         let (memory, activity) = (shared.memory(), lock(&shared.rebalancer).own().clone());
-        let report = sends::report(shared);
+        let report = sends::report(shared, 1);
         let (jobs, job_counts) = (jobs::summary(shared), &shared.jobs().counts);
         let ledger = memory.ledger();
         let usage = ledger.own();

@@ -1,6 +1,6 @@
 //! The state that all tasks of a node share, grouped by subject.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::net::Net;
 use crate::protocol::SHARDS;
 use crate::protocol::defect::Planted;
-use crate::protocol::types::{ActorKind, ClusterId, NodeId, NodeName, is_page};
+use crate::protocol::types::{ActorKind, ClusterId, Key, NodeId, NodeName, is_page};
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 
@@ -124,15 +124,16 @@ impl Shared {
         self.lifecycle.begin_leave();
     }
 
-    /// The sorted names of the members that have no memory for further copies.
-    pub(crate) fn refusing_members(&self) -> Vec<String> {
-        let ledger = self.memory().ledger();
-        let peers = ledger.peers().map(|(id, usage)| (&id.name, usage));
-        let all = peers.chain([(&self.name, ledger.own())]);
-        let refusing = all.filter(|(_, usage)| usage.refuses_copies);
-        let mut names = Vec::from_iter(refusing.map(|(name, _)| name.to_string()));
-        names.sort_unstable();
-        names
+    /// The name of an actor's type, for messages.
+    pub(crate) fn type_name(&self, key: &Key) -> &'static str {
+        self.types.get(&key.kind()).map_or("actor", |it| it.name())
+    }
+
+    /// The names of the actor types that any member hosts, and of the pages.
+    pub(crate) fn type_names(&self) -> BTreeMap<ActorKind, String> {
+        let hosted = self.members.info().hosts.clone().into_keys();
+        let names = hosted.chain(self.types.values().map(|it| it.name().to_owned()));
+        names.map(|name| (ActorKind::of(&name), name)).collect()
     }
 
     /// How many of the actors that this node owns or keeps are paused by an import.

@@ -3,6 +3,7 @@
 
 use crate::config::memory::Mib;
 use crate::encoding::VALUE_BYTES_MAX;
+use crate::error::names;
 use crate::protocol::SHARDS;
 use crate::protocol::memory::{GROW, PASSIVATE};
 use crate::runtime::shared::Shared;
@@ -46,7 +47,7 @@ pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
 }
 
 pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
-    let names = shared.refusing_members().join(", ");
+    let names = names(&shared.memory().refusing(&shared.me()));
     (!names.is_empty()).then(|| {
         format!("there is no memory for all copies on {names}: actors without a backup can only be read or deleted, and one more lost node would lose them; stop no node, and start the lost one again or add another")
     })

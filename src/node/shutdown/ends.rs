@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::super::platform::{Platform, Rebalancing};
 use super::disk::is_full_shutdown;
 use crate::config::Config;
-use crate::error::Stopped;
+use crate::error::{Stopped, names};
 use crate::host::registry::NameClaim;
 use crate::log::{info, warn};
 use crate::protocol::types::{ClusterConfig, NodeName};
@@ -36,14 +36,8 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped) {
     let node = &shared.name;
     let info = shared.members.info().clone();
     let stays = |name: &&NodeName| *name != node && !info.leaving.contains(name);
-    let others: Vec<&str> = info
-        .members
-        .iter()
-        .filter(stays)
-        .map(NodeName::as_str)
-        .collect();
-    let others = others.join(", ");
-    let refusing = shared.refusing_members().join(", ");
+    let others = names(info.members.iter().filter(stays));
+    let refusing = names(&shared.memory().refusing(&shared.me()));
     let waits_for_stores = shared.disk.writer().is_some() && shared.disk.epoch().is_none();
     match why {
         // The reason is already in the log.
@@ -65,11 +59,9 @@ pub(super) fn log_end(shared: &Shared, why: &Stopped) {
                 "this node has left without handing over: there is no memory for all copies on {refusing}; what was acknowledged is on other nodes, but some of it without a backup; start this node again, and stop no other one");
         }
         Stopped::Left(Err(_)) => {
-            let silent: Vec<&str> = info.waiting_for.iter().map(NodeName::as_str).collect();
-            let whom = if silent.is_empty() {
-                others
-            } else {
-                silent.join(", ")
+            let whom = match info.waiting_for.is_empty() {
+                true => others,
+                false => names(&info.waiting_for),
             };
             warn!(target: TARGET, %node,
                 "this node has left without handing over: no answer in time from {whom}; what was acknowledged is on other nodes, unless they are lost too");

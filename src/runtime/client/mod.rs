@@ -137,9 +137,8 @@ impl Shared {
 
     /// The crash report for a quarantined poison message, if no other node is left to produce it.
     fn crash_of(&self, (key, request): &(Key, Request)) -> Crash {
-        let kind = self.types.get(&key.kind()).map_or("actor", |it| it.name());
         let quarantined = request.quarantined().unwrap_or_default();
-        crash_report::report(&self.name, kind, key.name(), quarantined)
+        crash_report::report(&self.name, self.type_name(key), key.name(), quarantined)
     }
 
     fn not_serving(&self) -> CallError {

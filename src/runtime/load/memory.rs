@@ -7,6 +7,7 @@
 //!                                                    └──▶ limits for each shard
 //! ```
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
@@ -14,7 +15,7 @@ use crate::config::memory::RssReader;
 use crate::protocol::SHARDS;
 use crate::protocol::engine::Room;
 use crate::protocol::memory::{Gauge, MemoryLedger, NoRoom, Usage};
-use crate::protocol::types::{Key, NodeId};
+use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
@@ -180,6 +181,12 @@ impl NodeMemory {
     /// The limits of a shard. None before the first sample.
     pub(crate) fn limits(&self) -> Option<MemoryLimits> {
         lock(&self.state).limits.clone()
+    }
+
+    /// The sorted names of the members that have no memory for further copies.
+    pub(crate) fn refusing(&self, me: &NodeId) -> BTreeSet<NodeName> {
+        let room = lock(&self.state).ledger.room(me);
+        room.refusing.into_iter().map(|id| id.name).collect()
     }
 
     /// Whether a member refuses copies.

@@ -280,11 +280,8 @@ impl MembersActor {
                 self.command(s, reply_tx, None, |token| Input::Connect { peer, token });
             }
             ToMembers::Forget { names, reply_tx } => {
-                let whom: Vec<&str> = names.iter().map(NodeName::as_str).collect();
-                let message = format!(
-                    "an operator says that {} will not come back",
-                    whom.join(", ")
-                );
+                let whom = crate::error::names(&names);
+                let message = format!("an operator says that {whom} will not come back");
                 self.command(s, reply_tx, Some(message), |token| Input::Forget {
                     names,
                     token,

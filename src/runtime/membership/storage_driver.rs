@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use crate::error;
 use crate::log::{info, one_line, unlinked, warn};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::{DiskStatus, Effect, Input};
@@ -193,7 +194,7 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) 
 
 /// Logs that the cluster has recovered from its disks, and whether changes may be missing.
 fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, has_memory: bool) {
-    let names = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.name.as_str())).join(", ");
+    let names = |ids: &[NodeId]| error::names(ids.iter().map(|id| &id.name));
     let mut text = format!("back from disks in epoch {}", restored.epoch);
     let is_missing = |id: &NodeId| restored.missing.iter().any(|it| it.name == id.name);
     let from = Vec::from_iter(restored.disks.iter().filter(|id| !is_missing(id)).cloned());

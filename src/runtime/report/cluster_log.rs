@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::error::names;
 use crate::info::{self, ViewInfo};
 use crate::protocol::membership::Status;
-use crate::protocol::types::{NodeId, NodeName};
+use crate::protocol::types::NodeId;
 use crate::protocol::view::View;
 
 /// The log target of these lines, for filters.
@@ -148,15 +149,10 @@ fn change(before: &ViewInfo, now: &ViewInfo) -> Option<LogLine> {
     Some(LogLine::Warning(format!("this node answers nobody: {why}")))
 }
 
-fn names(nodes: &[NodeName]) -> String {
-    let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
-    names.join(", ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::types::{ClusterId, Epoch, Member};
+    use crate::protocol::types::{ClusterId, Epoch, Member, NodeName};
 
     /// `a1` is the first incarnation of the node `a`.
     fn id(label: &str) -> NodeId {

@@ -128,7 +128,5 @@ async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(
 }
 
 fn label(shared: &Shared, key: &Key) -> String {
-    let kind = shared.types.get(&key.kind());
-    let kind = kind.map_or("actor", |it| it.name());
-    format!("{kind} '{}'", one_line(key.name()))
+    format!("{} '{}'", shared.type_name(key), one_line(key.name()))
 }

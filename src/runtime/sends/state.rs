@@ -18,7 +18,7 @@ pub(crate) struct NodeSends {
     /// Whether an export may be running, so that no new fact is stable.
     paused: watch::Sender<bool>,
     /// As of the courier's last tick.
-    pub(crate) report: Mutex<CourierReport>,
+    pub(super) report: Mutex<CourierReport>,
     /// The wake-ups since the courier last ran. Each belongs to a request that was admitted.
     woken: Mutex<Vec<(Key, bool)>>,
     has_woken: Notify,
@@ -42,6 +42,13 @@ impl NodeSends {
 
     pub(crate) fn paused(&self) -> watch::Receiver<bool> {
         self.paused.subscribe()
+    }
+
+    /// A copy of the courier's report, with only the oldest pairs.
+    pub(crate) fn report(&self, pairs_max: usize) -> CourierReport {
+        let report = lock(&self.report);
+        let pairs = report.pairs.iter().take(pairs_max).cloned().collect();
+        CourierReport { pairs, ..*report }
     }
 
     pub(crate) fn wake(&self, actor: &Key, has_marks: bool) {
