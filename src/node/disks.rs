@@ -19,13 +19,9 @@ impl Node {
     /// if no member has a disk, and while this node is not in a serving cluster.
     pub fn disks(&self) -> Vec<DiskInfo> {
         let statuses = self.shared.disk.progress().1.clone();
-        let now = self.shared.lease.now();
+        let (now, writer) = (self.shared.lease.now(), self.shared.disk.writer());
         let info = |status: DiskStatus| {
-            let own = self
-                .shared
-                .disk
-                .writer()
-                .filter(|_| status.node == *self.name());
+            let own = writer.filter(|_| status.node == *self.name());
             DiskInfo {
                 behind: status
                     .behind

@@ -1,7 +1,6 @@
 //! Fault injection for tests: a crash, a power loss, and the failure of an internal ractor actor.
 
 use super::Node;
-use crate::runtime::disk_writer::DiskWriter;
 
 impl Node {
     /// Simulates a crash of the node's process: the others are not notified, and nothing that still
@@ -20,11 +19,9 @@ impl Node {
 
     /// Simulates a power loss: no further write reaches the node's disk.
     pub(crate) fn lose_power(&self) {
-        self.shared
-            .disk
-            .writer()
-            .into_iter()
-            .for_each(DiskWriter::simulate_power_loss);
+        if let Some(writer) = self.shared.disk.writer() {
+            writer.simulate_power_loss();
+        }
     }
 
     /// Kills an internal ractor actor of the node, for fault-injection tests.

@@ -416,15 +416,7 @@ impl Node {
     /// # }
     /// ```
     pub fn stopped(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (stopped, admin_socket) = (self.shutdown.stopped(), Arc::clone(&self.admin_socket));
-        async move {
-            let why = stopped.await;
-            // An attached shell may have sent `leave`, and be waiting for the answer.
-            if let Some(admin_socket) = admin_socket.get() {
-                admin_socket.drained().await;
-            }
-            why
-        }
+        self.after_last_answer(self.shutdown.stopped())
     }
 
     /// Like [`stopped`](Self::stopped), but for an application that exits afterwards: returns as
@@ -436,9 +428,17 @@ impl Node {
     /// If the process continues instead, the node stops its actors in the background. Wait for
     /// [`stopped`](Self::stopped) before you start another node.
     pub fn departed(&self) -> impl Future<Output = Stopped> + Send + use<> {
-        let (departed, admin_socket) = (self.shutdown.departed(), Arc::clone(&self.admin_socket));
+        self.after_last_answer(self.shutdown.departed())
+    }
+
+    /// Waits for `end`, and for the admin socket: a shell may be waiting for the answer to `leave`.
+    fn after_last_answer<F: Future<Output = Stopped>>(
+        &self,
+        end: F,
+    ) -> impl Future<Output = Stopped> + use<F> {
+        let admin_socket = Arc::clone(&self.admin_socket);
         async move {
-            let why = departed.await;
+            let why = end.await;
             if let Some(admin_socket) = admin_socket.get() {
                 admin_socket.drained().await;
             }

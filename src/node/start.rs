@@ -135,20 +135,8 @@ impl Node {
         shared.network.attach(net);
         let claim = Arc::new(claim);
         let recorded = claim.record(addr, id.incarnation, &former);
-        let admin_socket = Arc::default();
-        let node = Self {
-            shutdown: Arc::new(ShutdownHandle::begin(
-                Arc::clone(&shared),
-                Some(Arc::clone(&claim)),
-                &platform,
-                Arc::clone(&admin_socket),
-            )),
-            admin_socket,
-            transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
-            shared,
-            addr,
-            registry: Some(registry),
-        };
+        let listening = Some((registry, Arc::clone(&claim)));
+        let node = Self::new(shared, &platform, addr, listening);
         let begun = async {
             recorded?;
             let me = Member {
@@ -221,20 +209,7 @@ impl Node {
         me.cluster_config.backups = 0;
         let (shared, runners) = create_runtime(id, cluster, (config, &platform), types, planted);
         let view = View::alone(cluster, me);
-        let admin_socket = Arc::default();
-        let node = Self {
-            shutdown: Arc::new(ShutdownHandle::begin(
-                Arc::clone(&shared),
-                None,
-                &platform,
-                Arc::clone(&admin_socket),
-            )),
-            admin_socket,
-            transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
-            shared,
-            addr,
-            registry: None,
-        };
+        let node = Self::new(shared, &platform, addr, None);
         let store_info = opened
             .map(|opened| node.start_writer(opened, &runners))
             .transpose()?;
@@ -250,15 +225,33 @@ impl Node {
         let actor = SoloActor { shared };
         let actor =
             Actor::spawn_linked(None, actor, (view, store_info), node.shutdown.root.clone());
-        node.shared
-            .members
-            .inbox
-            .bind(actor.await.map_err(failed)?.0);
+        let (actor, _) = actor.await.map_err(failed)?;
+        node.shared.members.inbox.bind(actor);
         tokio::select! {
             _ = node.wait_for(|view| view.status == Status::Serving) => {}
             stopped = node.stopped() => return Err(StartError::Other(stopped.to_string())),
         }
         Ok(node)
+    }
+
+    /// Creates the first handle, and starts the shutdown task. A node that listens has a registry,
+    /// and a claim to its name there.
+    fn new(
+        shared: Arc<Shared>,
+        platform: &Platform,
+        addr: SocketAddr,
+        listening: Option<(Registry, Arc<NameClaim>)>,
+    ) -> Self {
+        let ((registry, claim), socket) = (listening.unzip(), Arc::default());
+        let shutdown = ShutdownHandle::begin(shared.clone(), claim, platform, Arc::clone(&socket));
+        Self {
+            shutdown: Arc::new(shutdown),
+            admin_socket: socket,
+            transport: Arc::new(NodeTransport::Client(Arc::clone(&shared))),
+            shared,
+            addr,
+            registry,
+        }
     }
 
     /// Starts the disk writer thread, before the shards. Returns the store's description.

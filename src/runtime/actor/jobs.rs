@@ -31,7 +31,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     pub(super) async fn job<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
-        at @ (instance, this_node): (&Instance, &ThisNode),
+        at @ (_, this_node): (&Instance, &ThisNode),
         (request, cx): (&Request, &mut AttemptContext<'_>),
         asked: &[u8],
     ) -> (Ran, Vec<Cast>) {

@@ -59,6 +59,21 @@ fn this_node(transport: Arc<StubTransport>) -> ThisNode {
     ThisNode::new(NodeName::new("a@h"), transport)
 }
 
+/// A backup with these timers, and an empty dedup window.
+pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named: &[&StoredTimer]) -> Blob {
+    let snapshot = SnapshotRef {
+        history: None,
+        attempts: &[],
+        content,
+        dedup: &DedupWindow::default(),
+        named,
+        mailbox: None,
+        jobs: &[],
+        later: &Default::default(),
+    };
+    snapshot.encode().expect("it is written")
+}
+
 #[tokio::test]
 async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
@@ -115,21 +130,8 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let state = encoding::write_state(0, &7_usize).expect("it is written");
         let (due, after) = (now - age, 0);
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
-        let dedup = &DedupWindow::default();
-        let backup = SnapshotRef {
-            history: None,
-            attempts: &[],
-            content,
-            dedup,
-            named: &[],
-            mailbox: None,
-            jobs: &[],
-            later: &Default::default(),
-        }
-        .encode()
-        .expect("it is written");
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-        let mut server = ActiveServer::new(hosting, backup, 1);
+        let mut server = ActiveServer::new(hosting, backup(content, &[]), 1);
         let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(lossy());
         let served = server
@@ -170,18 +172,9 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
         name: name.into(),
         ..StoredTimer::new(due, 0, call.clone())
     });
-    let backup = SnapshotRef {
-        history: None,
-        attempts: &[],
-        content: SnapshotContent::State(Raw(&state)),
-        dedup: &DedupWindow::default(),
-        named: &timers.each_ref(),
-        mailbox: None,
-        jobs: &[],
-        later: &Default::default(),
-    };
+    let backup = backup(SnapshotContent::State(Raw(&state)), &timers.each_ref());
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut server = ActiveServer::new(hosting, backup.encode().expect("it is written"), 0);
+    let mut server = ActiveServer::new(hosting, backup, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(lossy());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());

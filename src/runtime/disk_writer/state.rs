@@ -11,13 +11,13 @@ use super::DiskWriter;
 
 /// The status of each member's disk, and the epoch that it refers to. The list is empty if no
 /// member has a disk, or if this node is not a member yet.
-type DiskProgress = (Epoch, Vec<DiskStatus>);
+type DiskStatuses = (Epoch, Vec<DiskStatus>);
 
 /// The disks, as one node sees them.
 #[derive(Default)]
 pub(crate) struct DiskState {
     writer: OnceLock<DiskWriter>,
-    disk_progress: watch::Sender<DiskProgress>,
+    disk_progress: watch::Sender<DiskStatuses>,
 }
 
 impl DiskState {
@@ -31,12 +31,12 @@ impl DiskState {
         self.writer.get()
     }
 
-    pub(crate) fn progress(&self) -> watch::Ref<'_, DiskProgress> {
+    pub(crate) fn progress(&self) -> watch::Ref<'_, DiskStatuses> {
         self.disk_progress.borrow()
     }
 
     /// Subscribes to the changes of the progress.
-    pub(crate) fn watch(&self) -> watch::Receiver<DiskProgress> {
+    pub(crate) fn watch(&self) -> watch::Receiver<DiskStatuses> {
         self.disk_progress.subscribe()
     }
 

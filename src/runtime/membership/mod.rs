@@ -227,28 +227,18 @@ impl MembersActor {
                             let now = self.shared.lease.now();
                             s.blocked_joins.on_hello(&s.machine, &from, now);
                         }
-                        Msg::Farewell { handed_over, .. } => {
-                            let end = if *handed_over {
-                                Departure::Left
-                            } else {
-                                Departure::Stopped
-                            };
-                            ended(s, &from, end);
-                        }
+                        Msg::Farewell { handed_over, .. } => match handed_over {
+                            true => ended(s, &from, Departure::Left),
+                            false => ended(s, &from, Departure::Stopped),
+                        },
                         Msg::Agree {
                             dead, handed_over, ..
                         } => {
                             for who in &*dead {
-                                let left = handed_over.contains(who);
-                                ended(
-                                    s,
-                                    who,
-                                    if left {
-                                        Departure::Left
-                                    } else {
-                                        Departure::Died
-                                    },
-                                );
+                                match handed_over.contains(who) {
+                                    true => ended(s, who, Departure::Left),
+                                    false => ended(s, who, Departure::Died),
+                                }
                             }
                         }
                         _ => {}
@@ -331,27 +321,16 @@ impl MembersActor {
         if complete {
             s.complete |= 1 << shard;
         }
+        let synced = |complete| Input::Synced { epoch, complete };
         if s.sent == ALL && sent != ALL {
-            self.step(
-                s,
-                Input::Synced {
-                    epoch,
-                    complete: false,
-                },
-            );
+            self.step(s, synced(false));
         }
         if s.complete == ALL && whole != ALL {
             info!(node = %self.shared.name, epoch = epoch.0, "view.synced");
             self.shared.shards[0].inbox.push(ToShard::Synced(epoch));
             self.shared.memory().on_synced();
             self.shared.members.set_repaired();
-            self.step(
-                s,
-                Input::Synced {
-                    epoch,
-                    complete: true,
-                },
-            );
+            self.step(s, synced(true));
         }
     }
 
@@ -473,12 +452,8 @@ impl MembersActor {
     fn warn_of_unused_stores(&self) {
         let shared = self.shared.clone();
         tokio::task::spawn_blocking(move || {
-            for store in shared
-                .disk
-                .writer()
-                .map(|it| it.unused_stores())
-                .unwrap_or_default()
-            {
+            let unused = shared.disk.writer().map(|it| it.unused_stores());
+            for store in unused.unwrap_or_default() {
                 let store = store.display();
                 warn!(target: cluster_log::TARGET, node = %shared.name,
                     "the new cluster does not use the records in {store}; to get them, {}", rescue_from_earlier_cluster());
@@ -500,9 +475,8 @@ impl MembersActor {
         let names: Vec<&str> = view.ids().map(|id| id.name.as_str()).collect();
         info!(node = %self.shared.name, epoch = view.epoch.0, members = ?names, "view.install");
         (s.epoch, s.sent, s.complete) = (view.epoch, 0, 0);
-        self.shared
-            .network
-            .update_guardian(&self.shared.me(), &view);
+        let (me, network) = (self.shared.me(), &self.shared.network);
+        network.update_guardian(&me, &view);
         self.shared.set_members(&view);
         let ends = s.ends.iter();
         let left = ends.filter(|(id, end)| **end == Departure::Left && !view.contains(id));

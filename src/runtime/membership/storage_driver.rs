@@ -127,11 +127,8 @@ impl StorageDriver {
                 return;
             }
             Effect::Stalled => {
-                return shared
-                    .disk
-                    .writer()
-                    .into_iter()
-                    .for_each(DiskWriter::mark_stalled);
+                let writer = shared.disk.writer();
+                return writer.into_iter().for_each(DiskWriter::mark_stalled);
             }
             Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
             Effect::Durable(is_on_disk) => {

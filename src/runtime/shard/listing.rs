@@ -84,15 +84,8 @@ mod tests {
         };
         let mut engine = Engine::new(NodeId::new("a@h", 1), view, 1, usize::MAX, 0);
         for (token, name) in (0..).zip(names) {
-            let request = Request {
-                id: None,
-                payload: Blob::EMPTY,
-                again: false,
-                once: false,
-                ..Request::default()
-            };
             let key = Key::new(ActorKind(1), name.as_str());
-            let hint = None;
+            let (request, hint) = (Request::default(), None);
             let input = Input::Request {
                 token,
                 key,

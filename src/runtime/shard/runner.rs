@@ -440,22 +440,12 @@ mod tests {
         let has_ended = || actor.get_status() == ActorStatus::Stopped;
         until("the actor has ended", has_ended).await;
         until("the shard has ended", || shard.inbox.is_closed()).await;
-        let refused = shard.call(
-            key("one").borrowed(),
-            request(),
-            ClientInfo::new(Duration::MAX, false),
-        );
+        let refused = shard.call(key("one").borrowed(), Request::default(), client());
         assert!(matches!(refused, Err(CallRejection::Closed)));
     }
 
-    fn request() -> Request {
-        Request {
-            id: None,
-            payload: Default::default(),
-            again: false,
-            once: false,
-            ..Request::default()
-        }
+    fn client() -> ClientInfo {
+        ClientInfo::new(Duration::MAX, false)
     }
 
     /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the
@@ -470,11 +460,7 @@ mod tests {
         let key = key.expect("half of them are at home here");
         let left = Vec::new();
         shard.inbox.push(ToShard::Install { view, left });
-        let _reply = shard.call(
-            key.borrowed(),
-            request(),
-            ClientInfo::new(Duration::MAX, false),
-        );
+        let _reply = shard.call(key.borrowed(), Request::default(), client());
         let is_here = || shard.residents.get_open(key.borrowed()).is_some();
         until("it is active here", is_here).await;
         key
@@ -500,10 +486,10 @@ mod tests {
         shard.load.add_outcome(ran.weight());
         shard.inbox.push(ToShard::Served {
             server: Arc::clone(&server),
-            reply_tx: ReplySender::Call(reply_tx, ClientInfo::new(Duration::MAX, false)),
-            request: request(),
+            reply_tx: ReplySender::Call(reply_tx, client()),
+            request: Request::default(),
             ran,
-            queued: shard.load.queue(request().weight()),
+            queued: shard.load.queue(Request::default().weight()),
         });
         let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
         until("its next activation runs here", successor).await;

@@ -179,20 +179,8 @@ async fn a_late_duplicate_of_a_failed_call_does_not_run() {
 async fn a_timer_that_cannot_be_read_here_stays() {
     let bench = Bench::new(true).await;
     let snapshot = |call: &[u8; 1]| {
-        let (due, after, call, dedup) = (5, 5, Blob::from(call), &DedupWindow::default());
-        let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&[7]));
-        SnapshotRef {
-            history: None,
-            attempts: &[],
-            content,
-            dedup,
-            named: &[],
-            mailbox: None,
-            jobs: &[],
-            later: &Default::default(),
-        }
-        .encode()
-        .expect("it is written")
+        let timer = StoredTimer::new(5, 5, Blob::from(call));
+        backup(SnapshotContent::Timed(timer, Raw(&[7])), &[])
     };
     let instance = Instance::new(Key::new(ActorKind(1), "one"), Epoch(1), 0);
     for (written, ends) in [(&[0xc1], false), (&[3], true)] {

@@ -16,9 +16,8 @@ use crate::encoding;
 use crate::gen_server::{self, BoxError, Context, ReplyTo};
 use crate::net::until;
 use crate::protocol::blob::{Blob, Raw};
-use crate::protocol::dedup::DedupWindow;
 use crate::protocol::shard::requests;
-use crate::protocol::snapshot::{SnapshotContent, SnapshotRef, StoredTimer, due};
+use crate::protocol::snapshot::{SnapshotContent, StoredTimer, due};
 use crate::protocol::types::{
     ActorKind, ClusterId, Epoch, Key, Member, Millis, NodeId, NodeName, RequestId,
 };
@@ -30,6 +29,7 @@ use super::*;
 use crate::runtime::actor::contain::{all_dropped, contained};
 use crate::runtime::actor::hosted::{Hosted, ServerType, Start};
 use crate::runtime::actor::hosting::Hosting;
+use crate::runtime::actor::tests::backup;
 use crate::runtime::client::pending_replies::{CallRejection, ClientInfo};
 use crate::runtime::inbox::Wake;
 use crate::runtime::membership::lease::SharedLease;
@@ -181,12 +181,8 @@ impl Bench {
         let load = ShardLoad::new(1 << 20, clients_max);
         let transport = Arc::new(StubTransport::at(clock::now_ms()));
         let this_node = ThisNode::new(NodeName::new("a@h"), transport);
-        let shard = Arc::new(ShardHandle::new(
-            0,
-            Arc::new(this_node),
-            load,
-            Arc::new(SharedLease::new()),
-        ));
+        let lease = Arc::new(SharedLease::new());
+        let shard = Arc::new(ShardHandle::new(0, Arc::new(this_node), load, lease));
         let actors = Actors::default();
         let supervisor = Supervisor {
             shard: shard.clone(),
@@ -237,12 +233,13 @@ impl Bench {
 
     /// A client calls an actor.
     fn call(&self, name: &str, number: i64) -> Result<CallReply, CallRejection> {
+        self.ask(name, request(number))
+    }
+
+    fn ask(&self, name: &str, request: Request) -> Result<CallReply, CallRejection> {
         let key = Key::new(ActorKind::of(Sums::NAME), name);
-        self.shard.call(
-            key.borrowed(),
-            request(number),
-            ClientInfo::new(Duration::MAX, false),
-        )
+        let client = ClientInfo::new(Duration::MAX, false);
+        self.shard.call(key.borrowed(), request, client)
     }
 
     /// Describes the next item in the shard's inbox.
@@ -401,18 +398,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         let bench = Bench::new(is_shared).await;
         let _server = bench.server("one");
         let id = Some(RequestId(7));
-        let again = || {
-            let key = Key::new(ActorKind::of(Sums::NAME), "one");
-            let request = Request { id, ..request(5) };
-            bench
-                .shard
-                .call(
-                    key.borrowed(),
-                    request,
-                    ClientInfo::new(Duration::MAX, false),
-                )
-                .unwrap()
-        };
+        let again = || bench.ask("one", Request { id, ..request(5) }).unwrap();
         assert!(matches!(again(), CallReply::Later(_)));
         let ToShard::Served { server, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
