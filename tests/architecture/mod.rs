@@ -225,6 +225,9 @@ fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>>
         // The binary includes `app` by its path, and the benchmarks include `support`.
         path.peek()
             .filter(|name| main == "lib" || !["app", "support"].contains(&name.as_str()))?;
+        // `crate::protocol` is another crate, and no item of the root.
+        path.peek()
+            .filter(|name| *name != "protocol" || !at.is_empty())?;
         for name in path {
             let next = [&at[..], &[name]].concat();
             if !files.contains_key(&next) {
