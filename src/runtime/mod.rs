@@ -19,6 +19,9 @@
 //! | `ticker.rs` | the periodic work of the node |
 //! | `shared.rs`, `this_node.rs` | the state that all tasks share, and the subset that actors see |
 //!
+//! The folders are subjects, not layers. Most have state that `shared.rs` or `this_node.rs` holds,
+//! and a driver that uses those two. No files import each other in a cycle.
+//!
 //! `docs/ARCHITECTURE.md` follows a call through these modules, step by step.
 
 pub(crate) mod actor;

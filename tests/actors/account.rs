@@ -32,7 +32,7 @@ pub(crate) enum Call {
     Pay(String, ReplyTo<()>),
     Receive(i64),
     Emit(ReplyTo<()>),
-    /// Starts a job that never ends, and sets a timer that adds one.
+    /// Starts a job that never ends.
     Start(ReplyTo<()>),
 }
 
@@ -96,7 +96,6 @@ impl GenServer for Account {
             }
             Call::Start(to) => {
                 cx.job("endless").start(Endless)?;
-                cx.send_after(HOUR, credit())?;
                 return to.reply(&());
             }
         }

@@ -163,17 +163,23 @@ async fn a_paused_actor_takes_calls_keeps_its_old_events_and_is_exported_with_it
     Ok(())
 }
 
+/// Sends one to ann, and waits until the node reports that her pause holds the send up.
+async fn send_waits_for_ann(node: &Node) -> Res {
+    actor::<Account>(node, "bob").cast(Call::Send("ann".to_owned()))?;
+    until("the send waits", async || {
+        let waiting = command(node, "sends").await.unwrap_or_default().concat();
+        waiting.contains("the import of its receiver has not ended")
+    })
+    .await;
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res {
     let (node, ann) = (solo(Account).await?, line("ann", &[]));
     let lines = format!("{ann}bad\n");
     node.import_replacing(lines.as_bytes()).await.unwrap_err();
-    actor::<Account>(&node, "bob").cast(Call::Send("ann".to_owned()))?;
-    until("the send waits", async || {
-        let waiting = command(&node, "sends").await.unwrap_or_default().concat();
-        waiting.contains("the import of its receiver has not ended")
-    })
-    .await;
+    send_waits_for_ann(&node).await?;
     assert_eq!(balance(&node, "ann").await, 100);
     node.import(ann.as_bytes()).await?;
     has_balance(&node, "ann", 101).await;
@@ -204,7 +210,6 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
         };
         (servers, from) = (page, next);
     }
-    servers[0].content.timers[0].due_ms = 1;
     let replaces = false;
     let imported = ask(
         &node,
@@ -212,7 +217,7 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
     )
     .await?;
     assert_eq!(imported, TransferReply::Imported(vec![Imported::New]));
-    another_timer_fires(&node, 300).await?;
+    send_waits_for_ann(&node).await?;
     assert_eq!(balance(&node, "ann").await, 0);
 
     let servers = vec![("account".to_owned(), "ann".to_owned())];

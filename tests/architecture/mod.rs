@@ -196,7 +196,9 @@ impl<'a> Visit<'a> for Paths {
 }
 
 /// The modules of a crate, and which others each of them names.
-fn uses(root: &Path, main: &str) -> BTreeMap<Vec<String>, BTreeSet<Vec<String>>> {
+type Imports = BTreeMap<Vec<String>, BTreeSet<Vec<String>>>;
+
+fn uses(root: &Path, main: &str) -> Imports {
     let relative = |path: &Path| path.strip_prefix(root).expect("below it").to_owned();
     let is_test = |path: &PathBuf| relative(path).to_string_lossy().contains("tests");
     let files = sources(root)
@@ -256,22 +258,44 @@ fn imports_have_no_cycle() {
         ("src/bin/statekeeper", "main"),
         ("benches", "main"),
     ] {
-        let mut left = uses(&root().join(dir), main);
-        assert!(left.len() > 2, "there are modules");
-        while !left.is_empty() {
-            let before = left.len();
-            let names: BTreeSet<Vec<String>> = left.keys().cloned().collect();
-            left.retain(|_, used| !used.is_disjoint(&names));
-            let cycle = || {
-                left.iter()
-                    .map(|(own, used)| (own.join("/"), used & &names))
-            };
-            assert!(
-                left.len() < before,
-                "a cycle: {:#?}",
-                cycle().collect::<Vec<_>>()
-            );
+        let files = uses(&root().join(dir), main);
+        assert!(files.len() > 2, "there are modules");
+        assert_acyclic(between_siblings(&files));
+        assert_acyclic(files);
+    }
+}
+
+/// The same imports, with each folder as one module among its siblings. The folders of `runtime/`
+/// are exempt: each has state below `shared.rs`, and a driver above it.
+fn between_siblings(files: &Imports) -> Imports {
+    let mut siblings = Imports::new();
+    for (own, used) in files
+        .iter()
+        .flat_map(|(own, all)| all.iter().map(move |it| (own, it)))
+    {
+        if let Some(at) = own.iter().zip(used).position(|(a, b)| a != b) {
+            siblings
+                .entry(own[..=at].to_vec())
+                .or_default()
+                .insert(used[..=at].to_vec());
         }
+    }
+    siblings.retain(|own, _| own.len() != 2 || own[0] != "runtime");
+    siblings
+}
+
+fn assert_acyclic(mut left: Imports) {
+    while !left.is_empty() {
+        let names: BTreeSet<Vec<String>> = left.keys().cloned().collect();
+        left.retain(|_, used| !used.is_disjoint(&names));
+        let cycle = left
+            .iter()
+            .map(|(own, used)| (own.join("/"), used & &names));
+        assert!(
+            left.len() < names.len(),
+            "a cycle: {:?}",
+            Vec::from_iter(cycle)
+        );
     }
 }
 

@@ -21,7 +21,7 @@ use statekeeper_protocol::view::View;
 type Res<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// The measured instructions of one write, at owner and keeper together, in the profile `test`.
-const MEASURED: f64 = 15_600.0;
+const MEASURED: f64 = 9_400.0;
 /// The share by which a count may differ from [`MEASURED`]. A lower count fails too, so that the
 /// budget follows each gain.
 const TOLERANCE: f64 = 0.1;

@@ -188,7 +188,7 @@ mod tests {
 
     use super::super::tasks::NodeJobs;
     use super::*;
-    use crate::call::{StartedCall, StubTransport};
+    use crate::call::{Operation, StartedCall, StubTransport};
     use crate::protocol::engine::Request;
     use crate::protocol::jobs::StoredJob;
     use crate::protocol::types::ActorKind;
@@ -197,7 +197,10 @@ mod tests {
     /// reply. Only a wait of [`HOLD_MAX`] ends, and no task does.
     fn isolating(attempts: Arc<NodeAttempts>) -> StubTransport {
         let on_ask = move |request: Request| {
-            let reply = match call::job_request(request.call()) {
+            let Some(Operation::Job(asked)) = Operation::read(request.call()) else {
+                panic!("a job makes only its own requests");
+            };
+            let reply = match call::job_request(asked) {
                 Some(JobRequest::Begin(_)) => JobReply::Isolate,
                 Some(JobRequest::BeginIsolated(_)) => JobReply::Run(Box::default()),
                 _ => JobReply::Gone,
