@@ -23,7 +23,8 @@ pub(crate) struct CrashFile {
     /// The release of the application, as its configuration names it.
     pub(crate) release: String,
     /// The name of the actor type.
-    pub(crate) server: String,
+    #[serde(rename = "server")]
+    pub(crate) actor_type: String,
     pub(crate) key: String,
     pub(crate) version: Version,
     /// The panic message, and its source location.
@@ -58,7 +59,10 @@ impl CrashFile {
         options.write(true).create_new(true).mode(0o600);
         // Another file may have been written in the same millisecond.
         for time in time..=time + FILES_MAX as u64 {
-            let path = dir.join(format!("{time}-{}.crash", self.server.replace('/', "-")));
+            let path = dir.join(format!(
+                "{time}-{}.crash",
+                self.actor_type.replace('/', "-")
+            ));
             match options.open(&path) {
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 opened => {
@@ -92,7 +96,7 @@ mod tests {
     fn file() -> CrashFile {
         CrashFile {
             release: "1".to_owned(),
-            server: "a/b".to_owned(),
+            actor_type: "a/b".to_owned(),
             key: "c".to_owned(),
             version: Version::default(),
             reason: "because".to_owned(),
@@ -104,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn files_from_the_future_make_room_for_later_ones() {
+    fn files_from_the_future_are_evicted_for_later_ones() {
         let dir = tempfile::tempdir().expect("a directory");
         let write = |time| file().write(dir.path(), time).expect("it is written");
         let ahead: Vec<PathBuf> = (0..FILES_MAX as u64).map(|n| write(900_000 + n)).collect();

@@ -345,14 +345,14 @@ pub enum CallError {
         "the answer got lost: the outcome is unknown; ask again, with the same request id to be safe"
     )]
     Lost,
-    /// Too many requests are already waiting (backpressure), or the actor's outbox has no room for
-    /// the handler's [sends](crate::Context::send). Not carried out.
+    /// Too many requests are already waiting (backpressure), or the actor's outbox has no capacity
+    /// for the handler's [sends](crate::Context::send). Not carried out.
     #[doc(alias = "backpressure")]
     #[error(
         "overloaded, try again: too many requests wait on this node, or too many sends in the actor's outbox"
     )]
     Overloaded,
-    /// The call would create an actor or grow a state, and there is no room: a node is out of
+    /// The call would create an actor or grow a state, and there is no capacity: a node is out of
     /// [memory](crate::guide::memory), or has reached its limit of actors. Reads, deletes and
     /// writes that do not grow a state still work. Not carried out.
     #[doc(alias = "out of memory")]

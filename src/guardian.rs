@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_will_ends_the_reading_without_room_for_it() {
+    fn what_is_no_will_ends_the_reading_without_allocating_for_it() {
         let mut input = written(&[Some(will(&["a:1"]))]);
         input.extend(u32::MAX.to_be_bytes());
         assert_eq!(heard(&input), Some(will(&["a:1"])));

@@ -55,8 +55,8 @@ impl ViewInfo {
         let name = |id: &NodeId| id.name.clone();
         let mut hosts = BTreeMap::<String, Vec<NodeName>>::new();
         for member in &view.members {
-            for server_type in member.hosts.names().filter(|it| !PAGE_TYPES.contains(it)) {
-                let of_type = hosts.entry(server_type.to_owned()).or_default();
+            for actor_type in member.hosts.names().filter(|it| !PAGE_TYPES.contains(it)) {
+                let of_type = hosts.entry(actor_type.to_owned()).or_default();
                 of_type.push(name(&member.id));
             }
         }
@@ -154,8 +154,8 @@ impl fmt::Display for ViewInfo {
         writeln!(f, "epoch: {}", self.epoch.0)?;
         writeln!(f, "members: {}", members.join(" "))?;
         let few = |hosts: &&Vec<NodeName>| hosts.len() < self.members.len();
-        for (server_type, hosts) in self.hosts.iter().filter(|(_, hosts)| few(hosts)) {
-            writeln!(f, "{server_type}: only on {}", list(hosts))?;
+        for (actor_type, hosts) in self.hosts.iter().filter(|(_, hosts)| few(hosts)) {
+            writeln!(f, "{actor_type}: only on {}", list(hosts))?;
         }
         write!(f, "state: {}", word(self.status))?;
         let missing = self.missing_nodes();

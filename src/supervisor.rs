@@ -3,7 +3,7 @@
 //!
 //! If a request crashes its actor, that request is at fault, and the actor restarts at once for all
 //! other requests. Only an actor that fails to start backs off, and no other actor is affected.
-//! OTP's supervisor gives up instead, and takes its other children with it.
+//! OTP's supervisor terminates instead, and takes its other children with it.
 
 use std::time::{Duration, Instant};
 

@@ -78,23 +78,23 @@ fn no_item_is_left_in_the_inbox_of_a_shard_that_sleeps() {
 }
 
 /// An actor whose state is the list of the calls that it has handled.
-type Server = Turns<Vec<u8>, u8, ()>;
+type Actor = Turns<Vec<u8>, u8, ()>;
 
 /// Runs the queue as a task of the shard does.
-fn run(server: &Server) {
-    while let Some((mut handled, call)) = server.next() {
+fn run(actor: &Actor) {
+    while let Some((mut handled, call)) = actor.next() {
         handled.push(call);
-        server.release(handled);
+        actor.release(handled);
     }
 }
 
 /// The shard queues calls, while a client calls the actor directly. Each call is handled once, and
 /// those of the shard in order.
 #[test]
-fn every_call_of_a_server_is_handled_once_and_in_order() {
+fn every_call_of_an_actor_is_handled_once_and_in_order() {
     explore(|| {
-        let server = Arc::new(Server::new(Vec::new()));
-        let of_client = Arc::clone(&server);
+        let actor = Arc::new(Actor::new(Vec::new()));
+        let of_client = Arc::clone(&actor);
         let client = thread::spawn(move || {
             let Some(mut handled) = of_client.take_idle() else {
                 // The client leaves the call to the shard.
@@ -107,12 +107,12 @@ fn every_call_of_a_server_is_handled_once_and_in_order() {
             true
         });
         for call in [1, 2] {
-            if server.queue(call) {
-                run(&server);
+            if actor.queue(call) {
+                run(&actor);
             }
         }
         let was_idle = client.join().expect("it does not panic");
-        let mut handled = server.take_idle().expect("nothing is left to do");
+        let mut handled = actor.take_idle().expect("nothing is left to do");
         let of_client = handled.iter().filter(|call| **call == 9).count();
         assert_eq!(of_client, usize::from(was_idle));
         handled.retain(|call| *call != 9);
@@ -125,16 +125,16 @@ fn every_call_of_a_server_is_handled_once_and_in_order() {
 #[test]
 fn a_handler_that_waits_is_ended_or_goes_on_and_not_both() {
     explore(|| {
-        let server = Arc::new(Server::new(Vec::new()));
-        let handled = server.take_idle().expect("it is idle");
-        let killed = Arc::clone(&server);
+        let actor = Arc::new(Actor::new(Vec::new()));
+        let handled = actor.take_idle().expect("it is idle");
+        let killed = Arc::clone(&actor);
         let killer = thread::spawn(move || killed.end().is_some_and(|left| left.waiting.is_some()));
-        let goes_on = server.wait(|| ()) && server.end_wait().is_some();
+        let goes_on = actor.wait(|| ()) && actor.end_wait().is_some();
         if goes_on {
-            server.release(handled);
+            actor.release(handled);
         }
         let given_back = killer.join().expect("it does not panic");
         assert!(!(goes_on && given_back));
-        assert!(server.take_idle().is_none(), "it has ended");
+        assert!(actor.take_idle().is_none(), "it has ended");
     });
 }

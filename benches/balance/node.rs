@@ -98,7 +98,7 @@ pub(crate) async fn run(name: &str, settings: &str) -> Res<()> {
     let mut clients = Clients::default();
     serve(&caller.node, async |words| match *words {
         ["sum", from, to] => {
-            let read = async |actor| caller.server(actor).call(Call::Points).await;
+            let read = async |actor| caller.actor(actor).call(Call::Points).await;
             let points = call_each(from.parse()?..to.parse()?, SUMMED_AT_A_TIME, read).await?;
             json(&points.iter().sum::<u64>())
         }
@@ -144,9 +144,9 @@ impl Caller {
     async fn client(self: Arc<Self>, actors: Range<usize>, stop: Stop) -> Res<()> {
         let mut rng: SmallRng = rand::make_rng();
         while !stop.is_set() {
-            let server = self.server(rng.random_range(actors.clone()));
+            let actor = self.actor(rng.random_range(actors.clone()));
             let (points, asked) = (rng.random_range(1..=POINTS_MAX), Instant::now());
-            let outcome = server.call(|to| Call::Add(points, to)).await;
+            let outcome = actor.call(|to| Call::Add(points, to)).await;
             self.record(points, asked.elapsed(), &outcome);
             if outcome.is_err() {
                 tokio::time::sleep(BACKOFF).await;
@@ -182,7 +182,7 @@ impl Caller {
         report
     }
 
-    fn server(&self, actor: usize) -> Server<Counter> {
+    fn actor(&self, actor: usize) -> Server<Counter> {
         self.node.server(&name("counter", actor))
     }
 }

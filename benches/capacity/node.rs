@@ -39,7 +39,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// For how long a client retries one call.
 const RETRY_FOR: Duration = Duration::from_secs(20);
 /// A client backs off after this many refusals in a row. Single refusals must not slow it down,
-/// since other keys may still have room.
+/// since other keys may still have capacity.
 const REFUSALS_IN_A_ROW: u32 = 8;
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -184,8 +184,8 @@ impl Caller {
         while !stop.is_set()
             && let Some(key) = self.next_key()
         {
-            let (server, content) = (self.server(key), self.content(key));
-            let put = || server.call(|to| Call::Put(content.clone(), to));
+            let (actor, content) = (self.actor(key), self.content(key));
+            let put = || actor.call(|to| Call::Put(content.clone(), to));
             let outcome = self
                 .retry(put, |error| error.outcome() == Outcome::NotDone)
                 .await;
@@ -249,8 +249,8 @@ impl Caller {
         if now_us() > until_us {
             return Err("the time for reading has run out".into());
         }
-        let server = self.server(key);
-        let found = self.retry(|| server.call(Call::Digest), |_| true).await?;
+        let actor = self.actor(key);
+        let found = self.retry(|| actor.call(Call::Digest), |_| true).await?;
         if found != digest(&self.content(key)) {
             return Err(format!("state {key} has the wrong content, of {} bytes", found.0).into());
         }
@@ -260,10 +260,10 @@ impl Caller {
     async fn present(&self, keys: Vec<usize>) -> usize {
         let mut present = 0;
         for key in keys {
-            let server = self.server(key);
-            match self.retry(|| server.state(), |_| true).await {
+            let actor = self.actor(key);
+            match self.retry(|| actor.state(), |_| true).await {
                 Ok(state) => present += usize::from(state.is_some_and(|it| !it.is_empty())),
-                // A home that has no room for a new key returns this error for an unknown key.
+                // A home that has no capacity for a new key returns this error for an unknown key.
                 Err(CallError::Full) => {}
                 Err(error) => {
                     eprintln!("  the search for refused writes has ended early: {error}");
@@ -302,7 +302,7 @@ impl Caller {
         self.progress().first_alarm_us = Some(now_us());
     }
 
-    fn server(&self, key: usize) -> Server<Blob> {
+    fn actor(&self, key: usize) -> Server<Blob> {
         self.node.server(&name("blob", key))
     }
 

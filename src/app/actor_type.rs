@@ -36,7 +36,7 @@ impl ActorType {
         Self {
             call: |at, call| {
                 Box::pin(async move {
-                    let reply = untyped::call(&at.server::<G>(), call, Privilege::Operator).await?;
+                    let reply = untyped::call(&at.actor::<G>(), call, Privilege::Operator).await?;
                     json::of_value(&reply).map_err(|why| Unanswered::Call(CallError::Answer(why)))
                 })
             },
@@ -47,7 +47,7 @@ impl ActorType {
                     state.transpose().map_err(CallError::Codec)
                 })
             },
-            delete: |at| Box::pin(async move { at.server::<G>().delete().await }),
+            delete: |at| Box::pin(async move { at.actor::<G>().delete().await }),
             names: Node::names::<G>,
             local: |node| {
                 Box::pin(async move {
@@ -61,16 +61,12 @@ impl ActorType {
 
 impl ActorAddress<'_> {
     /// The handle for a change.
-    fn server<G: GenServer>(&self) -> statekeeper::Server<G> {
-        let mut server = self.node.server(self.key);
+    fn actor<G: GenServer>(&self) -> statekeeper::Server<G> {
+        let mut actor = self.node.server(self.key);
         if let Some(id) = self.id {
-            server = server.with_id(id);
+            actor = actor.with_id(id);
         }
-        if self.is_durable {
-            server.sure()
-        } else {
-            server
-        }
+        if self.is_durable { actor.sure() } else { actor }
     }
 }
 

@@ -89,8 +89,8 @@ impl App {
     pub fn expose<G: GenServer>(mut self) -> Self {
         let is_durable = self.options.is_durable();
         self.erlang.push(Box::new(move |erlang| {
-            erlang.expose_with::<G, _>(move |server, call| {
-                statekeeper::erlang::call(if is_durable { server.sure() } else { server }, call)
+            erlang.expose_with::<G, _>(move |actor, call| {
+                statekeeper::erlang::call(if is_durable { actor.sure() } else { actor }, call)
             })
         }));
         self.exposing::<G>(if is_durable {
@@ -232,9 +232,9 @@ impl App {
         self.configure_http(Http::demo)
     }
 
-    fn host<G: GenServer>(mut self, server: G, is_shared: bool) -> Self {
+    fn host<G: GenServer>(mut self, hosted: G, is_shared: bool) -> Self {
         self.interpreter.types.insert(G::NAME, ActorType::of::<G>());
-        self.registered.push((Box::new(server), is_shared));
+        self.registered.push((Box::new(hosted), is_shared));
         self
     }
 

@@ -63,7 +63,7 @@ impl Node {
             true => Ok(end.count),
             false => Err(TransferError(format!(
                 "exported {}, but the export is incomplete: these nodes are missing: {}; start them, and export again",
-                render::servers(end.count),
+                render::actors(end.count),
                 end.names()
             ))),
         }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::app::http_server::HttpServer;
 use crate::app::http_server::handler::RequestHandler;
-use crate::app::http_server::node::ServerNode;
+use crate::app::http_server::node::HttpServerNode;
 use crate::app::language::syntax::for_sh;
 use crate::app::options::http::HttpOptions;
 use crate::http::{Body, Http, Token, starting};
@@ -42,7 +42,7 @@ pub(crate) struct HttpListener {
     /// None if the token is that of the data directory.
     token: Option<Token>,
     metrics_token: Option<Token>,
-    node: Arc<ServerNode>,
+    node: Arc<HttpServerNode>,
     /// Empty until the node has started.
     handler: Arc<SetOnce<RequestHandler>>,
     stop: oneshot::Sender<()>,

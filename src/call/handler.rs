@@ -17,7 +17,7 @@ use crate::util::sync::lock;
 /// outlives the handler if the application keeps such a handle.
 pub(crate) struct Handler {
     /// The handler's actor, and the version that the handler began with.
-    server: (Key, Version),
+    actor: (Key, Version),
     /// Whether that version is replicated.
     is_backed_up: AtomicBool,
     /// Whether that version must be durable too, since the actor's type is.
@@ -31,11 +31,11 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    pub(crate) fn new(server: (Key, Version), is_durable: bool, waiting: CallChain) -> Arc<Self> {
+    pub(crate) fn new(actor: (Key, Version), is_durable: bool, waiting: CallChain) -> Arc<Self> {
         let casts = Mutex::new(Some(Vec::new()));
         Arc::new(Self {
-            is_backed_up: AtomicBool::new(server.1.number == 0),
-            server,
+            is_backed_up: AtomicBool::new(actor.1.number == 0),
+            actor,
             is_durable,
             waiting,
             casts,
@@ -58,7 +58,7 @@ impl Handler {
         transport: &dyn CallTransport,
         timeout: Option<Duration>,
     ) -> Result<(), CallError> {
-        let (key, version) = &self.server;
+        let (key, version) = &self.actor;
         if !self.is_backed_up.load(Relaxed) && !self.waiting().is_empty() {
             match self.is_durable {
                 true => transport.durable(key.borrowed(), *version, timeout).await?,

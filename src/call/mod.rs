@@ -30,8 +30,8 @@ pub use id::CallId;
 #[cfg(any(feature = "erlang", feature = "http-parts"))]
 pub(crate) use outcome::NO_ANSWER;
 pub(crate) use outcome::{
-    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, mail_reply,
-    of_first_use, read_outcome, refused, reused,
+    CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, of_first_use,
+    read_outcome, read_send_reply, refused, reused,
 };
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,

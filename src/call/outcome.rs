@@ -9,7 +9,7 @@ use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
-use crate::protocol::sends::MailReply;
+use crate::protocol::sends::SendReply;
 use crate::protocol::types::NodeName;
 
 /// The reason in [`CallError::Answer`] for a handler that has returned no answer.
@@ -164,7 +164,7 @@ pub(crate) fn reused(first: &[u8]) -> Blob {
     [&[REUSED], first].concat().into()
 }
 
-/// The outcome that [`reused`] has marked. None if there is no such mark.
+/// The outcome that [`reused`] has marked. None if there is no such marker.
 pub(crate) fn of_first_use(outcome: &Blob) -> Option<Blob> {
     Some(outcome.slice(outcome.strip_prefix(&[REUSED])?))
 }
@@ -191,9 +191,9 @@ pub(crate) fn read_outcome(outcome: &[u8]) -> Result<&[u8], CallError> {
 }
 
 /// The reply in the result of a courier's request, or why there is none.
-pub(crate) fn mail_reply(outcome: Result<Blob, CallError>) -> Result<MailReply, String> {
+pub(crate) fn read_send_reply(outcome: Result<Blob, CallError>) -> Result<SendReply, String> {
     let outcome = outcome.map_err(|error| error.to_string())?;
-    MailReply::read(&outcome).ok_or_else(|| match read_outcome(&outcome) {
+    SendReply::read(&outcome).ok_or_else(|| match read_outcome(&outcome) {
         Ok(_) => "another release answered".to_owned(),
         Err(error) => error.to_string(),
     })

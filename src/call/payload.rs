@@ -17,7 +17,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::{COMMITTED_READ, HISTORY_READ, Request, history_reply};
 use crate::protocol::jobs::JobRequest;
-use crate::protocol::sends::MailRequest;
+use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
 use crate::protocol::types::RequestId;
 
@@ -68,8 +68,8 @@ thread_local! {
 }
 
 /// Sets the actor whose handler is running on this thread, and returns the previous one.
-pub(crate) fn set_running(server: Option<u64>) -> Option<u64> {
-    RUNNING.replace(server)
+pub(crate) fn set_running(actor: Option<u64>) -> Option<u64> {
+    RUNNING.replace(actor)
 }
 
 /// The actor whose handler is running on this thread. A handler may call other actors through a
@@ -102,8 +102,8 @@ pub(crate) enum Operation<'a> {
     Timers,
     /// Return the serialized state.
     State,
-    /// A request about sends: see [`requests::mail_of`].
-    Mail,
+    /// A request about sends: see [`requests::send_request_of`].
+    Sends,
     /// A serialized request of a job: see [`job_request`].
     Job(&'a [u8]),
     /// Answer this serialized query about the history.
@@ -132,7 +132,7 @@ impl<'a> Operation<'a> {
             DEADLOCK_PROBE => Self::DeadlockProbe,
             TIMERS => Self::Timers,
             STATE => Self::State,
-            requests::MAIL => Self::Mail,
+            requests::SENDS => Self::Sends,
             JOB => Self::Job(tail),
             HISTORY_READ => Self::History(tail),
             IMPORT => {
@@ -280,7 +280,7 @@ pub(crate) fn import(replaces: bool, content: &[u8]) -> Request {
 
 /// The request to end the pause of an imported actor. Answers whether it was paused.
 pub(crate) fn resume() -> Request {
-    requests::mail(&MailRequest::Resume)
+    requests::send_request(&SendRequest::Resume)
 }
 
 /// The request that carries one of a job.

@@ -74,7 +74,7 @@ pub(crate) trait Commits {
     /// The facts about the cluster that the rules for sends and jobs depend on.
     fn conditions(&self) -> Arc<ClusterConditions>;
 
-    /// Tells the courier that a local actor has new sends, or marks to check.
+    /// Tells the courier that a local actor has new sends, or high-water marks to check.
     fn wake_courier(&self, actor: &Key, has_marks: bool);
 }
 

@@ -93,8 +93,8 @@ pub struct Config {
     pub waiting_bytes_max: usize,
 }
 
-/// The minimum of [`Config::waiting_bytes_max`]: each shard must have room for a call and a reply
-/// of the largest size.
+/// The minimum of [`Config::waiting_bytes_max`]: each shard must have capacity for a call and a
+/// reply of the largest size.
 pub const WAITING_BYTES_MIN: usize = 64 * 1024 * 1024;
 
 /// The minimum memory of an active actor and of its record, as `benches/memory.rs` measures it.

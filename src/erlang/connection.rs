@@ -36,18 +36,18 @@ pub(super) async fn serve(
     });
     let (mut frames, mut closing) = (pin!(frames), pin!(closing));
     loop {
-        let has_room = session.has_room();
+        let has_capacity = session.has_capacity();
         tokio::select! {
-            frame = frames.next(), if has_room => {
+            frame = frames.next(), if has_capacity => {
                 let Some(frame) = frame else { return Ok(()) };
                 let signal = signal::read(&frame).ok_or(io::ErrorKind::InvalidData)?;
                 session.receive(signal, frame.len());
             }
             Some(()) = session.finish_one() => {}
-            () = sleep(TICK_INTERVAL), if !has_room => {}
+            () = sleep(TICK_INTERVAL), if !has_capacity => {}
             _ = &mut closing => break,
         }
-        if !has_room {
+        if !has_capacity {
             session.outgoing.tick();
         }
         write(&mut to, session).await?;

@@ -54,7 +54,7 @@ impl Flags {
 
 /// The maximum length of a node's name, in bytes.
 const NAME_MAX: usize = 255;
-/// The maximum size of a handshake packet, with room for fields that later OTP releases may add.
+/// The maximum size of a handshake packet, with space for fields that later OTP releases may add.
 const PACKET_MAX: usize = 1_024;
 
 /// This node's identity in the Erlang distribution.

@@ -165,12 +165,12 @@ impl Erlang {
     {
         let named = Named::Type(Arc::new(
             move |node: &Node, key: &str, id: Option<CallId>, call| {
-                let server = node.server::<G>(key);
-                let server = match id {
-                    Some(id) => server.with_id(id),
-                    None => server,
+                let actor = node.server::<G>(key);
+                let actor = match id {
+                    Some(id) => actor.with_id(id),
+                    None => actor,
                 };
-                answer(server, call).boxed()
+                answer(actor, call).boxed()
             },
         ));
         self.names.push((G::NAME.to_owned(), named));

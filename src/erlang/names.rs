@@ -98,8 +98,8 @@ impl RegisteredNames {
             let work = self.apply(module, function, arguments);
             work.map(|end| end.map_err(Failed::into_exit)).boxed()
         };
-        let server = match named {
-            Named::Type(server) => server,
+        let dispatch = match named {
+            Named::Type(dispatch) => dispatch,
             Named::Module(_) => {
                 let mut elements = match request {
                     Term::Tuple(elements) if !elements.is_empty() => elements,
@@ -115,10 +115,10 @@ impl RegisteredNames {
         };
         match address(name, request) {
             Ok((key, id, call)) => {
-                let (node, server, own) = (self.node.clone(), Arc::clone(server), key.clone());
+                let (node, dispatch, own) = (self.node.clone(), Arc::clone(dispatch), key.clone());
                 (
                     Some(key),
-                    guarded(async move { server(&node, &own, id, call).await }),
+                    guarded(async move { dispatch(&node, &own, id, call).await }),
                 )
             }
             Err(wrong) => (None, ready(Err(wrong)).boxed()),

@@ -95,7 +95,7 @@ impl Session {
     }
 
     /// Whether the session is below its backpressure limits.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.jobs < JOBS_MAX && self.bytes < BYTES_MAX
     }
 

@@ -122,7 +122,7 @@ fn no_damaged_frame_hurts_a_session() {
             damage.into_iter().for_each(|(at, byte)| *at.get_mut(&mut frame) = byte);
             frame.truncate(truncate_at.map_or(usize::MAX, |truncate_at| truncate_at.index(frame.len())));
             let said = runtime.block_on(answers(&mut session, &frame));
-            prop_assert!(said.unwrap_or_default().len() <= 3 && session.has_room());
+            prop_assert!(said.unwrap_or_default().len() <= 3 && session.has_capacity());
         }
     });
 }

@@ -58,19 +58,19 @@ impl<G: GenServer> Server<G> {
             Err(error) => return stream::iter([Err(error)]).boxed(),
         };
         // The stream does its own retries.
-        let server = self.for_reads().retry_for(Duration::ZERO);
-        let begin = (server, ask, versions, Version::default());
+        let actor = self.for_reads().retry_for(Duration::ZERO);
+        let begin = (actor, ask, versions, Version::default());
         let answers =
-            stream::try_unfold(begin, |(server, mut ask, mut versions, seen)| async move {
+            stream::try_unfold(begin, |(actor, mut ask, mut versions, seen)| async move {
                 let Ok(seen) = later(&mut versions, seen).await else {
                     return Ok(None);
                 };
                 let answer =
-                    match select(pin!(closed(&mut versions)), pin!(server.read(&mut ask))).await {
+                    match select(pin!(closed(&mut versions)), pin!(actor.read(&mut ask))).await {
                         Either::Left(_) => return Ok(None),
                         Either::Right((answer, _)) => answer?,
                     };
-                Ok(Some((answer, (server, ask, versions, seen))))
+                Ok(Some((answer, (actor, ask, versions, seen))))
             });
         answers.boxed()
     }

@@ -227,9 +227,9 @@ impl<G: GenServer> Server<G> {
         &self,
         asked: Request,
     ) -> Result<T, CallError> {
-        let server = self.for_reads();
-        let request = server.request(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
-        server.answer(request).await
+        let actor = self.for_reads();
+        let request = actor.request(|_, waiting| Ok(call::asked_by(&asked, None, waiting)));
+        actor.answer(request).await
     }
 
     /// Calls and deletions through the returned handle are retried until the actor answers, for
@@ -328,7 +328,7 @@ impl<G: GenServer> Server<G> {
     /// survives a power loss. Concurrent calls share their fsyncs (group commit).
     ///
     /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with
-    /// [`CallError::Failed`]. While a disk is given up, the call fails with
+    /// [`CallError::Failed`]. While a disk is marked failed, the call fails with
     /// [`CallError::Suspended`]. Both errors name the member, and the call is not carried out. If a
     /// disk fails while the answer is waiting, the outcome is unknown. The wait for the disks has a
     /// separate [`timeout`](Self::timeout).
@@ -480,13 +480,13 @@ impl<G: GenServer> Server<G> {
             outcome = outcome.map(|outcome| tries.unmarked(outcome));
         }
         under_way.into_iter().for_each(InFlightTry::end);
-        let by_server = outcome.is_ok();
+        let by_actor = outcome.is_ok();
         let answered =
             outcome.and_then(|outcome| call::read_outcome(&outcome).map(drop).map(|()| outcome));
         let Some(tries) = tries else { return answered };
         answered
             .inspect(|_| tries.answered())
-            .map_err(|error| tries.failed(error, by_server, made_ms))
+            .map_err(|error| tries.failed(error, by_actor, made_ms))
     }
 
     async fn send(&self, key: KeyRef<'_>, request: Request) -> Result<Blob, CallError> {

@@ -54,7 +54,7 @@ impl Tries {
         InFlightTry(Some((self, made_ms)))
     }
 
-    /// Records whether an outcome is that of another call with this id, and removes that mark.
+    /// Records whether an outcome is that of another call with this id, and removes that marker.
     pub(super) fn unmarked(&self, outcome: Blob) -> Blob {
         let first = call::of_first_use(&outcome);
         self.is_reused.store(first.is_some(), Relaxed);
@@ -67,13 +67,13 @@ impl Tries {
 
     /// Records the error of a try, and returns the error for the client. If an earlier try may have
     /// been carried out, only a permanent error from the actor itself resolves the uncertainty.
-    /// `by_server` is whether the error is an outcome from the actor.
-    pub(super) fn failed(&self, error: CallError, by_server: bool, made_ms: u64) -> CallError {
+    /// `by_actor` is whether the error is an outcome from the actor.
+    pub(super) fn failed(&self, error: CallError, by_actor: bool, made_ms: u64) -> CallError {
         let is_unknown = error.outcome() == Outcome::Unknown;
-        if is_unknown || by_server {
+        if is_unknown || by_actor {
             self.made_ms.store(made_ms, Relaxed);
         }
-        if is_unknown || by_server && !error.is_temporary() {
+        if is_unknown || by_actor && !error.is_temporary() {
             self.is_outcome_unknown.store(is_unknown, Relaxed);
         } else if self.is_outcome_unknown.load(Relaxed) {
             return CallError::Lost;

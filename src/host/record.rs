@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use super::boot::Boot;
 use super::names;
 use crate::protocol::membership::MembershipRecord;
-use crate::protocol::types::{ClusterId, Epoch, Mark, Member, NodeId};
+use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, ViewId};
 
 /// The extension of a node's file.
 pub(super) const SUFFIX: &str = ".node";
@@ -35,13 +35,13 @@ pub(crate) struct RegistryRecord {
     /// Its last incarnation.
     pub(crate) incarnation: u64,
     /// The last view that it was in, or had heard of.
-    pub(crate) latest: Option<Mark>,
+    pub(crate) latest: Option<ViewId>,
 }
 
 /// Serializes the file of a node that runs in this process.
 pub(super) fn encode(addr: SocketAddr, incarnation: u64, memory: &MembershipRecord) -> String {
     let (cluster, epoch) = match memory.latest {
-        Some(Mark { epoch, cluster }) => (cluster.to_string(), epoch.0),
+        Some(ViewId { epoch, cluster }) => (cluster.to_string(), epoch.0),
         None => ("-".to_owned(), 0),
     };
     let pid = std::process::id();
@@ -60,7 +60,7 @@ pub(super) fn first_line(text: &str) -> Option<RegistryRecord> {
     let mut words = text.lines().next()?.split_whitespace();
     let (pid, addr, incarnation) = (words.next()?, words.next()?, words.next()?);
     let (cluster, epoch) = (words.next()?, words.next()?);
-    let latest = u64::from_str_radix(cluster, 16).ok().map(|cluster| Mark {
+    let latest = u64::from_str_radix(cluster, 16).ok().map(|cluster| ViewId {
         epoch: Epoch(epoch.parse().unwrap_or_default()),
         cluster: ClusterId(cluster),
     });

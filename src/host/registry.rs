@@ -369,7 +369,7 @@ mod tests {
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt;
 
-    use crate::protocol::types::{ClusterId, Epoch, Mark, Member, NodeId};
+    use crate::protocol::types::{ClusterId, Epoch, Member, NodeId, ViewId};
     use names::loopback;
 
     fn registry() -> (tempfile::TempDir, Registry) {
@@ -448,7 +448,7 @@ mod tests {
         let bob = NodeName::new("bob@host");
         let member = |name: &str, addr: &str| Member::new(NodeId::new(name, 7), addr);
         let known = vec![member("bob@host", "h:1"), member("eve@10.0.0.7", "")];
-        let latest = Some(Mark {
+        let latest = Some(ViewId {
             epoch: Epoch(9),
             cluster: ClusterId(0xbad),
         });

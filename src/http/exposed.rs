@@ -91,25 +91,25 @@ struct ExposedType<G> {
 }
 
 impl<G: GenServer> ExposedType<G> {
-    fn server(&self, at: Address<'_>) -> Server<G> {
-        let mut server = at.node.server::<G>(at.key);
+    fn actor(&self, at: Address<'_>) -> Server<G> {
+        let mut actor = at.node.server::<G>(at.key);
         if let Some(id) = at.id {
-            server = server.with_id(id);
+            actor = actor.with_id(id);
         }
         match self.exposure {
-            Exposure::DurableCalls => server.sure(),
-            Exposure::Calls | Exposure::ReadOnly => server,
+            Exposure::DurableCalls => actor.sure(),
+            Exposure::Calls | Exposure::ReadOnly => actor,
         }
     }
 
     /// The handle for a call or a deletion, unless the type is read-only.
-    fn for_change(&self, at: Address<'_>) -> Result<Server<G>, Problem> {
+    fn writable_actor(&self, at: Address<'_>) -> Result<Server<G>, Problem> {
         if self.exposure == Exposure::ReadOnly {
             let name = G::NAME;
             let detail = format!("the actors of '{name}' are read-only here; use GET");
             return Err(Problem::forbidden(detail));
         }
-        Ok(self.server(at))
+        Ok(self.actor(at))
     }
 }
 
@@ -121,8 +121,8 @@ impl<G: GenServer> Exposed for ExposedType<G> {
     ) -> BoxFuture<'a, Result<Option<Value>, CallError>> {
         Box::pin(async move {
             let state = match is_committed {
-                true => self.server(at).committed_state().await?,
-                false => self.server(at).state().await?,
+                true => self.actor(at).committed_state().await?,
+                false => self.actor(at).state().await?,
             };
             state
                 .as_ref()
@@ -138,32 +138,33 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         call: Value,
     ) -> BoxFuture<'a, (Result<Value, Problem>, bool)> {
         Box::pin(async move {
-            let server = match self.for_change(at) {
-                Ok(server) => server,
+            let actor = match self.writable_actor(at) {
+                Ok(actor) => actor,
                 Err(problem) => return (Err(problem), false),
             };
-            let (reply, is_reused) = untyped::call_compared(server, call, Privilege::Client).await;
+            let (reply, is_reused) =
+                untyped::call_detecting_reuse(actor, call, Privilege::Client).await;
             let as_json = |reply| Ok(json::of_value(&reply).map_err(CallError::Answer)?);
             (reply.map_err(Problem::from).and_then(as_json), is_reused)
         })
     }
 
     fn cast(&self, at: Address<'_>, mut call: Value) -> Result<(), Problem> {
-        let mut server = self.for_change(at)?;
-        let call = untyped::compared(&mut server, &mut call, Privilege::Client)?;
-        Ok(server.cast(call)?)
+        let mut actor = self.writable_actor(at)?;
+        let call = untyped::fingerprinted_call(&mut actor, &mut call, Privilege::Client)?;
+        Ok(actor.cast(call)?)
     }
 
     fn delete<'a>(&'a self, at: Address<'a>) -> ApiFuture<'a, bool> {
         Box::pin(async move {
-            let server = self.for_change(at)?;
+            let actor = self.writable_actor(at)?;
             if untyped::is_restricted::<G>() {
                 return Err(Problem::forbidden(format_args!(
                     "clients may not delete the actors of '{}'; use one of its calls, or the admin shell",
                     G::NAME
                 )));
             }
-            Ok(server.delete().await?)
+            Ok(actor.delete().await?)
         })
     }
 
@@ -176,11 +177,11 @@ impl<G: GenServer> Exposed for ExposedType<G> {
         at: Address<'a>,
         mut since: Version,
     ) -> BoxFuture<'a, Result<Version, CallError>> {
-        Box::pin(async move { self.server(at).changed(&mut since).await.map(|()| since) })
+        Box::pin(async move { self.actor(at).changed(&mut since).await.map(|()| since) })
     }
 
     fn events(&self, at: Address<'_>) -> Events<Value> {
-        self.server(at).events_as(u32::MAX)
+        self.actor(at).events_as(u32::MAX)
     }
 
     fn names(&self, node: &Node, prefix: &str) -> Names {
@@ -190,7 +191,7 @@ impl<G: GenServer> Exposed for ExposedType<G> {
     fn local<'a>(&'a self, node: &'a Node) -> ApiFuture<'a, Vec<String>> {
         Box::pin(async move {
             let local = node.local::<G>().await?;
-            Ok(local.into_iter().map(|server| server.key).collect())
+            Ok(local.into_iter().map(|actor| actor.key).collect())
         })
     }
 }

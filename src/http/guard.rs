@@ -196,11 +196,11 @@ impl RateLimiter {
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         let next = now.max(*until) + self.each;
-        let has_room = next <= now + BURST;
-        if has_room {
+        let has_capacity = next <= now + BURST;
+        if has_capacity {
             *until = next;
         }
-        has_room
+        has_capacity
     }
 }
 

@@ -168,13 +168,13 @@ fn gauges(it: &Vitals, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
     }
     let help =
         "Active actors, copies of passivated actors, and copies that are kept for other nodes.";
-    let mut servers = to.encode_descriptor("servers", help, None, MetricType::Gauge)?;
+    let mut actors = to.encode_descriptor("servers", help, None, MetricType::Gauge)?;
     for (state, count) in [
         ("awake", it.awake),
         ("at_rest", it.at_rest),
         ("kept", it.kept),
     ] {
-        servers
+        actors
             .encode_family(&[("state", state)])?
             .encode_gauge(&(count as f64))?;
     }

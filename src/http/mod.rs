@@ -25,7 +25,7 @@
 // | --- | --- |
 // | `service.rs`, `boxed.rs` | the `tower` service, and its body type |
 // | `guard.rs`, `token.rs` | access control: host, origin, token and limits |
-// | `servers.rs` | the routes for actors: read, call, cast, delete, list, follow |
+// | `actors.rs` | the routes for actors: read, call, cast, delete, list, follow |
 // | `events.rs` | the history of an actor: pages, and server-sent events |
 // | `body.rs`, `text.rs` | reads a request's body, and decodes its text |
 // | `keep_alive.rs` | whether a connection stays open after a response |
@@ -39,6 +39,7 @@
 // binary enabled the feature, every application with the default features would link `serde_json`
 // and `http`, whose impls break type inference.
 
+mod actors;
 mod body;
 mod boxed;
 mod cluster;
@@ -54,7 +55,6 @@ pub mod keep_alive;
 mod metrics;
 mod own_metrics;
 mod problem;
-mod servers;
 mod service;
 #[doc(hidden)]
 pub mod text;
@@ -66,10 +66,10 @@ use std::sync::Arc;
 use axum::Router;
 use statekeeper::{BoxError, GenServer, Node};
 
+use self::actors::ActorsApi;
 use self::exposed::{ExposedTypes, Exposure};
 use self::guard::Guard;
 use self::own_metrics::{OwnMetrics, Source};
-use self::servers::ServersApi;
 use self::service::Routes;
 
 pub use boxed::Body;
@@ -239,12 +239,12 @@ impl Http {
             self.rate_max,
         );
         let types = self.types.names();
-        let servers = ServersApi::new(&self.node, self.types, self.refuses_reused_keys);
+        let actors = ActorsApi::new(&self.node, self.types, self.refuses_reused_keys);
         let guarded = Router::new()
             .merge(dashboard::routes(self.has_demo))
             .merge(metrics::routes(&self.node, OwnMetrics::new(self.metrics)))
             .merge(cluster::routes(&self.node, types, self.switches))
-            .merge(servers::routes(Arc::clone(&servers)))
+            .merge(actors::routes(Arc::clone(&actors)))
             .fallback(problem::no_route)
             .method_not_allowed_fallback(problem::no_method);
         Service::of(Routes {
@@ -252,7 +252,7 @@ impl Http {
             node: self.node,
             guard,
             guarded,
-            servers,
+            actors,
         })
     }
 }

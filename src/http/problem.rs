@@ -156,7 +156,7 @@ pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
 }
 
 /// Turns a temporary error into an event stream that ends at once. An `EventSource` reconnects
-/// after that, but gives up for good at any status other than 200.
+/// after that, but stops for good at any status other than 200.
 pub(super) async fn for_event_source(response: Response) -> Response {
     if !matches!(response.status().as_u16(), 429 | 503 | 504) {
         return response;

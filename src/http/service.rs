@@ -12,9 +12,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use statekeeper::{BoxError, Node};
 
+use super::actors::ActorsApi;
 use super::boxed::{Body, boxed};
 use super::guard::{self, Guard};
-use super::servers::ServersApi;
 use super::{health, keep_alive, problem};
 
 /// The HTTP API as a `tower` service. Clones share its limits. Connection limits are up to the web
@@ -30,7 +30,7 @@ pub(super) struct Routes {
     pub(super) guard: Guard,
     /// All other routes.
     pub(super) guarded: Router,
-    pub(super) servers: Arc<ServersApi>,
+    pub(super) actors: Arc<ActorsApi>,
 }
 
 impl Routes {
@@ -38,7 +38,7 @@ impl Routes {
         if health::PATHS.contains(&request.uri().path()) {
             return route(&self.health, request).await;
         }
-        let admitted = async |request| match self.servers.respond_if_plain(request).await {
+        let admitted = async |request| match self.actors.respond_if_plain(request).await {
             Ok(response) => response,
             Err(request) => route(&self.guarded, request).await,
         };

@@ -92,7 +92,7 @@ pub(crate) fn feed_watchdog() {
 /// the handler: an `async fn` would store it twice, and copy it for each call.
 pub(crate) fn timed<T>(
     node: &str,
-    server: &str,
+    actor_type: &str,
     mut handler: Pin<&mut impl Future<Output = T>>,
 ) -> impl Future<Output = T> {
     poll_fn(move |cx| {
@@ -100,10 +100,10 @@ pub(crate) fn timed<T>(
         let polled = handler.as_mut().poll(cx);
         let beats = BEATS.load(Relaxed) - begun;
         if beats >= STALL_BEATS
-            && let Some(suppressed) = HANDLERS.pass(server)
+            && let Some(suppressed) = HANDLERS.pass(actor_type)
         {
             let seconds = (BEAT * beats as u32).as_secs_f32();
-            warn!(%node, suppressed, "a handler of '{server}' blocked its thread for {seconds:.0} s: 'tokio::task::spawn_blocking' is for such work");
+            warn!(%node, suppressed, "a handler of '{actor_type}' blocked its thread for {seconds:.0} s: 'tokio::task::spawn_blocking' is for such work");
         }
         polled
     })

@@ -77,7 +77,7 @@ pub(crate) enum Why {
     /// The node is a member, and has a clone of our store.
     ClonedStore,
     /// The node is a member, and its disk accepts no writes.
-    DiskGivenUp,
+    DiskFailed,
 }
 
 impl Why {
@@ -124,7 +124,7 @@ impl Why {
                 "that node has a copy of this node's data directory, as on a cloned machine"
                     .to_owned()
             }
-            Self::DiskGivenUp => {
+            Self::DiskFailed => {
                 "the answer must be durable, and a disk accepts no writes".to_owned()
             }
         }
@@ -159,7 +159,7 @@ impl Why {
             Self::ReadingStore => "wait a moment".to_owned(),
             Self::ClonedStore => "let one node keep it, and start each other one with a new, empty data directory (--data); delete nothing, since the nodes may share one directory, as on NFS with nolock".to_owned(),
             Self::OutdatedStore | Self::DamagedStore => "type 'accept_loss' in a node's shell (--remsh) to go on with the newest copy of each actor in any store; deleted actors may come back, and to go back in time, a backup must replace the data directories of all nodes".to_owned(),
-            Self::DiskGivenUp => format!("see the log there, and make room or stop {it}"),
+            Self::DiskFailed => format!("see the log there, and make room or stop {it}"),
         }
     }
 
@@ -187,7 +187,7 @@ impl Why {
             | Self::DamagedStore
             | Self::ReadingStore
             | Self::ClonedStore
-            | Self::DiskGivenUp => false,
+            | Self::DiskFailed => false,
         }
     }
 
@@ -207,7 +207,7 @@ impl Why {
                 | Self::OtherCluster
                 | Self::ReadingStore
                 | Self::ClonedStore
-                | Self::DiskGivenUp
+                | Self::DiskFailed
         )
     }
 

@@ -232,7 +232,7 @@ impl Net {
     ///
     /// Returns false if the frame is not queued: there is no link, the frame is longer than
     /// [`PAYLOAD_MAX`], or the send queue is full (64 MiB). A full queue also ends the link; use
-    /// [`has_room`](Self::has_room) for backpressure.
+    /// [`has_capacity`](Self::has_capacity) for backpressure.
     pub(crate) fn send(
         &self,
         to: &NodeId,
@@ -248,8 +248,8 @@ impl Net {
     }
 
     /// Backpressure: whether the send queue to that peer is short enough for more frames.
-    pub(crate) fn has_room(&self, to: &NodeId) -> bool {
-        self.hub.has_room(to)
+    pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
+        self.hub.has_capacity(to)
     }
 
     /// Creates the path monitor. The caller must run its check periodically.
@@ -265,8 +265,8 @@ impl Net {
 
     /// Records that a shard no longer waits for that peer's acknowledgement, so that the other
     /// shards need not wait for it either.
-    pub(crate) fn give_up(&self, to: &NodeId, lane: usize) {
-        self.hub.give_up(to, lane);
+    pub(crate) fn time_out_frame(&self, to: &NodeId, lane: usize) {
+        self.hub.time_out_frame(to, lane);
     }
 
     /// Records that a shard has nothing to send after that peer's acknowledgement, so that the

@@ -20,7 +20,7 @@ use crate::log::warn;
 use crate::net::Partitions;
 use crate::protocol::defect::Planted;
 use crate::protocol::types::ActorKind;
-use crate::runtime::actor::hosted::{Hosted, ServerType};
+use crate::runtime::actor::hosted::{Hosted, HostedType};
 use crate::storage::Limit;
 
 /// Builds a node from its configuration and the actor types that it hosts.
@@ -29,7 +29,7 @@ pub struct NodeBuilder {
     platform: Platform,
     is_solo: bool,
     begins_anew: bool,
-    types: Vec<(ActorKind, Arc<dyn ServerType>)>,
+    types: Vec<(ActorKind, Arc<dyn HostedType>)>,
     commands: CommandFn,
     planted: Planted,
     /// The simulated network partitions of a test.
@@ -144,7 +144,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Gives up the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does.
+    /// Abandons the [disks](Self::disk) of missing nodes after `limit`, as [`Node::forget`] does.
     /// The actors that only those nodes had then start from scratch, and the alarm stays until
     /// [`Node::accept_loss`]. This suits caches and sessions. By default these actors stay
     /// unavailable until the nodes return or an operator acts, however long that takes.
@@ -351,17 +351,17 @@ impl NodeBuilder {
             return Err(StartError::Other(both.to_owned()));
         }
         warn_if_fatal();
-        let mut known: HashMap<ActorKind, Arc<dyn ServerType>> = HashMap::new();
-        for (kind, server) in types {
-            let name = server.name();
-            if known.insert(kind, server).is_some() {
+        let mut known: HashMap<ActorKind, Arc<dyn HostedType>> = HashMap::new();
+        for (kind, hosted) in types {
+            let name = hosted.name();
+            if known.insert(kind, hosted).is_some() {
                 return Err(StartError::Registered(name));
             }
         }
         if is_solo {
             return Node::start_solo(config, platform, known, planted).await;
         }
-        // The start runs in a task of its own: if the caller gives up, the node still finishes
+        // The start runs in a task of its own: if the caller stops waiting, the node still finishes
         // starting, and then leaves.
         let started = Node::start(config, platform, begins_anew, known, planted, partitions);
         let node = match tokio::spawn(started).await {

@@ -10,7 +10,7 @@ use crate::call::{self, ListedTimer};
 use crate::door::{Answer, Question};
 use crate::info::{DiskInfo, Whereis};
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
-use crate::runtime::shard::listing::ListedServer;
+use crate::runtime::shard::listing::ListedActor;
 use crate::transfer;
 use crate::vitals::Alarm;
 
@@ -151,11 +151,11 @@ impl Node {
                     .chain(self.disk_counters())
                     .collect())
             }
-            ["servers", server] => {
-                let kind = self.kind(server)?;
+            ["servers", actor_type] => {
+                let kind = self.kind(actor_type)?;
                 let _turn = self.shared.queries.listing_turn().await;
                 let found = self.list(kind).await.map_err(failed)?;
-                let line = |(key, _, version, keepers): ListedServer| {
+                let line = |(key, _, version, keepers): ListedActor| {
                     let at = Whereis {
                         node: Some(self.name().clone()),
                         keepers: keepers.into_iter().map(|id| id.name).collect(),
@@ -165,17 +165,17 @@ impl Node {
                 };
                 Ok(found.into_iter().map(line).collect())
             }
-            ["whereis", server, key] => {
+            ["whereis", actor_type, key] => {
                 Key::check(key).map_err(failed)?;
-                let key = KeyRef::new(self.kind(server)?, key);
+                let key = KeyRef::new(self.kind(actor_type)?, key);
                 match self.locate(key).await.map_err(failed)? {
                     Some(found) => lines(&found),
                     None => Err(failed("there is no such server")),
                 }
             }
-            ["timers", server, key] => {
+            ["timers", actor_type, key] => {
                 Key::check(key).map_err(failed)?;
-                let key = KeyRef::new(self.kind(server)?, key);
+                let key = KeyRef::new(self.kind(actor_type)?, key);
                 if self.locate(key).await.map_err(failed)?.is_none() {
                     return Err(failed("there is no such server"));
                 }
@@ -183,9 +183,9 @@ impl Node {
                     self.ask(key, call::timers()).await.map_err(failed)?;
                 Ok(timers.into_iter().map(|it| it.info().to_string()).collect())
             }
-            ["delete", server, key] => {
+            ["delete", actor_type, key] => {
                 Key::check(key).map_err(failed)?;
-                let key = KeyRef::new(self.kind(server)?, key);
+                let key = KeyRef::new(self.kind(actor_type)?, key);
                 match self.ask(key, call::delete()).await.map_err(failed)? {
                     true => Ok(vec!["deleted".to_owned()]),
                     false => Err(failed("there is no such server")),
@@ -251,15 +251,15 @@ impl Node {
     }
 
     /// The `ActorKind` of an actor type that some member hosts.
-    fn kind(&self, server: &str) -> Result<ActorKind, String> {
+    fn kind(&self, actor_type: &str) -> Result<ActorKind, String> {
         let hosts = self.view().hosts;
-        if hosts.contains_key(server) {
-            return Ok(ActorKind::of(server));
+        if hosts.contains_key(actor_type) {
+            return Ok(ActorKind::of(actor_type));
         }
         let names: Vec<&str> = hosts.keys().map(String::as_str).collect();
         let names = names.join(", ");
         Err(failed(format!(
-            "no actor type '{server}'; there are: {names}"
+            "no actor type '{actor_type}'; there are: {names}"
         )))
     }
 }

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use super::Node;
 use crate::error::{DiskError, Stopped, waits_for};
 use crate::info::{self, DiskInfo};
-use crate::protocol::durability::{DiskStatus, GIVEN_UP_AFTER, Input};
+use crate::protocol::durability::{DiskStatus, FAILED_AFTER, Input};
 use crate::protocol::membership::Status;
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
@@ -27,7 +27,7 @@ impl Node {
                     .behind
                     .map(|ms| Duration::from_millis((ms + (now - status.at)).0)),
                 has_all_copies: status.has_all,
-                is_given_up: status.is_given_up,
+                is_given_up: status.is_failed,
                 bytes: own.map(|writer| writer.bytes()),
                 trouble: own.and_then(|writer| Some(writer.trouble()?.cause)),
                 node: status.node,
@@ -98,11 +98,11 @@ impl Node {
     #[doc(alias = "full shutdown", alias = "graceful shutdown")]
     pub async fn stop_all(&self) -> Result<(), DiskError> {
         // A disk may have failed a moment ago. After this sync round it has either written, or is
-        // given up.
-        let max_wait = 2 * Duration::from_millis(GIVEN_UP_AFTER.0);
+        // marked failed.
+        let max_wait = 2 * Duration::from_millis(FAILED_AFTER.0);
         if self.view().status.answers() && !self.flush(max_wait).await {
             let mut statuses = self.shared.disk.watch();
-            let reported = statuses.wait_for(|(_, all)| all.iter().any(|it| it.is_given_up));
+            let reported = statuses.wait_for(|(_, all)| all.iter().any(|it| it.is_failed));
             let _ = timeout(Duration::from_secs(1), reported).await;
         }
         durable::check_disks(&self.shared)?;

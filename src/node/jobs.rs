@@ -122,7 +122,7 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
     }
 }
 
-/// Stops the jobs of a node that stops in order, and tells their actors. A node that joins later
+/// Stops the jobs of a node that stops gracefully, and tells their actors. A node that joins later
 /// would otherwise take their attempts for lost.
 pub(super) async fn release(shared: &Shared) {
     let release = |task: Arc<JobTask>| {

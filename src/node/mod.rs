@@ -64,7 +64,7 @@ use crate::protocol::snapshot::Snapshot;
 use crate::protocol::types::{ActorKind, Key, KeyRef, NodeName};
 use crate::runtime::inbox::messages::{ToMembers, ToShard};
 use crate::runtime::shard::handle::shard_of;
-use crate::runtime::shard::listing::ListedServer;
+use crate::runtime::shard::listing::ListedActor;
 use crate::runtime::shared::Shared;
 
 /// A running node; clones are handles to the same one.
@@ -251,11 +251,11 @@ impl Node {
     }
 
     /// Copies all local actors of that type. The caller must hold the turn of a listing.
-    async fn list(&self, kind: ActorKind) -> Result<Vec<ListedServer>, CallError> {
+    async fn list(&self, kind: ActorKind) -> Result<Vec<ListedActor>, CallError> {
         let mut local = Vec::new();
         for shard in &self.shared.shards {
             let (reply_tx, answer) = oneshot::channel();
-            shard.inbox.push(ToShard::LocalServers { kind, reply_tx });
+            shard.inbox.push(ToShard::LocalActors { kind, reply_tx });
             local.extend(answer.await.map_err(|_| CallError::Leaving)?);
         }
         Ok(local)
@@ -478,7 +478,7 @@ fn key_of<G: GenServer>(name: &str) -> Result<KeyRef<'_>, CallError> {
 
 /// Deserializes the actors that the shards have listed, and sorts them by key.
 fn read_local<G: GenServer>(
-    local: Vec<ListedServer>,
+    local: Vec<ListedActor>,
 ) -> Result<Vec<LocalServer<G::State>>, CallError> {
     let mut found = Vec::with_capacity(local.len());
     for (key, data, version, keepers) in local {

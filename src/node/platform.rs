@@ -32,7 +32,7 @@ pub(super) struct Platform {
     pub(super) disk: DiskOptions,
     /// How long the node keeps answering after it is told to leave.
     pub(super) drain: Duration,
-    /// How long the node waits for stores that are needed. None: until an operator gives them up.
+    /// How long the node waits for stores that are needed. None: until an operator abandons them.
     pub(super) give_up_after: Option<Duration>,
     /// For tests: how long the node waits for a missing store if the others have all the data.
     pub(super) store_timeout: Option<Duration>,

@@ -45,7 +45,7 @@ pub enum RebalanceError {
     TimedOut,
 }
 
-/// Ends a request when it is dropped, even if the caller gives up.
+/// Ends a request when it is dropped, even if the caller stops waiting.
 struct RebalanceGuard<'a>(&'a Shared);
 
 impl Drop for RebalanceGuard<'_> {

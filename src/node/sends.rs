@@ -97,9 +97,9 @@ fn stuck_in(
 /// A function that adds the current type names and the current pause to a pair.
 fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
     let types = shared.type_names();
-    let given_up = shared.disk.members(|it| it.is_given_up);
+    let failed = shared.disk.members(|it| it.is_failed);
     let is_exporting = *shared.sends.paused().borrow();
-    let pause = pause(&shared.members.conditions(), &given_up, is_exporting);
+    let pause = pause(&shared.members.conditions(), &failed, is_exporting);
     move |pair| {
         let type_of = |key: &Key| types.get(&key.kind()).cloned();
         WaitingSends {
@@ -117,13 +117,13 @@ fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
 /// What pauses all sends of a node, and how to end it. The courier waits for these in this order.
 fn pause(
     conditions: &ClusterConditions,
-    given_up: &[NodeName],
+    failed: &[NodeName],
     is_exporting: bool,
 ) -> Option<String> {
-    let given_up = names(given_up);
-    if conditions.has_stores && !given_up.is_empty() {
+    let failed = names(failed);
+    if conditions.has_stores && !failed.is_empty() {
         Some(format!(
-            "paused by a disk: that of {given_up} accepts no writes; run 'alarms' there"
+            "paused by a disk: that of {failed} accepts no writes; run 'alarms' there"
         ))
     } else {
         is_exporting.then(|| {
@@ -180,9 +180,9 @@ mod tests {
     #[test]
     fn a_pause_names_the_disk_or_the_export() {
         let mut conditions = ClusterConditions::default();
-        let given_up = [NodeName::new("b@host")];
+        let failed = [NodeName::new("b@host")];
         assert_eq!(
-            pause(&conditions, &given_up, false),
+            pause(&conditions, &failed, false),
             None,
             "no send waits for disks"
         );
@@ -190,7 +190,7 @@ mod tests {
         assert_eq!(pause(&conditions, &[], false), None);
         assert!(pause(&conditions, &[], true).unwrap().contains("an export"));
         assert!(
-            pause(&conditions, &given_up, true)
+            pause(&conditions, &failed, true)
                 .unwrap()
                 .contains("a disk: that of b@host")
         );

@@ -31,7 +31,7 @@ use crate::protocol::types::{
     set_table_secret,
 };
 use crate::protocol::view::View;
-use crate::runtime::actor::hosted::ServerType;
+use crate::runtime::actor::hosted::HostedType;
 use crate::runtime::client::NodeTransport;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::membership::MembersActor;
@@ -50,7 +50,7 @@ impl Node {
         mut config: Config,
         platform: Platform,
         begins_anew: bool,
-        types: HashMap<ActorKind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn HostedType>>,
         planted: Planted,
         partitions: Option<Arc<Partitions>>,
     ) -> Result<Self, StartError> {
@@ -142,7 +142,7 @@ impl Node {
             let me = Member {
                 hosts,
                 off_disk,
-                stopped_in_order: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
+                stopped_gracefully: previous_incarnation.filter(|_| !claim.ended_uncleanly()),
                 ..member(addr)
             };
             let config = &node.shared.config;
@@ -158,7 +158,7 @@ impl Node {
                 machine = machine.with_store_timeout(Millis(crate::util::clock::ms_of(timeout)));
             }
             if let Some(limit) = platform.give_up_after {
-                machine = machine.with_give_up_after(Millis(crate::util::clock::ms_of(limit)));
+                machine = machine.with_abandon_after(Millis(crate::util::clock::ms_of(limit)));
             }
             Box::pin(node.begin(machine, runners, address_book, claim)).await
         };
@@ -175,7 +175,7 @@ impl Node {
     pub(super) async fn start_solo(
         mut config: Config,
         platform: Platform,
-        types: HashMap<ActorKind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn HostedType>>,
         planted: Planted,
     ) -> Result<Self, StartError> {
         let disk = platform.disk;
@@ -196,8 +196,8 @@ impl Node {
             false => (None, config.data),
         };
         let store_info = opened.as_ref().map(|(_, store_info)| store_info);
-        let known = store_info.and_then(|store_info| store_info.manifest().mark());
-        let cluster = known.map_or(ClusterId(rand::random()), |mark| mark.cluster);
+        let known = store_info.and_then(|store_info| store_info.manifest().view_id());
+        let cluster = known.map_or(ClusterId(rand::random()), |view_id| view_id.cluster);
         let addr = SocketAddr::from(([0, 0, 0, 0], 0));
         let mut me = Member {
             hosts: hosts_of(&types)?,
@@ -339,15 +339,15 @@ fn name_of(config: &Config) -> Result<NodeName, StartError> {
     }
 }
 
-fn hosts_of(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Result<Hosts, StartError> {
-    let mut names: Vec<&str> = types.values().map(|server| server.name()).collect();
+fn hosts_of(types: &HashMap<ActorKind, Arc<dyn HostedType>>) -> Result<Hosts, StartError> {
+    let mut names: Vec<&str> = types.values().map(|hosted| hosted.name()).collect();
     names.sort_unstable();
     Hosts::of(&names).map_err(|reason| StartError::Other(reason.to_owned()))
 }
 
 /// The actor types that are not persisted, sorted.
-fn off_disk(types: &HashMap<ActorKind, Arc<dyn ServerType>>) -> Vec<ActorKind> {
-    let off = types.iter().filter(|(_, server)| !server.is_on_disk());
+fn off_disk(types: &HashMap<ActorKind, Arc<dyn HostedType>>) -> Vec<ActorKind> {
+    let off = types.iter().filter(|(_, hosted)| !hosted.is_on_disk());
     let off: BTreeSet<ActorKind> = off.map(|(kind, _)| *kind).collect();
     // A change of this list rewrites each store. So it has the pages only if some actor needs them.
     let is_needed = off.iter().any(|kind| !is_page(*kind));
@@ -367,7 +367,7 @@ fn create_runtime(
     id: NodeId,
     cluster: ClusterId,
     (mut config, platform): (Config, &Platform),
-    types: HashMap<ActorKind, Arc<dyn ServerType>>,
+    types: HashMap<ActorKind, Arc<dyn HostedType>>,
     planted: Planted,
 ) -> (Arc<Shared>, Vec<Arc<Runner>>) {
     platform.limit_waiting(&mut config);

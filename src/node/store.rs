@@ -12,7 +12,7 @@ use crate::storage::{
     Contents, Damage, Error, Limit, Store, StoreDir, listed, rescue_from_earlier_cluster,
     store_of_old_name,
 };
-use crate::util::advice::{MAKE_ROOM, for_io_error, move_aside, program, shell_word};
+use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside, program, shell_word};
 
 /// The builder's disk options.
 #[derive(Clone, Copy, Debug)]
@@ -142,7 +142,7 @@ fn refused(error: Error) -> StartError {
         Error::Locked(_) => "stop that node first; under another name, this one would begin empty",
         Error::NewerFormat { .. } => "nothing was changed; start the later release",
         Error::Io { source, .. } => for_io_error(source),
-        Error::LowSpace(_) => MAKE_ROOM,
+        Error::LowSpace(_) => FREE_DISK_SPACE,
         Error::Replaced(_) | Error::AtLimit(_) | Error::Interrupted => "start this node again",
     };
     StartError::Other(format!("{error}; {advice}"))

@@ -27,7 +27,7 @@ use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shard::handle::shard_of;
 use crate::transfer::{
-    self, CONTENT_BYTES_MAX, ExportCursor, Imported, SERVERS_MAX, Saved, SavedContent,
+    self, BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, ExportCursor, Imported, Saved, SavedContent,
     TransferReply, TransferRequest, kind_of,
 };
 
@@ -59,19 +59,19 @@ impl Node {
             TransferRequest::Export { .. } => Err(format!(
                 "this shell is too old to export all that actors have; export with the shell of {OLDEST_RELEASE} or a later release"
             )),
-            TransferRequest::Import { servers, replaces }
-            | TransferRequest::ImportWithSends { servers, replaces }
-            | TransferRequest::ImportWithJobs { servers, replaces }
-            | TransferRequest::ImportWithEvents { servers, replaces } => {
-                check_batch(servers.len())?;
-                let imports = servers.iter().map(|it| self.import_actor(it, replaces));
+            TransferRequest::Import { actors, replaces }
+            | TransferRequest::ImportWithSends { actors, replaces }
+            | TransferRequest::ImportWithJobs { actors, replaces }
+            | TransferRequest::ImportWithEvents { actors, replaces } => {
+                check_batch(actors.len())?;
+                let imports = actors.iter().map(|it| self.import_actor(it, replaces));
                 Ok(TransferReply::Imported(join_all(imports).await))
             }
-            TransferRequest::Resume { servers } => {
-                check_batch(servers.len())?;
-                let resumes = servers
+            TransferRequest::Resume { actors } => {
+                check_batch(actors.len())?;
+                let resumes = actors
                     .iter()
-                    .map(|(server, key)| self.end_import(server, key));
+                    .map(|(actor_type, key)| self.end_import(actor_type, key));
                 Ok(TransferReply::Imported(join_all(resumes).await))
             }
             TransferRequest::Begin => Ok(match self.shared.shard_that_serves(0) {
@@ -169,11 +169,11 @@ impl Node {
         let known = known.chain(remembered.iter().map(|name| name.as_str()));
         let types = known.map(|name| (ActorKind::of(name), name)).collect();
         let mut has_met_sends = cursor.is_some_and(|it| it.has_met_sends);
-        let mut servers = Vec::with_capacity(backups.len());
+        let mut actors = Vec::with_capacity(backups.len());
         for backup in &backups {
-            let (server, uses_sends) = saved(backup, &types)?;
+            let (actor, uses_sends) = saved(backup, &types)?;
             has_met_sends |= uses_sends;
-            servers.push(server);
+            actors.push(actor);
         }
         if has_met_sends {
             self.check_pause(pause)?;
@@ -187,7 +187,7 @@ impl Node {
             has_met_sends,
         });
         Ok(TransferReply::Exported {
-            servers,
+            actors,
             next,
             missing,
         })
@@ -209,7 +209,8 @@ impl Node {
             return Imported::Refused(reason);
         }
         let request = call::import(replaces, &transfer::serialize(&saved.content));
-        self.ask_imported(&saved.server, &saved.key, request).await
+        self.ask_imported(&saved.actor_type, &saved.key, request)
+            .await
     }
 
     /// Waits until the lines of an import that began in the epoch `since` are durable.
@@ -234,8 +235,8 @@ impl Node {
 
     /// Resumes an actor. Deletes a page that its history does not have: the import has left that
     /// actor alone.
-    async fn end_import(&self, server: &str, name: &str) -> Imported {
-        let key = Key::new(kind_of(server), name);
+    async fn end_import(&self, actor_type: &str, name: &str) -> Imported {
+        let key = Key::new(kind_of(actor_type), name);
         if is_page(key.kind()) && Key::check(name).is_ok() {
             let deleted = match self.is_orphan(&key).await {
                 Ok(true) => self.ask::<bool>(key.borrowed(), call::delete()).await,
@@ -248,7 +249,7 @@ impl Node {
                 return Imported::Later(error.to_string());
             }
         }
-        self.ask_imported(server, name, call::resume()).await
+        self.ask_imported(actor_type, name, call::resume()).await
     }
 
     /// Resumes all actors that imports have left paused, and returns their number.
@@ -261,7 +262,7 @@ impl Node {
                 .iter()
                 .flatten()
                 .filter(|it| has_paused_work(it));
-            for batch in Vec::from_iter(paused).chunks(SERVERS_MAX) {
+            for batch in Vec::from_iter(paused).chunks(BATCH_ACTORS_MAX) {
                 let resume = async |it: &&ListedBackup| {
                     self.ask_and_passivate(it.key.borrowed(), call::resume())
                         .await
@@ -294,17 +295,19 @@ impl Node {
     }
 
     /// Sends a request of an import to an actor. A reply of true counts as [`Imported::Existed`].
-    async fn ask_imported(&self, server: &str, key: &str, request: Request) -> Imported {
+    async fn ask_imported(&self, actor_type: &str, key: &str, request: Request) -> Imported {
         if let Err(reason) = Key::check(key) {
             return Imported::Refused(CallError::Key(reason).to_string());
         }
-        let key = KeyRef::new(kind_of(server), key);
+        let key = KeyRef::new(kind_of(actor_type), key);
         match self.ask_and_passivate(key, request).await {
             Ok(true) => Imported::Existed,
             Ok(false) => Imported::New,
             Err(CallError::NotHosted) => {
                 let hosted = self.view().hosts.into_keys().collect::<Vec<_>>().join(", ");
-                Imported::Refused(format!("no node hosts the type '{server}', only: {hosted}"))
+                Imported::Refused(format!(
+                    "no node hosts the type '{actor_type}', only: {hosted}"
+                ))
             }
             Err(error @ CallError::Full) => Imported::Refused(error.to_string()),
             Err(error) if error.is_temporary() => Imported::Later(error.to_string()),
@@ -347,9 +350,9 @@ fn check_content(content: &SavedContent, conditions: &ClusterConditions) -> Resu
 
 fn check_batch(actors: usize) -> Result<(), String> {
     match actors {
-        0..=SERVERS_MAX => Ok(()),
+        0..=BATCH_ACTORS_MAX => Ok(()),
         _ => Err(format!(
-            "got {actors} actors at once; expected at most {SERVERS_MAX}"
+            "got {actors} actors at once; expected at most {BATCH_ACTORS_MAX}"
         )),
     }
 }

@@ -67,9 +67,9 @@ impl Network {
     }
 
     /// Records that a shard no longer waits for a peer's acknowledgement.
-    pub(crate) fn give_up(&self, to: &NodeId, shard: usize) {
+    pub(crate) fn time_out_frame(&self, to: &NodeId, shard: usize) {
         if let Some(net) = self.net() {
-            net.give_up(to, shard);
+            net.time_out_frame(to, shard);
         }
     }
 

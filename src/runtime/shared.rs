@@ -15,7 +15,7 @@ use crate::protocol::types::{ActorKind, ClusterId, Key, NodeId, NodeName, is_pag
 use crate::util::sync::lock;
 use crate::vitals::LargestState;
 
-use super::actor::hosted::ServerType;
+use super::actor::hosted::HostedType;
 use super::client::limits::QueryLimits;
 use super::client::subscriptions::Subscriptions;
 use super::disk_writer::state::DiskState;
@@ -37,7 +37,7 @@ use super::this_node::ThisNode;
 pub(crate) struct Shared {
     pub(crate) name: NodeName,
     pub(crate) config: Config,
-    pub(crate) types: HashMap<ActorKind, Arc<dyn ServerType>>,
+    pub(crate) types: HashMap<ActorKind, Arc<dyn HostedType>>,
     pub(crate) planted: Planted,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) this_node: Arc<ThisNode>,
@@ -60,7 +60,7 @@ impl Shared {
         me: NodeId,
         cluster: ClusterId,
         config: Config,
-        types: HashMap<ActorKind, Arc<dyn ServerType>>,
+        types: HashMap<ActorKind, Arc<dyn HostedType>>,
         planted: Planted,
     ) -> Self {
         let bytes_max = config.waiting_bytes_max / SHARDS;
@@ -143,7 +143,7 @@ impl Shared {
 
     /// The largest state of each actor type that this node hosts, sorted by type.
     pub(crate) fn largest_states(&self) -> Vec<LargestState> {
-        let of_kind = |(kind, hosted): (&ActorKind, &Arc<dyn ServerType>)| {
+        let of_kind = |(kind, hosted): (&ActorKind, &Arc<dyn HostedType>)| {
             let of_shard = |shard: &Arc<ShardHandle>| {
                 let actors = lock(&shard.actors);
                 actors

@@ -77,6 +77,6 @@ pub(crate) struct Throttles {
     pub(super) casts: Throttle,
     /// Sends that were dropped, or did not fit into their outbox.
     pub(super) sends: Throttle,
-    /// New actors and writes that were refused for lack of room.
+    /// New actors and writes that were refused for lack of capacity.
     refused: Throttle,
 }

@@ -43,9 +43,9 @@ impl Limit {
     /// once half of the space is used.
     pub(super) fn wants_compaction(self, dir: &Path, bytes: u64, compacted_bytes: u64) -> bool {
         let spare = || free(dir).map_or(u64::MAX, |(free, reserve)| free.saturating_sub(reserve));
-        let room = || self.0.min(bytes.saturating_add(spare()));
+        let capacity = || self.0.min(bytes.saturating_add(spare()));
         bytes > 2 * compacted_bytes + SLACK
-            || bytes > compacted_bytes + compacted_bytes / 4 && bytes > room() / 2
+            || bytes > compacted_bytes + compacted_bytes / 4 && bytes > capacity() / 2
     }
 }
 

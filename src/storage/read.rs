@@ -45,8 +45,8 @@ impl Contents {
     pub(crate) fn add_previous(&mut self, previous: &Self) -> bool {
         let (found, old) = (&mut self.found, &previous.found);
         // Damage may have destroyed all manifests of a store.
-        let marks = found.manifest.mark().zip(old.manifest.mark());
-        if !old.has_records || marks.is_some_and(|(new, old)| new.cluster != old.cluster) {
+        let view_ids = found.manifest.view_id().zip(old.manifest.view_id());
+        if !old.has_records || view_ids.is_some_and(|(new, old)| new.cluster != old.cluster) {
             return false;
         }
         let purged = match old.is_damaged {
@@ -139,7 +139,7 @@ pub(super) fn all(
         contents.damage.push(missing(named));
         files.next = named + 1;
     }
-    contents.found.has_refused = RefusedMarker::is_in(dir);
+    contents.found.has_failed_checkpoint = RefusedMarker::is_in(dir);
     contents.found.is_damaged = !contents.damage.is_empty();
     contents.was_closed &= contents.damage.is_empty();
     Ok((files, contents))

@@ -1,5 +1,5 @@
 //! The marker `refused`: an empty file which says that the store lacks the last checkpoint. A full
-//! disk usually still has room for a directory entry.
+//! disk usually still has space for a directory entry.
 //!
 //! Two threads create it. The writer thread does when a checkpoint fails. While the writer hangs in
 //! a checkpoint, a short-lived thread does. That thread may run late, so it checks under the lock

@@ -80,7 +80,7 @@ pub(super) fn is_unknown_to_others(disk: &Path, label: &Label) -> bool {
     let is_alone = |(_, contents): (_, read::Contents)| {
         let mut entries = contents.found.manifest.entries.iter();
         // A disk that has refused a checkpoint may have missed the manifest that names the others.
-        !contents.found.has_refused && entries.all(|entry| entry.store == Some(label.id))
+        !contents.found.has_failed_checkpoint && entries.all(|entry| entry.store == Some(label.id))
     };
     !has_records(disk) && read::all(&disk.join(RECORDS), |_| {}).is_ok_and(is_alone)
 }

@@ -55,8 +55,13 @@ pub use sleep::sleep;
 /// If the handler panics again.
 pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<(), BoxError> {
     let file = CrashFile::read(file.as_ref())?;
-    if file.server != G::NAME {
-        return Err(format!("this is a crash of '{}', not of '{}'", file.server, G::NAME).into());
+    if file.actor_type != G::NAME {
+        return Err(format!(
+            "this is a crash of '{}', not of '{}'",
+            file.actor_type,
+            G::NAME
+        )
+        .into());
     }
     let call = encoding::read(&file.call)?;
     let key = Key::new(ActorKind::of(G::NAME), file.key);
@@ -77,5 +82,5 @@ pub async fn replay<G: GenServer>(server: &G, file: impl AsRef<Path>) -> Result<
 /// The name of the actor type that a crash file belongs to.
 #[doc(hidden)]
 pub fn crashed_type(file: &Path) -> Result<String, String> {
-    Ok(CrashFile::read(file)?.server)
+    Ok(CrashFile::read(file)?.actor_type)
 }

@@ -17,7 +17,7 @@ use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeName, RequestId};
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::actor::active::{ActiveServer, Served};
+use crate::runtime::actor::active::{ActiveActor, Served};
 use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::this_node::ThisNode;
 
@@ -95,12 +95,12 @@ pub fn simulate<G: GenServer>(
 /// or shortened.
 fn run<G: GenServer>(
     seed: u64,
-    server: G,
+    hosted: G,
     call: &dyn Fn(u64) -> G::Call,
     planted: Planted,
     is_whole: bool,
 ) -> Result<Option<String>, String> {
-    let hosting = Arc::new(Hosting::new(server));
+    let hosting = Arc::new(Hosting::new(hosted));
     let (mut types, shared) = (SimTypes::default(), Arc::clone(&hosting));
     types.add(move || Arc::clone(&shared));
     let mut world = World::new(seed, types, true, planted);
@@ -194,12 +194,12 @@ fn check<G: GenServer>(
     );
     let instance = Instance::new(key.clone(), Epoch(1), 0);
     let mut apply = |state: &Blob, call: &ObservedCall| {
-        let mut server = ActiveServer::new(Arc::clone(hosting), state.clone(), 0);
+        let mut actor = ActiveActor::new(Arc::clone(hosting), state.clone(), 0);
         let request = Request {
             made_ms: call.begun,
             ..call::without_id(&call.call)
         };
-        match finish(&mut server, &instance, &node, &request).ran {
+        match finish(&mut actor, &instance, &node, &request).ran {
             Ran::Done { reply, data } => {
                 (data.unwrap_or_else(|| state.clone()), comparable(&reply))
             }
@@ -221,12 +221,12 @@ fn check<G: GenServer>(
 
 /// Runs a handler to completion.
 fn finish<G: GenServer>(
-    server: &mut ActiveServer<G>,
+    actor: &mut ActiveActor<G>,
     instance: &Instance,
     this_node: &ThisNode,
     request: &Request,
 ) -> Served {
-    let mut serving = std::pin::pin!(server.serve(instance, this_node, request, &drop));
+    let mut serving = std::pin::pin!(actor.serve(instance, this_node, request, &drop));
     let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
     for _ in 0..YIELDS_MAX {
         if let std::task::Poll::Ready(served) = serving.as_mut().poll(&mut cx) {

@@ -15,7 +15,7 @@ pub(super) const CALL_TARGET: &str = "statekeeper::call";
 /// usually identifies the request.
 pub(super) const TEXT_BYTES_MAX: usize = 1_024;
 
-/// The most bytes of one value, so that a long one leaves room for the others.
+/// The most bytes of one value, so that a long one leaves space for the others.
 const VALUE_BYTES_MAX: usize = 256;
 
 /// Marks the end of a truncated text.
@@ -92,14 +92,14 @@ where
 struct Bounded {
     text: String,
     /// How many more bytes fit. None once it was truncated.
-    room: Option<usize>,
+    free: Option<usize>,
 }
 
 impl Bounded {
     fn collect(bytes_max: usize, write: impl FnOnce(&mut Self) -> fmt::Result) -> String {
         let mut bounded = Self {
             text: String::new(),
-            room: Some(bytes_max - ELLIPSIS.len_utf8()),
+            free: Some(bytes_max - ELLIPSIS.len_utf8()),
         };
         // If a value fails to format, keep what it has written so far.
         let _ = write(&mut bounded);
@@ -109,14 +109,14 @@ impl Bounded {
 
 impl Write for Bounded {
     fn write_str(&mut self, more: &str) -> fmt::Result {
-        let Some(room) = self.room else {
+        let Some(free) = self.free else {
             return Ok(());
         };
-        self.room = room.checked_sub(more.len());
-        if self.room.is_some() {
+        self.free = free.checked_sub(more.len());
+        if self.free.is_some() {
             self.text.push_str(more);
         } else {
-            let fitting = (0..=room).rev().find_map(|end| more.get(..end));
+            let fitting = (0..=free).rev().find_map(|end| more.get(..end));
             self.text.push_str(fitting.unwrap_or_default());
             self.text.push(ELLIPSIS);
         }

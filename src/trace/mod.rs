@@ -40,7 +40,7 @@ use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::engine::Request;
 use crate::protocol::jobs::JobRequest;
-use crate::protocol::sends::MailRequest;
+use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::requests;
 use crate::util::panics::caught;
 
@@ -52,7 +52,7 @@ const HEADER_BYTES_MAX: usize = 2_048;
 /// The overhead of a header besides its name and value: their two lengths.
 const LENGTH_BYTES: usize = 4;
 
-/// The longest trace that a node reads. It leaves room for what later releases add.
+/// The longest trace that a node reads. It leaves space for what later releases add.
 const TRACE_BYTES_MAX: usize = 2 * (TEXT_BYTES_MAX + HEADER_BYTES_MAX);
 
 /// Whether any subscriber of this process has the layer. Until then, tracing costs a call only two
@@ -210,13 +210,17 @@ impl CallSpan {
     /// Opens the span for a call, a deletion or a timer's call, if the subscriber has the layer.
     /// `C` is the type of the calls.
     #[inline]
-    pub(crate) fn open<C: DeserializeOwned>(server: &str, key: &str, request: &Request) -> Self {
-        let span = || caught(|| Self::span(server, key, request, variants::of::<C>))?;
+    pub(crate) fn open<C: DeserializeOwned>(
+        actor_type: &str,
+        key: &str,
+        request: &Request,
+    ) -> Self {
+        let span = || caught(|| Self::span(actor_type, key, request, variants::of::<C>))?;
         Self(IS_IN_USE.load(Relaxed).then(span).flatten())
     }
 
     fn span(
-        server: &str,
+        actor_type: &str,
         key: &str,
         request: &Request,
         variant: fn(&[u8]) -> Option<&'static str>,
@@ -225,8 +229,8 @@ impl CallSpan {
             Operation::Call { call, .. } => variant(call),
             Operation::Delete => Some("delete"),
             Operation::Timer => Some("timer"),
-            Operation::Mail => match requests::mail_of(request.call())? {
-                MailRequest::Deliver(delivery) => variant(&delivery.call),
+            Operation::Sends => match requests::send_request_of(request.call())? {
+                SendRequest::Deliver(delivery) => variant(&delivery.call),
                 _ => return None,
             },
             Operation::Job(asked) => match job_request(asked)? {
@@ -251,10 +255,10 @@ impl CallSpan {
         let title = layer
             .propagation
             .as_ref()
-            .map(|_| format!("{server}.{}", name.unwrap_or("call")));
+            .map(|_| format!("{actor_type}.{}", name.unwrap_or("call")));
         let (name, title) = (name.map(field::display), title.map(field::display));
         let span = tracing::info_span!(
-            target: CALL_TARGET, parent: None, "call", %server, %key, name, caller, otel.name = title
+            target: CALL_TARGET, parent: None, "call", server = %actor_type, %key, name, caller, otel.name = title
         );
         if let Some((_, extract)) = &layer.propagation
             && !headers.is_empty()

@@ -81,7 +81,7 @@ fn a_chain_of_calls_keeps_its_beginning_and_does_not_grow_without_end() {
 }
 
 #[test]
-fn a_long_value_leaves_room_for_the_others() {
+fn a_long_value_leaves_space_for_the_others() {
     with_layer(CallLayer::new(), || {
         let _span = info_span!("request", body = %"ü".repeat(9_000), id = 7).entered();
         assert_eq!(

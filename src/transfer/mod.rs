@@ -10,13 +10,13 @@
 //!
 //! Shells and nodes of adjacent releases are compatible: `tests/wire` pins these bytes.
 //!
-//! `saved.rs` has the exported form of an actor, `mail.rs` that of its sends, `job.rs` that of its
+//! `saved.rs` has the exported form of an actor, `sends.rs` that of its sends, `job.rs` that of its
 //! jobs, and `history.rs` that of its events. `stores.rs` has the offline export.
 
 mod history;
 mod job;
-mod mail;
 mod saved;
+mod sends;
 pub mod stores;
 mod type_names;
 
@@ -31,8 +31,8 @@ use crate::protocol::snapshot::BACKUP_BYTES_MAX;
 pub use crate::protocol::types::PAGE_TYPES;
 pub use history::{SavedEvent, SavedHistory, SavedSegment};
 pub use job::SavedJob;
-pub use mail::{SavedMail, SavedMark, SavedSend};
 pub use saved::{Saved, SavedContent, SavedTimer};
+pub use sends::{SavedHighWaterMark, SavedSend, SavedSendState};
 pub(crate) use type_names::kind_of;
 
 /// The first word of a line with a [`TransferRequest`].
@@ -50,7 +50,7 @@ pub const NOT_UNDERSTOOD: &str =
 pub const CONTENT_BYTES_MAX: usize = BACKUP_BYTES_MAX;
 
 /// The maximum number of actors in one [`TransferRequest::Import`].
-pub const SERVERS_MAX: usize = 1_000;
+pub const BATCH_ACTORS_MAX: usize = 1_000;
 
 /// A request from a shell to a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -75,36 +75,36 @@ pub enum TransferRequest {
     },
     /// Imports these actors.
     Import {
-        /// At most [`SERVERS_MAX`].
-        servers: Vec<Saved>,
+        /// At most [`BATCH_ACTORS_MAX`].
+        actors: Vec<Saved>,
         /// Whether they replace existing actors.
         replaces: bool,
     },
-    /// Imports actors of which some have sends or marks. A node treats it like
+    /// Imports actors of which some have sends or high-water marks. A node treats it like
     /// [`Import`](Self::Import).
     ImportWithSends {
-        /// At most [`SERVERS_MAX`].
-        servers: Vec<Saved>,
+        /// At most [`BATCH_ACTORS_MAX`].
+        actors: Vec<Saved>,
         /// Whether they replace existing actors.
         replaces: bool,
     },
     /// Resumes the actors that an import has paused, and deletes the imported pages that no history
     /// has. The reply is [`TransferReply::Imported`].
     Resume {
-        /// The type and the key of at most [`SERVERS_MAX`] actors.
-        servers: Vec<(String, String)>,
+        /// The type and the key of at most [`BATCH_ACTORS_MAX`] actors.
+        actors: Vec<(String, String)>,
     },
     /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have jobs.
     ImportWithJobs {
-        /// At most [`SERVERS_MAX`].
-        servers: Vec<Saved>,
+        /// At most [`BATCH_ACTORS_MAX`].
+        actors: Vec<Saved>,
         /// Whether they replace existing actors.
         replaces: bool,
     },
     /// Like [`ImportWithSends`](Self::ImportWithSends), for actors of which some have events.
     ImportWithEvents {
-        /// At most [`SERVERS_MAX`].
-        servers: Vec<Saved>,
+        /// At most [`BATCH_ACTORS_MAX`].
+        actors: Vec<Saved>,
         /// Whether they replace existing actors.
         replaces: bool,
     },
@@ -121,7 +121,7 @@ pub enum TransferReply {
     /// The actors of a range of keys.
     Exported {
         /// In no order.
-        servers: Vec<Saved>,
+        actors: Vec<Saved>,
         /// None after the last range.
         next: Option<ExportCursor>,
         /// The full names of the missing nodes. If there are any, the range may lack actors.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::history::SavedHistory;
 use super::job::SavedJob;
-use super::mail::SavedMail;
+use super::sends::SavedSendState;
 use super::type_names::name_of;
 use crate::call::Version;
 use crate::encoding;
@@ -20,7 +20,7 @@ use crate::protocol::types::{ActorKind, Key};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Saved {
     /// The name of its type. If no member hosts the type, this is `#` and the hash of that name.
-    pub server: String,
+    pub actor_type: String,
     /// Its key.
     pub key: String,
     /// The version that it had. An import ignores this.
@@ -38,9 +38,9 @@ pub struct SavedContent {
     pub state: Blob,
     /// Sorted by due time.
     pub timers: Vec<SavedTimer>,
-    /// None unless the actor has sends or marks.
+    /// None unless the actor has sends or high-water marks.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub mail: Option<Box<SavedMail>>,
+    pub send_state: Option<Box<SavedSendState>>,
     /// Its jobs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: Vec<SavedJob>,
@@ -66,26 +66,26 @@ pub struct SavedTimer {
 }
 
 impl Saved {
-    /// Decodes the backup of an actor that has a state, sends or marks. `types` has the names of
-    /// the known types. Also returns whether the actor has ever sent or received a send.
+    /// Decodes the backup of an actor that has a state, sends or high-water marks. `types` has the
+    /// names of the known types. Also returns whether the actor has ever sent or received a send.
     pub(crate) fn of_backup(
         key: &Key,
         version: Version,
         backup: &[u8],
         types: &BTreeMap<ActorKind, &str>,
     ) -> Result<(Self, bool), String> {
-        let server = name_of(key.kind(), types);
+        let actor_type = name_of(key.kind(), types);
         let unreadable = |reason| {
             format!(
-                "the backup of {server} '{}' cannot be read: {reason}; export with the latest release",
+                "the backup of {actor_type} '{}' cannot be read: {reason}; export with the latest release",
                 key.name()
             )
         };
         let snapshot = Snapshot::decode(backup).map_err(unreadable)?;
-        let uses_sends = snapshot.mailbox.is_some();
+        let uses_sends = snapshot.send_state.is_some();
         let content = SavedContent::of_snapshot(key, snapshot, types).map_err(unreadable)?;
         let saved = Self {
-            server,
+            actor_type,
             key: key.name().to_owned(),
             version,
             content,
@@ -102,19 +102,19 @@ impl SavedContent {
     ) -> Result<Self, String> {
         let Snapshot {
             content,
-            mut named,
-            mailbox,
+            mut named_timers,
+            send_state,
             jobs,
             history,
             ..
         } = snapshot;
-        let mailbox = mailbox.filter(|it| it.is_pending());
+        let send_state = send_state.filter(|it| it.is_pending());
         let is_deleted = content.state().is_none();
-        let mail = mailbox.map(|it| Box::new(SavedMail::of(*it, is_deleted, types)));
+        let send_state = send_state.map(|it| Box::new(SavedSendState::of(*it, is_deleted, types)));
         let (unnamed, state) = match content {
-            snapshot::SnapshotContent::Nothing if mail.is_some() => {
+            snapshot::SnapshotContent::Nothing if send_state.is_some() => {
                 return Ok(Self {
-                    mail,
+                    send_state,
                     ..Self::default()
                 });
             }
@@ -129,15 +129,16 @@ impl SavedContent {
             call: timer.call,
         };
         // An import sets this timer again.
-        named.retain(|it| it.name != EXPIRY_TIMER);
-        let mut timers: Vec<SavedTimer> = named.into_iter().chain(unnamed).map(saved).collect();
+        named_timers.retain(|it| it.name != EXPIRY_TIMER);
+        let mut timers: Vec<SavedTimer> =
+            named_timers.into_iter().chain(unnamed).map(saved).collect();
         timers.sort_by_key(|timer| timer.due_ms);
         let (state_version, state) = encoding::split_state(&state)?;
         Ok(Self {
             state_version,
             state: state.into(),
             timers,
-            mail,
+            send_state,
             jobs: jobs.0.into_iter().map(SavedJob::of).collect(),
             history: history
                 .map(|it| SavedHistory::of(&it, key).map(Box::new))
@@ -158,9 +159,9 @@ impl SavedContent {
             .timers
             .iter()
             .map(|it| it.name.len() + it.call.len() + 32);
-        let of_mail = self.mail.as_ref().map_or(0, |it| it.approx_bytes());
+        let of_sends = self.send_state.as_ref().map_or(0, |it| it.approx_bytes());
         let of_jobs = self.jobs.iter().map(SavedJob::approx_bytes);
         let of_history = self.history.as_ref().map_or(0, |it| it.approx_bytes());
-        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_mail + of_history
+        self.state.len() + of_timers.chain(of_jobs).sum::<usize>() + of_sends + of_history
     }
 }

@@ -7,7 +7,7 @@
 //! ```
 //! A removal says that a record has moved to another node, so it cancels entries of its own store
 //! only. A deletion is a tombstone, which wins like any version and is not exported, unless it
-//! has sends or marks. Memory holds the keys, but no states.
+//! has sends or high-water marks. Memory holds the keys, but no states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -183,8 +183,8 @@ impl Merge {
     fn check_cluster(&self) -> Result<(), String> {
         let mut clusters = BTreeMap::<_, Vec<String>>::new();
         for store in &self.stores {
-            if let Some(mark) = store.manifest.mark() {
-                let dirs = clusters.entry(mark.cluster).or_default();
+            if let Some(view_id) = store.manifest.view_id() {
+                let dirs = clusters.entry(view_id.cluster).or_default();
                 dirs.push(store.dir.display().to_string());
             }
         }
@@ -341,7 +341,10 @@ mod tests {
         let mut actors = Vec::new();
         merge.export(|it| {
             let Version { generation, number } = it.version;
-            actors.push(format!("{} {} {generation}.{number}", it.server, it.key));
+            actors.push(format!(
+                "{} {} {generation}.{number}",
+                it.actor_type, it.key
+            ));
             Ok(())
         })?;
         actors.sort();

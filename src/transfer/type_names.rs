@@ -14,8 +14,10 @@ pub(super) fn name_of(kind: ActorKind, types: &BTreeMap<ActorKind, &str>) -> Str
 
 /// The kind of an actor type, from its name or from the hash that an export has in place of an
 /// unknown name.
-pub(crate) fn kind_of(server: &str) -> ActorKind {
-    let hash = server.strip_prefix('#').filter(|digits| digits.len() == 8);
+pub(crate) fn kind_of(actor_type: &str) -> ActorKind {
+    let hash = actor_type
+        .strip_prefix('#')
+        .filter(|digits| digits.len() == 8);
     let hash = hash.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-    hash.map_or_else(|| ActorKind::of(server), ActorKind)
+    hash.map_or_else(|| ActorKind::of(actor_type), ActorKind)
 }

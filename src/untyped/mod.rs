@@ -76,56 +76,53 @@ pub fn call_of<G: GenServer>(call: &mut Value, by: Privilege) -> Result<G::Call,
 
 /// Calls an actor, and returns its reply as an untyped value.
 pub async fn call<G: GenServer>(
-    server: &Server<G>,
+    actor: &Server<G>,
     mut call: Value,
     by: Privilege,
 ) -> Result<Value, Unanswered> {
     let typed = call_of::<G>(&mut call, by)?;
-    send(server, (typed, call), by).await
+    send(actor, (typed, call), by).await
 }
 
 /// Like [`call`], and also returns whether the outcome is that of another call with the same id.
-pub async fn call_compared<G: GenServer>(
-    mut server: Server<G>,
+pub async fn call_detecting_reuse<G: GenServer>(
+    mut actor: Server<G>,
     mut call: Value,
     by: Privilege,
 ) -> (Result<Value, Unanswered>, bool) {
-    match compared(&mut server, &mut call, by) {
-        Ok(typed) => (
-            send(&server, (typed, call), by).await,
-            server.is_id_reused(),
-        ),
+    match fingerprinted_call(&mut actor, &mut call, by) {
+        Ok(typed) => (send(&actor, (typed, call), by).await, actor.is_id_reused()),
         Err(bad) => (Err(bad), false),
     }
 }
 
 /// Deserializes a call for this handle. If the handle has an id, the actor will notice whether
 /// another call had it.
-pub fn compared<G: GenServer>(
-    server: &mut Server<G>,
+pub fn fingerprinted_call<G: GenServer>(
+    actor: &mut Server<G>,
     call: &mut Value,
     by: Privilege,
 ) -> Result<G::Call, Unanswered> {
     let typed = call_of::<G>(call, by)?;
     // A call that cannot be serialized fails when it is sent.
-    if server.has_id()
+    if actor.has_id()
         && let Ok(decoded) = packed(&typed).and_then(|bytes| encoding::read(&bytes))
     {
         let [as_sent, decoded] = [&*call, &decoded].map(|it| hash::of(it) as u32);
-        server.set_fingerprint(Fingerprint::new(as_sent, decoded));
+        actor.set_fingerprint(Fingerprint::new(as_sent, decoded));
     }
     Ok(typed)
 }
 
 /// Sends a call, which is given in both forms, since each attempt consumes the typed one.
 async fn send<G: GenServer>(
-    server: &Server<G>,
+    actor: &Server<G>,
     (mut typed, mut call): (G::Call, Value),
     by: Privilege,
 ) -> Result<Value, Unanswered> {
-    let mut resends = if server.has_id() { RESENDS_MAX } else { 0 };
+    let mut resends = if actor.has_id() { RESENDS_MAX } else { 0 };
     loop {
-        match server.call(|_| typed).await {
+        match actor.call(|_| typed).await {
             Err(CallError::Lost) if resends > 0 => resends -= 1,
             answer => return answer.map_err(Unanswered::Call),
         }

@@ -49,7 +49,7 @@ pub(crate) fn for_io_error(error: &io::Error) -> &'static str {
             "let the user of this node own and write the data directory and all that is in it (chown -R, chmod -R u+rwX)"
         }
         ErrorKind::ReadOnlyFilesystem => "mount its volume writable",
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => MAKE_ROOM,
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FREE_DISK_SPACE,
         ErrorKind::NotADirectory | ErrorKind::IsADirectory | ErrorKind::AlreadyExists => {
             "move away what is in the way there"
         }
@@ -60,7 +60,7 @@ pub(crate) fn for_io_error(error: &io::Error) -> &'static str {
 }
 
 /// The remedy for a full disk. The files of a store look like logs, but each of them is needed.
-pub(crate) const MAKE_ROOM: &str = "make room on that disk, but delete no file of a store";
+pub(crate) const FREE_DISK_SPACE: &str = "make room on that disk, but delete no file of a store";
 
 #[cfg(test)]
 mod tests {

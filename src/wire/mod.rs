@@ -69,8 +69,8 @@ pub(crate) use versions::{IncompatibleRelease, Release, VERSION};
 /// The size limit of a control message.
 const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-// One shard has room for a call and a reply of the largest size, in addition to the share of parked
-// messages.
+// One shard has capacity for a call and a reply of the largest size, in addition to the share of
+// parked messages.
 const _: () = assert!(WAITING_BYTES_MIN >= SHARDS * 4 * VALUE_BYTES_MAX);
 
 /// Why bytes cannot be decoded. Only the messages before the error were used.
@@ -159,7 +159,7 @@ struct PutOrHold<'a> {
 }
 
 /// The largest buffer that a [`FrameBuffer`] keeps for the next one.
-const FRAME_ROOM_MAX: usize = 64 * 1024;
+const FRAME_CAPACITY_MAX: usize = 64 * 1024;
 
 /// A frame that is being written. [`finish`](Self::finish) empties it, and keeps its buffer for the
 /// next one.
@@ -206,7 +206,7 @@ impl FrameBuffer {
         append(&Header::new(cluster, head), 0, &mut bytes);
         bytes.extend_from_slice(&self.body);
         self.body.clear();
-        self.body.shrink_to(FRAME_ROOM_MAX);
+        self.body.shrink_to(FRAME_CAPACITY_MAX);
         bytes
     }
 }

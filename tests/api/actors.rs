@@ -200,7 +200,7 @@ async fn after_an_error_or_a_panic_the_state_is_as_before() {
 }
 
 #[tokio::test]
-async fn a_server_that_cannot_begin_does_not_exist() {
+async fn an_actor_that_cannot_begin_does_not_exist() {
     let (node, _) = start().await;
     let desk = node.server::<Desk>("nobody's");
     let failed = Err(CallError::Failed("nobody sits there".to_owned()));
@@ -261,7 +261,7 @@ async fn a_call_that_comes_back_fails_at_once() {
 }
 
 #[tokio::test]
-async fn a_server_can_delete_itself() {
+async fn an_actor_can_delete_itself() {
     let (_node, desk) = start().await;
     assert_eq!(put(&desk, "a").await, Ok(1));
     assert_eq!(desk.call(Call::Clear).await, Ok(()));
@@ -331,7 +331,7 @@ async fn an_actor_is_passivated_and_comes_back_with_its_state() {
 }
 
 #[tokio::test]
-async fn a_server_gets_the_call_that_it_wanted_later_once() {
+async fn an_actor_gets_the_call_that_it_wanted_later_once() {
     let (_node, desk) = start().await;
     let remind = |ms, then| desk.call(move |to| Call::Remind(ms, then, to));
     assert_eq!(remind(0, Then::Nothing).await, Ok(()));
@@ -359,7 +359,7 @@ async fn a_timer_activates_a_passivated_actor() {
 }
 
 #[tokio::test]
-async fn every_server_is_listed_once() {
+async fn every_actor_is_listed_once() {
     let (node, _) = start().await;
     // From the depth `merge` on, one shard has more keys than fit into one reply.
     let count = at_depth(500, 20_000, 20_000);
@@ -412,19 +412,19 @@ fn some_call(number: u64) -> Call {
 }
 
 #[test]
-fn a_server_gives_the_right_answers_whatever_happens_to_its_nodes() {
+fn an_actor_gives_the_right_answers_whatever_happens_to_its_nodes() {
     simulate(0..at_depth(50, 300, 300), || Desk, some_call);
 }
 
 #[test]
 #[should_panic = "no call of any seed succeeded"]
-fn a_server_that_always_fails_is_found() {
+fn an_actor_that_always_fails_is_found() {
     simulate(0..3, || Desk, |_| Call::Panic(ReplyTo::NOBODY));
 }
 
 #[test]
 #[should_panic = "no order of the calls explains their answers"]
-fn a_server_that_depends_on_more_than_its_state_is_found() {
+fn an_actor_that_depends_on_more_than_its_state_is_found() {
     let add = |_| counter::Call::Add(1, ReplyTo::NOBODY);
     simulate(0..10, Forgetful::default, add);
 }

@@ -23,10 +23,10 @@ async fn counters(nodes: usize) -> Res<Cluster> {
 
 /// Adds to the counter "visits" through that node.
 async fn add(cluster: &Cluster, node: usize, n: u64) -> Result<u64, CallError> {
-    let server = cluster.node(node).server::<Counter>("visits");
-    let server = server.with_id(rand::random::<u64>());
+    let actor = cluster.node(node).server::<Counter>("visits");
+    let actor = actor.with_id(rand::random::<u64>());
     loop {
-        match counter::add(&server, n).await {
+        match counter::add(&actor, n).await {
             // On a busy machine, live nodes may be evicted as well. The id makes the retry
             // idempotent.
             Err(CallError::Suspended(_) | CallError::Lost | CallError::Unknown { .. }) => {
@@ -57,24 +57,24 @@ async fn a_node_between_two_that_are_partitioned_from_each_other_comes_back() ->
 /// The calls begin at various moments of an idle node's tick period, which is longer than that of a
 /// busy node.
 #[tokio::test]
-async fn no_call_is_given_up_before_its_time() -> Res {
+async fn no_call_times_out_early() -> Res {
     let cluster = counters(2).await?;
     let call_timeout = Duration::from_millis(100);
-    let mut given_up = 0;
+    let mut timed_out = 0;
     for round in 0..8 {
         add(&cluster, 0, 1).await?;
         sleep(Duration::from_millis(300 + 25 * round)).await;
         cluster.cut(0, 1);
         let begun = Instant::now();
-        let server = cluster.node(0).server::<Counter>("visits");
-        let answer = counter::add(&server.timeout(call_timeout), 1).await;
+        let actor = cluster.node(0).server::<Counter>("visits");
+        let answer = counter::add(&actor.timeout(call_timeout), 1).await;
         if let Err(CallError::Unknown { .. }) = answer {
             assert!(begun.elapsed() >= call_timeout, "{:?}", begun.elapsed());
-            given_up += 1;
+            timed_out += 1;
         }
         cluster.heal();
     }
-    assert!(given_up > 0);
+    assert!(timed_out > 0);
     Ok(())
 }
 
@@ -152,7 +152,7 @@ async fn counts_on<G: GenServer<Call = Call> + Default>() -> Res<bool> {
 }
 
 #[tokio::test]
-async fn a_loss_shows_what_a_server_does_not_save() -> Res {
+async fn a_loss_shows_what_an_actor_does_not_save() -> Res {
     assert!(counts_on::<Counter>().await?);
     assert!(!counts_on::<Forgetful>().await?);
     Ok(())

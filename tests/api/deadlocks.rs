@@ -117,7 +117,7 @@ async fn pass(count: usize, past_context: bool) -> (Vec<Result<usize, CallError>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_servers_that_wait_for_each_other_one_is_told_so_and_the_others_go_on() {
+async fn of_actors_that_wait_for_each_other_one_is_told_so_and_the_others_go_on() {
     for past_context in [false, true] {
         for count in [1, 2, 3, 7] {
             let (heard, notes) = pass(count, past_context).await;

@@ -139,7 +139,7 @@ async fn a_node_leaves_when_its_handlers_are_through() -> Res {
 }
 
 #[tokio::test]
-async fn a_server_type_chooses_who_may_begin() -> Res {
+async fn an_actor_type_chooses_who_may_begin() -> Res {
     in_both_modes(async |is_shared| {
         let mut scene = Scene::begin(is_shared, WAIT_TIMEOUT, IDLE).await?;
         scene.counter.gate.open();

@@ -17,17 +17,17 @@ fn text(letter: &str) -> String {
 }
 
 /// The calls that a client makes to an actor, which may be on another node.
-async fn use_it(server: Server<Text>, letter: &str) {
+async fn use_it(actor: Server<Text>, letter: &str) {
     let (first, long) = (
-        server.clone().with_id("first"),
-        server.clone().with_id("long"),
+        actor.clone().with_id("first"),
+        actor.clone().with_id("long"),
     );
     assert_eq!(first.call(Call::Edit).await, Ok(1));
     let before = long.call(|to| Call::Swap(text(letter), to)).await;
     let before = before.expect("a long answer to a long call");
     assert_eq!(before.len(), LEN);
     for _ in 0..3 {
-        assert_eq!(server.call(Call::Read).await, Ok(text(letter)));
+        assert_eq!(actor.call(Call::Read).await, Ok(text(letter)));
     }
     // Large replies to other calls do not evict these replies from the dedup window.
     assert_eq!(first.call(Call::Edit).await, Ok(1));

@@ -175,7 +175,7 @@ fn a_start_that_failed_leaves_nothing_behind() {
 }
 
 #[test]
-fn a_start_that_was_given_up_leaves_nothing_behind() {
+fn a_cancelled_start_leaves_nothing_behind() {
     alone(async {
         assert!(builder("a").start().now_or_never().is_none());
         // Whatever the dropped start had begun is cleaned up in the background.
@@ -400,18 +400,18 @@ fn no_panic_of_the_applications_code_ends_a_node() {
         let node = builder.start().await.expect("a node");
         let _keeper = with_keeper(&node).await;
         IS_SET.store(true, SeqCst);
-        let server = node.server::<Hostile>("one");
+        let actor = node.server::<Hostile>("one");
         let broken = std::task::Waker::from(Arc::new(PanickingWaker));
         for round in 1..4 {
             let number = std::mem::ManuallyDrop::new(Trap(1));
-            let sum = server.call(|to| Attack::Add(Trap(number.0), to));
+            let sum = actor.call(|to| Attack::Add(Trap(number.0), to));
             // The call and the answer are dropped in the client's task.
             let _ = std::panic::AssertUnwindSafe(sum).catch_unwind().await;
             for attack in [Attack::Payload, Attack::Error] {
-                assert!(server.call(attack).await.is_err());
+                assert!(actor.call(attack).await.is_err());
             }
-            assert!(server.call(Attack::Answer).await.is_err());
-            let unread = server.call(|to| Attack::Call(Unwritten::Read, to));
+            assert!(actor.call(Attack::Answer).await.is_err());
+            let unread = actor.call(|to| Attack::Call(Unwritten::Read, to));
             assert!(unread.await.is_err());
             // A task whose waker panics waits for an answer.
             let mut context = std::task::Context::from_waker(&broken);
@@ -441,7 +441,7 @@ fn no_panic_of_the_applications_code_ends_a_node() {
         }
         assert_eq!(node.leave().await, Ok(()));
         // The last handle drops the actor types, in the application's task.
-        let dropped = std::panic::AssertUnwindSafe(async { drop((node, server)) });
+        let dropped = std::panic::AssertUnwindSafe(async { drop((node, actor)) });
         let _ = dropped.catch_unwind().await;
         start("a").await;
     });

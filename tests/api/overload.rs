@@ -1,6 +1,6 @@
-//! Backpressure: a node gets far more requests than it has room for, while another node is frozen.
-//! It must refuse before its memory exceeds the limit, lose nothing that it acknowledged, and
-//! recover fully after the flood.
+//! Backpressure: a node gets far more requests than it has capacity for, while another node is
+//! frozen. It must refuse before its memory exceeds the limit, lose nothing that it acknowledged,
+//! and recover fully after the flood.
 //!
 //! The test re-executes itself as three real processes, each a node that takes commands. Two of
 //! them are flooded by their own clients. The third, which owns half of the counters and is a
@@ -199,7 +199,7 @@ fn overload(suspicion: &str, goes_on: bool) -> Res {
     let rss = [&first, &third].map(|node| resident(node, "VmRSS"));
 
     stopped.child.signal(Signal::SIGSTOP);
-    // Many times more than there is room for.
+    // Many times more than there is capacity for.
     let offered = at_depth(5_000, 200_000, 1_000_000);
     let half = offered / 2;
     let start = Instant::now();

@@ -191,8 +191,8 @@ async fn a_replaced_actor_takes_no_send_until_its_import_has_succeeded() -> Res 
 async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() -> Res {
     let (old, node) = (solo(Account).await?, solo(Account).await?);
     actor::<Account>(&old, "ann").call(Call::Start).await?;
-    let (mut servers, mut from) = (Vec::new(), None);
-    while servers.is_empty() {
+    let (mut actors, mut from) = (Vec::new(), None);
+    while actors.is_empty() {
         let export = TransferRequest::Export {
             from,
             allows_incomplete: true,
@@ -201,27 +201,21 @@ async fn an_actor_with_jobs_is_paused_also_by_a_shell_of_the_previous_release() 
             knows_events: true,
         };
         let TransferReply::Exported {
-            servers: page,
-            next,
-            ..
+            actors: page, next, ..
         } = ask(&old, &export).await?
         else {
             return Err("a solo node exports at once".into());
         };
-        (servers, from) = (page, next);
+        (actors, from) = (page, next);
     }
     let replaces = false;
-    let imported = ask(
-        &node,
-        &TransferRequest::ImportWithJobs { servers, replaces },
-    )
-    .await?;
+    let imported = ask(&node, &TransferRequest::ImportWithJobs { actors, replaces }).await?;
     assert_eq!(imported, TransferReply::Imported(vec![Imported::New]));
     send_waits_for_ann(&node).await?;
     assert_eq!(balance(&node, "ann").await, 0);
 
-    let servers = vec![("account".to_owned(), "ann".to_owned())];
-    ask(&node, &TransferRequest::Resume { servers }).await?;
+    let actors = vec![("account".to_owned(), "ann".to_owned())];
+    ask(&node, &TransferRequest::Resume { actors }).await?;
     has_balance(&node, "ann", 1).await;
     Ok(())
 }

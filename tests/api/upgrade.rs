@@ -222,8 +222,8 @@ struct Clients {
 impl Clients {
     fn of<R: Release>(node: &Node) -> Self {
         let (run_id, is_over) = (rand::random::<u64>(), Arc::default());
-        let server = |n| node.server::<R>(&format!("{run_id} {n}"));
-        let client = |n| tokio::spawn(add_all(server(n), Arc::clone(&is_over)));
+        let actor = |n| node.server::<R>(&format!("{run_id} {n}"));
+        let client = |n| tokio::spawn(add_all(actor(n), Arc::clone(&is_over)));
         let tasks = (0..CLIENTS).map(client).collect();
         Self { is_over, tasks }
     }
@@ -239,22 +239,22 @@ impl Clients {
 }
 
 /// Reads the actor after each of its changes.
-async fn follow<R: Release>(server: Server<R>, sum: watch::Sender<u64>) -> Result<(), CallError> {
+async fn follow<R: Release>(actor: Server<R>, sum: watch::Sender<u64>) -> Result<(), CallError> {
     let mut version = Version::default();
     loop {
-        server.changed(&mut version).await?;
-        if let Ok(now) = server.call(|to| R::add(0, to)).await {
+        actor.changed(&mut version).await?;
+        if let Ok(now) = actor.call(|to| R::add(0, to)).await {
             sum.send_replace(now);
         }
     }
 }
 
 /// Adds one again and again. The actor must count every call, wherever it lives.
-async fn add_all<R: Release>(server: Server<R>, is_over: Arc<AtomicBool>) -> Res {
+async fn add_all<R: Release>(actor: Server<R>, is_over: Arc<AtomicBool>) -> Res {
     let mut sum = 0;
     while !is_over.load(Ordering::Relaxed) {
         sum += 1;
-        let answer = server.call(|to| R::add(1, to)).await?;
+        let answer = actor.call(|to| R::add(1, to)).await?;
         if answer != sum {
             return Err(format!("{answer} instead of {sum}").into());
         }

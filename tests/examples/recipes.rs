@@ -120,9 +120,9 @@ async fn until<G: GenServer, T: DeserializeOwned + fmt::Debug>(
     show: fn(ReplyTo<T>) -> G::Call,
     is_wanted: impl Fn(&T) -> bool,
 ) -> T {
-    let (server, begun) = (node.server::<G>(name), Instant::now());
+    let (actor, begun) = (node.server::<G>(name), Instant::now());
     loop {
-        let shown = server.call(show).await;
+        let shown = actor.call(show).await;
         match shown {
             Ok(shown) if is_wanted(&shown) => return shown,
             shown => assert!(begun.elapsed() < WAIT_TIMEOUT / 2, "{name} says {shown:?}"),

@@ -51,7 +51,7 @@ const QUIET_MS: u64 = 1_000;
 const MESSAGES_MAX: usize = 16;
 
 /// After this time without an attempt, the evidence against a message is dropped. Its client has
-/// given up, or its timer was cancelled.
+/// stopped waiting, or its timer was cancelled.
 const EVIDENCE_MS: u64 = 24 * 3_600_000;
 
 /// The most bytes that a serialized attempt or message takes, without its name.

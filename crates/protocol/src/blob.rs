@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_short_takes_no_more_room_than_what_is_shared() {
+    fn what_is_short_takes_no_more_memory_than_what_is_shared() {
         assert_eq!(size_of::<Blob>(), size_of::<Bytes>());
     }
 

@@ -31,7 +31,7 @@ pub struct ClusterConditions {
     pub me: Option<NodeId>,
     /// The members of the view.
     pub members: Vec<NodeId>,
-    /// The latest members that have left in order, as this node has seen or their successors say.
+    /// The latest members that have left gracefully, as this node has seen or their successors say.
     pub left: Vec<NodeId>,
     /// The latest incarnations that were evicted although their process ran on without hanging.
     pub lived: Vec<(NodeName, Range<u64>)>,
@@ -51,7 +51,7 @@ impl ClusterConditions {
         let not_upgraded = members.clone().filter(|it| !it.is_upgraded());
         let just_left = self.members.iter().filter(|it| left.contains(it));
         let predecessors = members.clone().filter_map(|it| {
-            let (name, incarnation) = (it.id.name.clone(), it.stopped_in_order?);
+            let (name, incarnation) = (it.id.name.clone(), it.stopped_gracefully?);
             Some(NodeId { name, incarnation }).filter(|id| !self.left.contains(id))
         });
         let recently_left = just_left.cloned().chain(predecessors);
@@ -77,7 +77,7 @@ impl ClusterConditions {
                 false => self.last_loss,
             },
             was_graceful: match is_loss {
-                true => members.clone().all(|it| it.stopped_in_order.is_some()),
+                true => members.clone().all(|it| it.stopped_gracefully.is_some()),
                 false => self.was_graceful,
             },
             lived: lived.take(LEFT_MAX).collect(),

@@ -133,13 +133,13 @@ defects! {
     CastBeforeBackup,
     /// A send is delivered before its entry in the outbox is stable.
     DeliveredBeforeStable,
-    /// A send leaves the outbox before the receiver's mark is stable.
+    /// A send leaves the outbox before the receiver's high-water mark is stable.
     SettledBeforeStable,
-    /// A receiver forgets a mark before the removal of the send is stable.
+    /// A receiver forgets a high-water mark before the removal of the send is stable.
     ForgottenBeforeStable,
     /// A receiver handles a send although it has not accepted the previous one.
     SendOvertakes,
-    /// A receiver handles a send without a mark even if its number is below the floor.
+    /// A receiver handles a send without a high-water mark even if its number is below the floor.
     NoFloor,
     /// An actor accepts the calls of a job's earlier attempt.
     StaleAttemptAccepted,
@@ -222,7 +222,7 @@ defects! {
     HelloIsEnough,
     /// A leader also counts followers whose incarnation differs from the one that it invited.
     AnyIncarnationFollows,
-    /// A node that gives up on its leader looks for another one in the same incarnation.
+    /// A node that abandons its leader looks for another one in the same incarnation.
     OldIncarnationLooks,
     /// A cluster that replaces a lost one does not continue its epochs.
     AnotherCluster,
@@ -286,8 +286,8 @@ defects! {
     FirstRankingOnly,
     /// Tombstones are dropped during an outage.
     GcDuringOutage,
-    /// An outage is given up after a minute.
-    TimeGivesUp,
+    /// The stores of an outage are abandoned after a minute.
+    AbandonedByTimeout,
     /// A node that joins deletes its store before the new one is durable.
     JoinerEmpties,
     /// A cold start after a loss leaves out the stores that could revive deleted actors.

@@ -162,12 +162,12 @@ impl DeltaBuilder {
         let Some(from) = self.next().filter(|from| *from < range.start) else {
             return range;
         };
-        let room = old.len().saturating_sub(self.taken + range.len());
-        if room == 0 {
+        let free = old.len().saturating_sub(self.taken + range.len());
+        if free == 0 {
             return range;
         }
         let (start, end) = common(&old[from..range.start], &self.new);
-        if start + end > room {
+        if start + end > free {
             return range;
         }
         let behind = self.new.split_off(start);

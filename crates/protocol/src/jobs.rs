@@ -272,7 +272,7 @@ impl StoredJob {
         (next.backoff(wait_ms), Some(JobChange::Put(next)))
     }
 
-    /// Ends the attempt of a node that stops in order.
+    /// Ends the attempt of a node that stops gracefully.
     pub fn release(&self, conditions: &ClusterConditions) -> Option<JobChange> {
         let (node, _) = self.runner.as_ref()?;
         (Some(node) == conditions.me.as_ref()).then(|| {

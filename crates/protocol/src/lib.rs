@@ -38,10 +38,10 @@
 //! # Memory
 //!
 //! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each
-//!   member that will store the state has reported room for it.
-//! - **Full members** (`engine/epoch/room.rs`). A keeper refuses the copies that do not fit, so the
-//!   barrier stays incomplete and the cluster is *degraded*. A read then needs only so many copies
-//!   that their loss would be reported, and a newcomer is still admitted.
+//!   member that will store the state has reported headroom for it.
+//! - **Full members** (`engine/epoch/headroom.rs`). A keeper refuses the copies that do not fit, so
+//!   the barrier stays incomplete and the cluster is *degraded*. A read then needs only so many
+//!   copies that their loss would be reported, and a newcomer is still admitted.
 //!
 //! # Owner
 //!
@@ -62,7 +62,7 @@
 //!   ordered first by *generation*, the epoch of their owner's grant, and then by version. A keeper
 //!   passes an ownerless copy on to the members where it belongs, in a *Hold*. The sender of a Hold
 //!   already has that copy, so it is not sent back.
-//! - **Restart** (`engine/replication/server.rs`). When an actor exits, its successor starts from
+//! - **Restart** (`engine/replication/actor.rs`). When an actor exits, its successor starts from
 //!   the latest state, and gets the requests that were not handled.
 //! - **Pending requests** (`engine/queues/pending.rs`). A shard counts its pending requests, held
 //!   replies and locate queries, and limits them by quotas.
@@ -74,8 +74,8 @@
 //! - **Grant** (`engine/home/directory.rs`). Only a home with authority answers a claim: it names
 //!   the owner, or grants the key. A grant does not acknowledge a copy; the new owner confirms the
 //!   grant with a Put. Only a node that hosts the actor type gets a grant. To any other claimant
-//!   the home names the first host in the ranking, which then claims the key. A home without room
-//!   refuses an actor that does not exist yet.
+//!   the home names the first host in the ranking, which then claims the key. A home without
+//!   capacity refuses an actor that does not exist yet.
 //! - **Key recovery** (`engine/home/key_recovery.rs`). A home without authority asks all members
 //!   what they have of one key, and gains authority over that key when all have reported. So a
 //!   failover does not wait for the copies of all keys. A member that reports nothing does not own
@@ -151,7 +151,7 @@
 //! - **Parked messages** (`engine/queues/parked.rs`). A message of a later epoch is buffered until
 //!   its view is installed.
 //! - **Quiesce** (`engine/replication/leave.rs`). A leaver refuses its clients, starts no request
-//!   of a peer, and then gives up all its actors. While slow handlers delay that, it moves the
+//!   of a peer, and then releases all its actors. While slow handlers delay that, it moves the
 //!   actors that peers wait for.
 //!
 //! # Bootstrap
@@ -250,7 +250,7 @@
 //!
 //! - **Casts** (`shard/casts.rs`). A handler's casts and calls to other actors are held back until
 //!   all keepers have the state behind them, and the node has a lease (output commit). They are
-//!   dropped if the node gives up the actor first, or if too many are held back.
+//!   dropped if the node releases the actor first, or if too many are held back.
 //! - **Timers** (`engine/calls/timers.rs`). An actor can schedule a call to itself. The due time is
 //!   in its backup, and the home of its key fires the timer until a backup records that it has
 //!   fired.
@@ -259,12 +259,12 @@
 //! - **Timer firing** (`shard/fire_timers.rs`). A timer fires as a cast.
 //! - **Sends** (`sends/mod.rs`). A send is stored with the change that made it. It is delivered,
 //!   settled and forgotten in three steps, each of which waits until the one before is *stable*.
-//! - **Mailbox** (`sends/mailbox.rs`). A receiver handles the sends of each sender in order, and
-//!   keeps a *mark* of the latest. A *floor* rejects late duplicates when the mark is forgotten.
+//! - **Outbox** (`sends/outbox.rs`). A receiver handles the sends of each sender in order, and
+//!   keeps a *high-water mark*. A *floor* rejects late duplicates when the mark is forgotten.
 //! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
 //!   actors has its own batch and backoff. Settling and forgetting are lazy.
 //! - **Wake-ups** (`engine/containers/wake_ups.rs`). The home of a key wakes the actor periodically
-//!   while it has sends, marks or jobs.
+//!   while it has sends, high-water marks or jobs.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
 //! - **Import pause** (`shard/import_pause.rs`). The timers, sends and jobs of an imported actor
@@ -294,7 +294,7 @@
 //! - **Checkpoints** (`durability/checkpoint.rs`). A node writes an incremental *checkpoint* about
 //!   twice a second, and ends it with a *manifest* that records the node's place in the cluster. A
 //!   newcomer replaces its store, and keeps the old one until the new one has all its copies. A
-//!   disk that completes no checkpoint for ten seconds is given up, also across an eviction.
+//!   disk that completes no checkpoint for ten seconds is marked failed, also across an eviction.
 //! - **Sync rounds** (`durability/sync_rounds.rs`). A member asks for a *sync round* in its pings.
 //!   Each other member answers when a checkpoint that began after the request is durable.
 //! - **Garbage collection** (`durability/gc.rs`). A disk keeps a record that has moved away until
@@ -315,7 +315,7 @@
 //!   of them at once, in an epoch beyond any that a client can have seen.
 //! - **Outages** (`membership/recovery/outages.rs`). If more disks are missing than the backups
 //!   cover, a majority continues in an *outage*. It ends only when the stores return, or when an
-//!   operator or a configured timeout gives them up.
+//!   operator or a configured timeout abandons them.
 //! - **Proof** (`engine/epoch/proof.rs`). During an outage, a key is served only if the members can
 //!   prove that they have its latest version, or that it never existed.
 //!
@@ -324,7 +324,7 @@
 //! A *frame* is a batch of messages from a shard to the same shard on another node.
 //!
 //! - **One frame in flight** (`shard/exchange.rs`). The next frame with requests or copies waits
-//!   until the previous one is acknowledged or given up (stop-and-wait).
+//!   until the previous one is acknowledged or times out (stop-and-wait).
 //! - **Acknowledgements** (`shard/acks.rs`). One acknowledgement covers all copies of a frame, and
 //!   counts in one epoch only.
 //! - **Repair pacing** (`shard/repair_pacing.rs`). A frame has about as many repair copies as

@@ -8,23 +8,23 @@
 //! ```
 //!
 //! A member counts as having reached a watermark slightly early, since credits never use up all
-//! room.
+//! headroom.
 //!
 //! Rule: **Admission control** (memory).
 //!
 //! The owner refuses a write before committing it, so a refused write reaches no keeper. For that
-//! the owner must know how much room the keepers have. Each member reports its [`Usage`] in its
+//! the owner must know how much headroom the keepers have. Each member reports its [`Usage`] in its
 //! pings, and each report grants a credit for growth, as in credit-based flow control. The credits
-//! of all members add up to half of the room, since reports arrive late. A member sets no limit
+//! of all members add up to half of the headroom, since reports arrive late. A member sets no limit
 //! until its first report.
 //!
-//! [`MemoryLedger`] owns the credits. `engine/epoch/room.rs` describes what a shard does about a
-//! full member.
+//! [`MemoryLedger`] owns the credits. `engine/epoch/headroom.rs` describes what a shard does about
+//! a full member.
 
 use serde::{Deserialize, Serialize};
 
 use super::SHARDS;
-use super::engine::Room;
+use super::engine::Headroom;
 use super::placement::{Placement, mix};
 use super::types::{Key, NodeId};
 use super::view::View;
@@ -81,7 +81,7 @@ pub struct Usage {
     pub for_windows: u64,
     /// Whether the member refuses copies of keys that are new to it.
     pub refuses_copies: bool,
-    /// Whether the member wants the cluster to keep room for a failover.
+    /// Whether the member wants the cluster to keep headroom for a failover.
     pub reserves_for_failover: bool,
 }
 
@@ -93,43 +93,43 @@ impl Usage {
     }
 
     /// That percentage of the budget, in bytes.
-    pub fn mark(&self, percent: u64) -> u64 {
+    pub fn watermark(&self, percent: u64) -> u64 {
         self.budget / 100 * percent
     }
 
     /// The memory limit of the active actors.
     pub fn active_max(&self) -> u64 {
-        let room = self.mark(PASSIVATE).saturating_sub(self.fixed());
-        room.max(self.mark(ACTIVE_MIN))
+        let headroom = self.watermark(PASSIVATE).saturating_sub(self.fixed());
+        headroom.max(self.watermark(ACTIVE_MIN))
     }
 
     /// Whether the member is under memory pressure: it passivates actors to save memory, or is
     /// about to.
     pub fn is_under_pressure(&self) -> bool {
-        self.fixed().saturating_add(self.active) >= self.mark(PASSIVATE - ACTIVE_MIN)
+        self.fixed().saturating_add(self.active) >= self.watermark(PASSIVATE - ACTIVE_MIN)
     }
 
     /// Whether the member refuses the growth of states because of its own memory.
     pub fn is_full(&self) -> bool {
-        self.room(GROW) < self.mark(HEADROOM_MIN)
+        self.headroom(GROW) < self.watermark(HEADROOM_MIN)
     }
 
     /// How many more bytes the process may take for any purpose. An allocator may fail to reuse its
     /// free memory, so that memory counts as used here.
-    pub fn hard_room(&self) -> u64 {
-        self.mark(HARD).saturating_sub(self.resident)
+    pub fn hard_headroom(&self) -> u64 {
+        self.watermark(HARD).saturating_sub(self.resident)
     }
 
     /// How many more bytes the copies of new keys may take.
-    fn copy_room(&self) -> u64 {
+    fn copy_headroom(&self) -> u64 {
         let reserve = self.reserve - self.for_windows;
-        Self { reserve, ..*self }.room(COPY)
+        Self { reserve, ..*self }.headroom(COPY)
     }
 
     /// How many more bytes fit below that percentage.
-    fn room(&self, percent: u64) -> u64 {
-        let room = self.mark(percent).saturating_sub(self.fixed());
-        room.min(self.hard_room())
+    fn headroom(&self, percent: u64) -> u64 {
+        let headroom = self.watermark(percent).saturating_sub(self.fixed());
+        headroom.min(self.hard_headroom())
     }
 }
 
@@ -165,10 +165,10 @@ impl Gauge {
 
 /// Why a write is not admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoRoom {
+pub enum NoHeadroom {
     /// A member that would store the write is full.
     Full,
-    /// There is room, but the credit is spent until the next report.
+    /// There is headroom, but the credit is spent until the next report.
     NoCredit,
 }
 
@@ -179,8 +179,8 @@ pub struct MemoryLedger {
     backups: usize,
     own: Account,
     peers: Vec<(NodeId, Account)>,
-    /// During a failover in a cluster that reserves room for one: this node's share of the room
-    /// that the failover leaves. The reports do not yet include the copies that are still to come.
+    /// During a failover in a cluster that reserves headroom for one: this node's share of the
+    /// headroom that the failover leaves. The reports do not yet include the missing copies.
     spare: Option<u64>,
     /// Empty unless some members share a machine or a zone. For each member that may be lost: how
     /// many of [`SAMPLES`] of its records each member would take over. This node is indexed after
@@ -203,8 +203,12 @@ impl MemoryLedger {
     pub fn install(&mut self, me: &NodeId, view: &View) {
         let has_shrunk = self.peers.iter().any(|(id, _)| !view.is_active(id));
         if has_shrunk && self.reserves_for_failover() && self.spare.is_none() {
-            let rooms = self.reports().map(|(at, it)| self.failover_room(at, &it));
-            self.spare = rooms.min().map(|room| room / self.peers.len() as u64);
+            let headrooms = self
+                .reports()
+                .map(|(at, it)| self.failover_headroom(at, &it));
+            self.spare = headrooms
+                .min()
+                .map(|headroom| headroom / self.peers.len() as u64);
         }
         let before = std::mem::take(&mut self.peers);
         let account = |id: &NodeId| before.iter().find(|(it, _)| it == id).map(|(_, it)| *it);
@@ -233,7 +237,7 @@ impl MemoryLedger {
         } else {
             HEADROOM_MIN
         };
-        usage.refuses_copies = usage.copy_room() < usage.mark(needed);
+        usage.refuses_copies = usage.copy_headroom() < usage.watermark(needed);
         usage.sample = before.sample + 1;
         self.own.usage = Some(usage);
         self.own = self.renewed(usage);
@@ -257,7 +261,7 @@ impl MemoryLedger {
     ///
     /// # Errors
     /// The write must be refused. No credit was spent.
-    pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoRoom> {
+    pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoHeadroom> {
         let holders = self.placement.first(key.hash(), self.backups + 1);
         let peers = self
             .peers
@@ -267,10 +271,10 @@ impl MemoryLedger {
         let accounts: smallvec::SmallVec<[_; 4]> =
             accounts.filter(|it| it.usage.is_some()).collect();
         if self.spare == Some(0) || accounts.iter().any(|it| it.is_full) {
-            return Err(NoRoom::Full);
+            return Err(NoHeadroom::Full);
         }
         if accounts.iter().any(|it| it.credit == 0) {
-            return Err(NoRoom::NoCredit);
+            return Err(NoHeadroom::NoCredit);
         }
         for account in accounts {
             account.credit = account.credit.saturating_sub(bytes);
@@ -297,11 +301,11 @@ impl MemoryLedger {
     }
 
     /// Whether this node would be full after the loss of a member.
-    pub fn lacks_failover_room(&self) -> bool {
+    pub fn lacks_failover_headroom(&self) -> bool {
         self.would_be_full(self.peers.len(), &self.own())
     }
 
-    /// Whether any member wants the cluster to keep room for a failover.
+    /// Whether any member wants the cluster to keep headroom for a failover.
     pub fn reserves_for_failover(&self) -> bool {
         self.usages().any(|it| it.reserves_for_failover)
     }
@@ -309,11 +313,11 @@ impl MemoryLedger {
     /// Whether a member is near the hard limit, at which not even a dedup window may grow.
     pub fn is_exhausted(&self) -> bool {
         self.usages()
-            .any(|it| it.hard_room() < it.mark(HEADROOM_MIN))
+            .any(|it| it.hard_headroom() < it.watermark(HEADROOM_MIN))
     }
 
     /// The limits for each shard of the node `me` until the next sample.
-    pub fn room(&self, me: &NodeId) -> Room {
+    pub fn headroom(&self, me: &NodeId) -> Headroom {
         let all = || {
             self.peers
                 .iter()
@@ -325,28 +329,28 @@ impl MemoryLedger {
             those.map(|(id, _)| id.clone()).collect()
         };
         // Half, since a copy also occupies a buffer.
-        let share = |room: u64| usize::try_from(room / 2).unwrap_or(usize::MAX) / SHARDS;
-        Room {
+        let share = |headroom: u64| usize::try_from(headroom / 2).unwrap_or(usize::MAX) / SHARDS;
+        Headroom {
             short: those(|_, usage| usage.is_under_pressure()),
             full: those(|account, _| account.is_full),
             refusing: those(|_, usage| usage.refuses_copies),
-            for_copies: self.own.usage.map(|own| share(own.copy_room())),
-            for_updates: self.own.usage.map(|own| share(own.hard_room())),
+            for_copies: self.own.usage.map(|own| share(own.copy_headroom())),
+            for_updates: self.own.usage.map(|own| share(own.hard_headroom())),
         }
     }
 
     /// The account of a member that has just reported.
     fn renewed(&self, usage: Usage) -> Account {
-        let (mut room, mut is_full) = (usage.room(GROW), usage.is_full());
+        let (mut headroom, mut is_full) = (usage.headroom(GROW), usage.is_full());
         if self.reserves_for_failover() {
             for (at, member) in self.reports() {
-                room = room.min(self.failover_room(at, &member));
+                headroom = headroom.min(self.failover_headroom(at, &member));
                 is_full |= self.would_be_full(at, &member);
             }
         }
         Account {
             usage: Some(usage),
-            credit: room / 2 / (self.peers.len() as u64 + 1),
+            credit: headroom / 2 / (self.peers.len() as u64 + 1),
             is_full,
         }
     }
@@ -371,15 +375,15 @@ impl MemoryLedger {
             .saturating_add(share / 8)
     }
 
-    fn failover_room(&self, at: usize, member: &Usage) -> u64 {
+    fn failover_headroom(&self, at: usize, member: &Usage) -> u64 {
         member
-            .mark(GROW)
+            .watermark(GROW)
             .saturating_sub(self.needs_after_failover(at, member))
     }
 
     fn would_be_full(&self, at: usize, member: &Usage) -> bool {
         self.peers.len() > self.backups
-            && self.failover_room(at, member) < member.mark(HEADROOM_MIN)
+            && self.failover_headroom(at, member) < member.watermark(HEADROOM_MIN)
     }
 
     /// For each member, places a sample of its keys without it, and counts who takes them over.
@@ -472,16 +476,19 @@ mod tests {
     #[test]
     fn a_full_member_refuses_only_the_keys_that_it_would_store() {
         let mut ledger = ledger(&[usage(0), usage(0), usage(800_000)]);
-        assert_eq!(ledger.admit(&key(&ledger, 2, true), 1), Err(NoRoom::Full));
+        assert_eq!(
+            ledger.admit(&key(&ledger, 2, true), 1),
+            Err(NoHeadroom::Full)
+        );
         assert_eq!(ledger.admit(&key(&ledger, 2, false), 1), Ok(()));
-        assert_eq!(ledger.room(&id(0)).full, [id(2)]);
+        assert_eq!(ledger.headroom(&id(0)).full, [id(2)]);
     }
 
     #[test]
     fn a_report_gives_one_credit_however_often_it_is_heard() {
         let mut ledger = ledger(&[usage(0), usage(200_000), usage(0)]);
         let key = key(&ledger, 1, true);
-        // Half of the room, shared by three members.
+        // Half of the headroom, shared by three members.
         assert_eq!(ledger.admit(&key, 99_999), Ok(()));
         assert_eq!(
             ledger.admit(&key, 5_000),
@@ -489,7 +496,7 @@ mod tests {
             "the last write overdraws"
         );
         ledger.on_report(&id(1), usage(200_000));
-        assert_eq!(ledger.admit(&key, 1), Err(NoRoom::NoCredit));
+        assert_eq!(ledger.admit(&key, 1), Err(NoHeadroom::NoCredit));
         let sample = 2;
         ledger.on_report(
             &id(1),
@@ -527,10 +534,10 @@ mod tests {
     fn the_alarm_for_a_failover_comes_long_before_the_refusal_unless_a_member_reserves() {
         let (fits, crowded) = (usage(500_000), usage(520_000));
         assert_eq!(ledger(&[fits; 3]).after_failover(), 781_250);
-        assert!(!ledger(&[fits; 3]).lacks_failover_room());
+        assert!(!ledger(&[fits; 3]).lacks_failover_headroom());
         let mut lenient = ledger(&[crowded; 3]);
         let key = key(&lenient, 0, true);
-        assert!(lenient.lacks_failover_room());
+        assert!(lenient.lacks_failover_headroom());
         assert_eq!(lenient.admit(&key, 1), Ok(()));
         let reserving = Usage {
             reserves_for_failover: true,
@@ -538,12 +545,12 @@ mod tests {
         };
         assert_eq!(
             ledger(&[crowded, crowded, reserving]).admit(&key, 1),
-            Err(NoRoom::Full)
+            Err(NoHeadroom::Full)
         );
     }
 
     #[test]
-    fn growth_during_a_failover_does_not_take_the_room_that_was_reserved_for_it() {
+    fn growth_during_a_failover_does_not_take_the_headroom_that_was_reserved_for_it() {
         let reserving = Usage {
             reserves_for_failover: true,
             ..usage(500_000)
@@ -561,7 +568,7 @@ mod tests {
         let key = key(&ledger, 0, true);
         assert_eq!(
             [ledger.admit(&key, 10_000), ledger.admit(&key, 1)],
-            [Ok(()), Err(NoRoom::Full)]
+            [Ok(()), Err(NoHeadroom::Full)]
         );
         ledger.on_synced();
         assert_eq!(ledger.admit(&key, 1), Ok(()));
@@ -584,11 +591,11 @@ mod tests {
         assert_eq!(ledger.after_failover(), 384_000 + 144_000);
         ledger.install(&id(0), &zoned);
         assert_eq!(ledger.after_failover(), 384_000 + 432_000);
-        assert!(ledger.lacks_failover_room());
+        assert!(ledger.lacks_failover_headroom());
     }
 
     #[test]
-    fn a_node_that_has_refused_copies_waits_for_real_room() {
+    fn a_node_that_has_refused_copies_waits_for_real_headroom() {
         let mut ledger = ledger(&[usage(0)]);
         let refuses = [850_000, 865_000, 850_000, 835_000].map(|stored| {
             ledger.sample(usage(stored));
@@ -613,7 +620,7 @@ mod tests {
             reserves_for_failover: true,
         };
         let ledger = ledger(&[usage(0), absurd, absurd]);
-        assert!(ledger.room(&id(0)).full.contains(&id(1)) && ledger.is_exhausted());
+        assert!(ledger.headroom(&id(0)).full.contains(&id(1)) && ledger.is_exhausted());
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //!   open ─▶ all missing stores are back ─────────────────────────────▶ ends, nothing is lost
 //!        ─▶ some are back, backups cover the others ─▶ a minute ─────▶ ends, as a cold start
 //!                                                                      does without one store
-//!        ─▶ an operator or an option gives the missing stores up ────▶ ends as a possible loss
+//!        ─▶ an operator or an option abandons the missing stores ────▶ ends as a possible loss
 //! ```
 //!
 //! This file has the data. `membership/recovery/outages.rs` opens and ends an outage,

@@ -1,5 +1,5 @@
 //! The snapshot format: what the keepers store of an actor, namely its state, its timers, its
-//! mailbox, its jobs, its history, its attempts and its dedup window.
+//! send state, its jobs, its history, its attempts and its dedup window.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -11,7 +11,7 @@ use super::dedup::{self, DEDUP_BYTES_MAX, DedupWindow};
 use super::defect::Planted;
 use super::history::{HistoryQuery, HistorySlice, StoredHistory};
 use super::jobs::{JobTable, StoredJob};
-use super::sends::Mailbox;
+use super::sends::SendState;
 
 /// The size limit of a backup: a state, the calls of its timers, a long reply, and the short
 /// replies and ids of the dedup window. It is below the transport's frame limit.
@@ -27,10 +27,10 @@ pub struct Snapshot {
     pub dedup: DedupWindow,
     /// The named timers, the next one first.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub named: Vec<StoredTimer>,
-    /// The sends of the actor, and its marks. They outlive the state.
+    pub named_timers: Vec<StoredTimer>,
+    /// The sends of the actor, and its high-water marks. They outlive the state.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub mailbox: Option<Box<Mailbox>>,
+    pub send_state: Option<Box<SendState>>,
     /// The jobs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub jobs: JobTable,
@@ -117,14 +117,14 @@ pub fn is_stateless(snapshot: &[u8]) -> bool {
     snapshot.first().is_none_or(|variant| *variant == 0)
 }
 
-/// Whether a serialized [`Snapshot`] is a tombstone: it has no state, no sends and no marks.
+/// Whether a serialized [`Snapshot`] is a tombstone: no state, sends or high-water marks.
 pub fn is_tombstone(snapshot: &[u8]) -> bool {
-    is_stateless(snapshot) && !has_mail(snapshot)
+    is_stateless(snapshot) && !has_sends_or_marks(snapshot)
 }
 
-/// Whether a serialized [`Snapshot`] has a state, but no timers, mailbox, jobs or history.
+/// Whether a serialized [`Snapshot`] has a state, but no timers, send state, jobs or history.
 #[inline]
-pub fn is_plain(snapshot: &[u8]) -> bool {
+pub fn has_only_state(snapshot: &[u8]) -> bool {
     let [1, remaining @ ..] = snapshot else {
         return false;
     };
@@ -133,61 +133,62 @@ pub fn is_plain(snapshot: &[u8]) -> bool {
     skipped.is_some() && remaining.is_empty()
 }
 
-/// Whether the mailbox in a serialized [`Snapshot`] has sends or marks.
+/// Whether the send state in a serialized [`Snapshot`] has sends or high-water marks.
 #[inline]
-pub fn has_mail(snapshot: &[u8]) -> bool {
-    peek_mail_and_jobs(snapshot).is_some_and(|(has_mail, _)| has_mail)
+pub fn has_sends_or_marks(snapshot: &[u8]) -> bool {
+    peek_sends_and_jobs(snapshot).is_some_and(|(is_pending, _)| is_pending)
 }
 
 /// Whether an import has paused the actor of a serialized [`Snapshot`].
 pub fn is_paused(snapshot: &[u8]) -> bool {
     let peek = || {
-        let mut mailbox = split_at_jobs(snapshot)?.0?;
-        (0..2).try_for_each(|_| skip_list(&mut mailbox))?;
-        (0..3).try_for_each(|_| codec::take_varint(&mut mailbox).map(drop))?;
-        mailbox.first()
+        let mut send_state = split_at_jobs(snapshot)?.0?;
+        (0..2).try_for_each(|_| skip_list(&mut send_state))?;
+        (0..3).try_for_each(|_| codec::take_varint(&mut send_state).map(drop))?;
+        send_state.first()
     };
     peek() == Some(&1)
 }
 
 /// How many jobs a serialized [`Snapshot`] has.
 pub fn job_count(snapshot: &[u8]) -> u64 {
-    peek_mail_and_jobs(snapshot).map_or(0, |(_, jobs)| jobs)
+    peek_sends_and_jobs(snapshot).map_or(0, |(_, jobs)| jobs)
 }
 
-/// Whether a serialized [`Snapshot`] has sends, marks or jobs, which make progress without a call.
+/// Whether a serialized [`Snapshot`] has sends, high-water marks or jobs, which make progress
+/// without a call.
 #[inline]
 pub fn needs_wake_ups(snapshot: &[u8]) -> bool {
-    peek_mail_and_jobs(snapshot).is_some_and(|(has_mail, jobs)| has_mail || jobs > 0)
+    peek_sends_and_jobs(snapshot).is_some_and(|(is_pending, jobs)| is_pending || jobs > 0)
 }
 
 #[inline]
-fn peek_mail_and_jobs(snapshot: &[u8]) -> Option<(bool, u64)> {
-    let (mailbox, mut remaining) = split_at_jobs(snapshot)?;
-    let has_mail = mailbox.is_some_and(|it| !it.starts_with(&[0, 0]));
-    Some((has_mail, codec::take_varint(&mut remaining).unwrap_or(0)))
+fn peek_sends_and_jobs(snapshot: &[u8]) -> Option<(bool, u64)> {
+    let (send_state, mut remaining) = split_at_jobs(snapshot)?;
+    let is_pending = send_state.is_some_and(|it| !it.starts_with(&[0, 0]));
+    Some((is_pending, codec::take_varint(&mut remaining).unwrap_or(0)))
 }
 
 /// Answers a query about the history in a serialized [`Snapshot`], without copying the state. None
 /// if the history is corrupt.
 pub fn read_history(snapshot: &[u8], query: HistoryQuery) -> Option<HistorySlice> {
     let find = || {
-        let (mailbox, mut remaining) = split_at_jobs(snapshot)?;
+        let (send_state, mut remaining) = split_at_jobs(snapshot)?;
         skip_list(&mut remaining)?;
-        Some((mailbox, take_option(&mut remaining)??))
+        Some((send_state, take_option(&mut remaining)??))
     };
-    let Some((mailbox, history)) = find() else {
+    let Some((send_state, history)) = find() else {
         return Some(HistorySlice::default());
     };
     let outbox = || {
-        let mailbox = mailbox.and_then(|it| codec::read::<Mailbox>(it).ok());
-        mailbox.unwrap_or_default().outbox
+        let send_state = send_state.and_then(|it| codec::read::<SendState>(it).ok());
+        send_state.unwrap_or_default().outbox
     };
     let history: StoredHistory = codec::read(history).ok()?;
     Some(history.answer(query, outbox, Planted::NONE))
 }
 
-/// The serialized mailbox, and the fields after it. None if the snapshot ends before.
+/// The serialized send state, and the fields after it. None if the snapshot ends before.
 #[inline]
 fn split_at_jobs(snapshot: &[u8]) -> Option<(Option<&[u8]>, &[u8])> {
     // The index of the variant is also the number of its fields.
@@ -254,8 +255,8 @@ fn first<'a>(snapshot: &'a [u8]) -> Option<((u64, u64), &'a [u8])> {
         2 => Some(take(&mut remaining)?),
         _ => return None,
     };
-    let named = named_after(remaining).and_then(|mut named| take(&mut named));
-    match (unnamed, named) {
+    let named_timers = named_after(remaining).and_then(|mut named_timers| take(&mut named_timers));
+    match (unnamed, named_timers) {
         (Some(one), Some(other)) => Some(Ord::min(one, other)),
         (one, other) => one.or(other),
     }
@@ -275,12 +276,12 @@ pub struct SnapshotRef<'a> {
     pub content: SnapshotContent<Raw<'a>>,
     /// As in [`Snapshot::dedup`].
     pub dedup: &'a DedupWindow,
-    /// As in [`Snapshot::named`].
+    /// As in [`Snapshot::named_timers`].
     #[serde(skip_serializing_if = "is_default")]
-    pub named: &'a [&'a StoredTimer],
-    /// As in [`Snapshot::mailbox`].
+    pub named_timers: &'a [&'a StoredTimer],
+    /// As in [`Snapshot::send_state`].
     #[serde(skip_serializing_if = "is_default")]
-    pub mailbox: Option<&'a Mailbox>,
+    pub send_state: Option<&'a SendState>,
     /// As in [`Snapshot::jobs`].
     #[serde(skip_serializing_if = "is_default")]
     pub jobs: &'a [StoredJob],
@@ -333,8 +334,8 @@ mod tests {
                 attempts: &[],
                 content,
                 dedup,
-                named: &[],
-                mailbox: None,
+                named_timers: &[],
+                send_state: None,
                 jobs: &[],
                 later,
             }
@@ -368,8 +369,8 @@ mod tests {
                 attempts: &[],
                 content,
                 dedup: &dedup,
-                named: &[],
-                mailbox: None,
+                named_timers: &[],
+                send_state: None,
                 jobs: &[],
                 later: &UnknownFields::default(),
             };
@@ -391,7 +392,7 @@ mod tests {
         let mut dedup = DedupWindow::default();
         for n in 0..300 {
             let state = Blob::from(vec![7; n as usize]);
-            for (content, named, next) in [
+            for (content, named_timers, next) in [
                 (SnapshotContent::State(state.clone()), vec![], None),
                 (
                     SnapshotContent::State(state.clone()),
@@ -414,8 +415,8 @@ mod tests {
                     attempts: AttemptLog::default(),
                     content,
                     dedup: dedup.clone(),
-                    named,
-                    mailbox: None,
+                    named_timers,
+                    send_state: None,
                     jobs: JobTable::default(),
                     later: UnknownFields::default(),
                 };

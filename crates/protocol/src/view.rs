@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::codec::{self, UnknownFields};
 use super::outage::{Absent, Outage, Ranking, ReportedLoss};
 use super::site::Site;
-use super::types::{ClusterConfig, ClusterId, Epoch, Mark, Member, NodeId, NodeName, StoreId};
+use super::types::{ClusterConfig, ClusterId, Epoch, Member, NodeId, NodeName, StoreId, ViewId};
 
 /// The most possible losses that are reported. Beyond that, the oldest is dropped.
 pub(crate) const LOSSES_MAX: usize = 16;
@@ -101,9 +101,9 @@ impl View {
         }
     }
 
-    /// The mark that identifies this view.
-    pub fn mark(&self) -> Mark {
-        Mark {
+    /// The id of this view.
+    pub fn id(&self) -> ViewId {
+        ViewId {
             epoch: self.epoch,
             cluster: self.cluster,
         }
@@ -285,7 +285,7 @@ impl View {
     /// Replaces the outage that began in the epoch `since`, if any, with `remainder`. None ends the
     /// outage and clears its report, since nothing is lost.
     pub fn continue_outage(&mut self, since: Epoch, remainder: Option<Outage>) {
-        self.give_up_outage(since);
+        self.abandon_outage(since);
         let recovery = self.recovery.get_or_insert_default();
         match remainder {
             Some(remainder) => recovery.outages.push(remainder),
@@ -296,7 +296,7 @@ impl View {
 
     /// Ends the outage that began in the epoch `since`. Its report stays until an operator accepts
     /// the loss.
-    pub fn give_up_outage(&mut self, since: Epoch) {
+    pub fn abandon_outage(&mut self, since: Epoch) {
         if let Some(recovery) = &mut self.recovery {
             recovery.outages.retain(|it| it.since != since);
         }

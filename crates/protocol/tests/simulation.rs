@@ -115,7 +115,7 @@ const WORKFLOW_CASES: [&str; 37] = [
     "evictions of nodes that live",
     "power losses",
     "stores that count",
-    "ticks with a disk that is given up",
+    "ticks with a failed disk",
     "nodes admitted beside a hung disk",
     "unknown outcomes",
     "poison requests stopped",
@@ -149,7 +149,7 @@ const OF_OUTAGES: [Defect; 4] = [
     Defect::OutageIgnored,
     Defect::AnyCopyProves,
     Defect::GcDuringOutage,
-    Defect::TimeGivesUp,
+    Defect::AbandonedByTimeout,
 ];
 
 /// The defects that runs with disks must find.
@@ -305,7 +305,7 @@ fn disks_bring_a_cluster_back_after_power_losses() {
 }
 
 #[test]
-fn outages_give_up_nothing_that_is_on_a_disk() {
+fn outages_abandon_nothing_that_is_on_a_disk() {
     simulate_all(
         "outages",
         outages::run,
@@ -332,7 +332,7 @@ fn full_members_report_every_loss() {
 }
 
 #[test]
-fn full_stores_give_up_nothing_that_is_on_a_disk() {
+fn full_stores_abandon_nothing_that_is_on_a_disk() {
     let (seeds, cases) = (at_depth(2, MEMORY_SEEDS, 100_000), &MEMORY_CASES[..2]);
     simulate_all(
         "full_stores",

@@ -28,7 +28,7 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::handler::RequestHandler;
-use super::node::ServerNode;
+use super::node::HttpServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
 use crate::http::{Admitted, Body, Counted, keep_alive};
 
@@ -49,7 +49,7 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 pub(super) struct HttpConnection {
     pub(super) peer: SocketAddr,
     pub(super) handler: RequestHandler,
-    pub(super) node: Arc<ServerNode>,
+    pub(super) node: Arc<HttpServerNode>,
     /// Changes when the server shuts down gracefully, and closes when it stops waiting.
     pub(super) closing: watch::Receiver<()>,
 }

@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 
 use self::connection::HttpConnection;
 use self::handler::{HttpService, RequestHandler};
-use self::node::ServerNode;
+use self::node::HttpServerNode;
 use self::slots::ConnectionSlots;
 use self::tls::Tls;
 
@@ -75,7 +75,7 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 pub struct HttpServer {
     listener: TcpListener,
     tls: Option<Tls>,
-    pub(crate) node: Arc<ServerNode>,
+    pub(crate) node: Arc<HttpServerNode>,
     connections_max: usize,
 }
 

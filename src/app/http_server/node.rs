@@ -8,13 +8,13 @@ use statekeeper::http_stats::HttpStats;
 
 /// The node of a server, once it has one.
 #[derive(Default)]
-pub(crate) struct ServerNode {
+pub(crate) struct HttpServerNode {
     node: OnceLock<Node>,
     /// Without a node, these only limit the rate of the log lines.
     own_stats: HttpStats,
 }
 
-impl ServerNode {
+impl HttpServerNode {
     /// Sets the node. Only the first one counts.
     pub(crate) fn set(&self, node: &Node) {
         self.node.get_or_init(|| node.clone());

@@ -83,9 +83,9 @@ impl EvictionEntry {
     /// evicted already. Returns whether this call has exempted it.
     pub(super) fn exempt(&self) -> bool {
         let mut evictable = self.slots.evictable();
-        let has_room =
+        let has_capacity =
             evictable.len() + self.slots.permits.available_permits() > self.slots.reserve;
-        has_room && evictable.remove(&self.number).is_some()
+        has_capacity && evictable.remove(&self.number).is_some()
     }
 }
 

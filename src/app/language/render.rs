@@ -22,7 +22,7 @@ pub fn error(error: &impl ToString) -> String {
 }
 
 /// A number of actors, with the noun.
-pub(crate) fn servers(count: u64) -> String {
+pub(crate) fn actors(count: u64) -> String {
     format!("{count} server{}", if count == 1 { "" } else { "s" })
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn lines(text: &impl ToString) -> Vec<String> {
 }
 
 /// Formats the result of input line `number`, for results that arrive out of order. There is always
-/// a last line, and it has a different mark.
+/// a last line, and it has a different separator.
 pub(crate) fn numbered(number: u64, answer: &Answer) -> Vec<String> {
     let lines = match answer {
         Ok(lines) if lines.is_empty() => vec![""],

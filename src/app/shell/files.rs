@@ -21,7 +21,7 @@ use crate::app::options::usage;
 use crate::app::target::ShellTarget;
 use crate::app::transfer::export::write_all;
 use crate::app::transfer::import::{find_gap, read_all};
-use crate::app::transfer::marks::EndMark;
+use crate::app::transfer::trailer::Trailer;
 
 /// The name that stands for standard output, or standard input.
 const STANDARD: &str = "-";
@@ -46,7 +46,7 @@ pub(super) async fn export(place: &ShellTarget, file: &str) -> Answer {
         (end, quoted(file))
     };
     let end = end.map_err(|reason| render::error(&reason))?;
-    let done = format!("exported {} to {to}", render::servers(end.count));
+    let done = format!("exported {} to {to}", render::actors(end.count));
     if !end.missing.is_empty() {
         return Err(render::error(&format!(
             "{done}, but the export is incomplete: these nodes are missing: {}; start them and export to a new file, or export their stores with '{} --export-stores DIR...'",
@@ -57,7 +57,7 @@ pub(super) async fn export(place: &ShellTarget, file: &str) -> Answer {
     Ok(Vec::from_iter((file != STANDARD).then_some(done)))
 }
 
-async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<EndMark, String> {
+async fn write_file(place: &ShellTarget, target: PathBuf) -> Result<Trailer, String> {
     // This task creates and owns the temporary file, so that a signal removes it at once, even in
     // the middle of a write.
     let pending = PendingFile::new(target)?;

@@ -43,7 +43,7 @@ use crate::app::shell::input::{Input, lines};
 use crate::app::target::ShellTarget;
 
 /// The text for a user who has stopped waiting for an answer.
-const GIVEN_UP: &str =
+const INTERRUPTED: &str =
     "no longer waited for: the outcome is unknown; 'read' and 'whereis' tell more";
 /// The concurrency limit of `--concurrent`.
 const IN_FLIGHT_MAX: usize = 64;
@@ -327,7 +327,7 @@ async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Sig
                 outcome = outcome(target, line, LineSource::ByPerson) => outcome,
                 signal = signals.any() => match signal {
                     // The lines that were pasted after this one are dropped, too.
-                    Received::Interrupt if given_up().is_ok() && signals.forget_interrupts().is_ok() => break,
+                    Received::Interrupt if report_interrupt().is_ok() && signals.forget_interrupts().is_ok() => break,
                     Received::Interrupt | Received::Terminate | Received::Hangup => return ShellExit::SILENT,
                 },
             };
@@ -345,8 +345,8 @@ async fn run_editor(target: &ShellTarget, editor: &mut Editor, signals: &mut Sig
 
 /// Reports that the shell has stopped waiting for the result. Starts a new line first, since the
 /// terminal has printed `^C`.
-fn given_up() -> io::Result<()> {
-    print(&[String::new(), render::error(&GIVEN_UP)])
+fn report_interrupt() -> io::Result<()> {
+    print(&[String::new(), render::error(&INTERRUPTED)])
 }
 
 /// Executes a line on the node. `quit` and `leave` also end the shell; the node of this process

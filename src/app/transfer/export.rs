@@ -1,5 +1,5 @@
 //! Writes all actors of the cluster as lines of JSON. While nodes are missing, the export is still
-//! written, and its end mark names them.
+//! written, and its trailer names them.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -8,15 +8,15 @@ use statekeeper::transfer::{TransferReply, TransferRequest};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use super::client::{TransferClient, run_blocking, unexpected};
-use super::marks::EndMark;
 use super::output::Output;
+use super::trailer::Trailer;
 use crate::app::target::ShellTarget;
 
-/// Writes all actors, and returns the end mark. It flushes after each page.
+/// Writes all actors, and returns the trailer. It flushes after each page.
 pub(crate) async fn write_all(
     place: &ShellTarget,
     to: &mut (dyn AsyncWrite + Send + Unpin),
-) -> Result<EndMark, String> {
+) -> Result<Trailer, String> {
     let (mut client, mut output) = (TransferClient::new(place), Output::new(Vec::new()));
     let (mut from, mut all_missing) = (None, BTreeSet::new());
     loop {
@@ -27,14 +27,14 @@ pub(crate) async fn write_all(
             knows_jobs: true,
             knows_events: true,
         };
-        let (servers, next) = match client.send(&request).await? {
+        let (actors, next) = match client.send(&request).await? {
             TransferReply::Exported {
-                servers,
+                actors,
                 next,
                 missing,
             } => {
                 all_missing.extend(missing);
-                (servers, next)
+                (actors, next)
             }
             TransferReply::Later(reason) => {
                 client.pause(reason).await?;
@@ -44,7 +44,7 @@ pub(crate) async fn write_all(
         };
         client.record_progress();
         output = run_blocking(move || {
-            let pushed = servers.into_iter().try_for_each(|it| output.push(it));
+            let pushed = actors.into_iter().try_for_each(|it| output.push(it));
             pushed.map(|()| output)
         })
         .await?;

@@ -8,15 +8,15 @@
 use std::collections::VecDeque;
 
 use statekeeper::transfer::{
-    CONTENT_BYTES_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, SERVERS_MAX, Saved, TransferReply,
-    TransferRequest,
+    BATCH_ACTORS_MAX, CONTENT_BYTES_MAX, Imported, NOT_UNDERSTOOD, PAGE_TYPES, Saved,
+    TransferReply, TransferRequest,
 };
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::client::{TransferClient, run_blocking, unexpected};
 use super::line;
-use super::marks::CompletenessCheck;
 use super::split::{ActorText, Splitter};
+use super::trailer::CompletenessCheck;
 use crate::app::language::render;
 use crate::app::target::ShellTarget;
 use crate::http::text::TextDecoder;
@@ -142,16 +142,17 @@ async fn import_all(
         let parse = |it: ActorText| (it.line, line::read(&it.text, it.line));
         let read = run_blocking(move || Vec::from_iter(batch.into_iter().map(parse))).await;
         let mut open = Vec::new();
-        for (number, server) in read {
-            match server {
-                Ok(mut server) => {
-                    let content = &mut server.content;
-                    let has_work =
-                        content.has_timers() || content.mail.is_some() || !content.jobs.is_empty();
+        for (number, saved) in read {
+            match saved {
+                Ok(mut saved) => {
+                    let content = &mut saved.content;
+                    let has_work = content.has_timers()
+                        || content.send_state.is_some()
+                        || !content.jobs.is_empty();
                     // An actor that is not replaced yet may send to any that is.
                     content.is_paused = has_work || replaces;
                     tally.has_paused |= content.is_paused;
-                    open.push((number, server));
+                    open.push((number, saved));
                 }
                 Err(reason) => tally.refuse(number, reason),
             }
@@ -177,16 +178,16 @@ async fn send_batch(
     replaces: bool,
     tally: &mut ImportTally,
 ) -> Result<Option<String>, String> {
-    let servers = open.iter().map(|(_, server)| server.clone()).collect();
+    let actors = open.iter().map(|(_, saved)| saved.clone()).collect();
     let mut contents = open.iter().map(|(_, it)| &it.content);
     let request = if contents.clone().any(|it| it.history.is_some()) {
-        TransferRequest::ImportWithEvents { servers, replaces }
+        TransferRequest::ImportWithEvents { actors, replaces }
     } else if contents.clone().any(|it| !it.jobs.is_empty()) {
-        TransferRequest::ImportWithJobs { servers, replaces }
-    } else if contents.any(|it| it.mail.is_some()) {
-        TransferRequest::ImportWithSends { servers, replaces }
+        TransferRequest::ImportWithJobs { actors, replaces }
+    } else if contents.any(|it| it.send_state.is_some()) {
+        TransferRequest::ImportWithSends { actors, replaces }
     } else {
-        TransferRequest::Import { servers, replaces }
+        TransferRequest::Import { actors, replaces }
     };
     let outcomes = match client.send(&request).await? {
         TransferReply::Imported(outcomes) if outcomes.len() == open.len() => outcomes,
@@ -194,11 +195,11 @@ async fn send_batch(
         _ => return Err(unexpected()),
     };
     let mut later = None;
-    for ((number, server), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
-        let needs_resume = server.content.is_paused || PAGE_TYPES.contains(&&*server.server);
+    for ((number, saved), outcome) in std::mem::take(open).into_iter().zip(outcomes) {
+        let needs_resume = saved.content.is_paused || PAGE_TYPES.contains(&&*saved.actor_type);
         // An earlier import may have paused an actor that exists.
         if outcome == Imported::Existed || outcome == Imported::New && needs_resume {
-            let actor = (server.server.clone(), server.key.clone());
+            let actor = (saved.actor_type.clone(), saved.key.clone());
             tally.to_resume.push(actor);
         }
         match outcome {
@@ -206,7 +207,7 @@ async fn send_batch(
             Imported::Existed => tally.existed += 1,
             Imported::Refused(reason) => tally.refuse(number, reason),
             Imported::Later(reason) => {
-                open.push((number, server));
+                open.push((number, saved));
                 later = Some(reason);
             }
         }
@@ -224,14 +225,14 @@ async fn resume_all(
         let batch = paused
             .iter()
             .rev()
-            .take(SERVERS_MAX)
-            .take_while(|(server, key)| {
-                bytes += server.len() + key.len();
+            .take(BATCH_ACTORS_MAX)
+            .take_while(|(actor_type, key)| {
+                bytes += actor_type.len() + key.len();
                 bytes < BATCH_BYTES
             });
         let start = paused.len() - batch.count();
-        let servers = paused[start..].to_vec();
-        let outcomes = match client.send(&TransferRequest::Resume { servers }).await? {
+        let actors = paused[start..].to_vec();
+        let outcomes = match client.send(&TransferRequest::Resume { actors }).await? {
             TransferReply::Imported(outcomes) if start + outcomes.len() == paused.len() => outcomes,
             _ => return Err(unexpected()),
         };
@@ -300,7 +301,7 @@ impl<'a> LineReader<'a> {
     /// Reads the lines for one request. Empty at the end of the input.
     async fn next_batch(&mut self) -> Result<Vec<ActorText>, String> {
         let (mut batch, mut bytes) = (Vec::new(), 0);
-        while batch.len() < SERVERS_MAX
+        while batch.len() < BATCH_ACTORS_MAX
             && bytes < BATCH_BYTES
             && let Some(actor) = self.next_line().await?
         {
@@ -321,7 +322,7 @@ impl ImportTally {
 
     /// How many actors were imported, for a message.
     pub(crate) fn done(&self, replaces: bool) -> String {
-        let (new, existed) = (render::servers(self.new), self.existed);
+        let (new, existed) = (render::actors(self.new), self.existed);
         match (existed, replaces) {
             (0, _) => format!("imported {new}"),
             (_, true) => format!("imported {new}, and replaced {existed}"),

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use rmpv::Value;
 use serde::{Deserialize, Deserializer, Serialize};
-use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedMail, SavedTimer};
+use statekeeper::transfer::{CONTENT_BYTES_MAX, Saved, SavedContent, SavedSendState, SavedTimer};
 use statekeeper::{Version, untyped};
 
 use super::history::ExportEvents;
 use super::job::ExportJob;
-use super::mail::{ExportMark, ExportSend, ExportStream};
-use super::marks::Marks;
+use super::sends::{ExportHighWaterMark, ExportSend, ExportStream};
+use super::trailer::Delimiters;
 use crate::http::json;
 
 /// The longest name of a type or of an actor.
@@ -26,7 +26,7 @@ const REASON_MAX: usize = 200;
 #[serde(deny_unknown_fields)]
 struct ExportLine<V> {
     #[serde(rename = "type")]
-    server: String,
+    actor_type: String,
     key: String,
     #[serde(default)]
     version: V,
@@ -43,7 +43,7 @@ struct ExportLine<V> {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     sends: Vec<ExportSend>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    received: Vec<ExportMark>,
+    received: Vec<ExportHighWaterMark>,
     #[serde(default, skip_serializing_if = "is_zero")]
     deleted: bool,
     #[serde(default, skip_serializing_if = "is_zero")]
@@ -59,11 +59,11 @@ struct ExportLine<V> {
 
 /// The field `version` as an export writes it.
 #[derive(Serialize)]
-struct MarkedVersion {
+struct DelimitedVersion {
     #[serde(flatten)]
     version: Version,
     #[serde(flatten)]
-    marks: Marks,
+    delimiters: Delimiters,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -81,14 +81,14 @@ struct ExportTimer {
 }
 
 /// Serializes an actor, and appends it as a line with its newline.
-pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), String> {
+pub(super) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> Result<(), String> {
     let Saved {
-        server,
+        actor_type,
         key,
         version,
         content,
     } = saved;
-    let unreadable = |reason| format!("{server} '{key}' cannot be read: {reason}");
+    let unreadable = |reason| format!("{actor_type} '{key}' cannot be read: {reason}");
     let value = |bytes: &[u8]| json::of_packed(bytes).map_err(unreadable);
     let timer = |SavedTimer {
                      name,
@@ -103,8 +103,8 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
             call: value(&call)?,
         })
     };
-    let mail = content.mail.map(|it| *it).unwrap_or_default();
-    let sends = mail.sends.into_iter().map(ExportSend::of);
+    let send_state = content.send_state.map(|it| *it).unwrap_or_default();
+    let sends = send_state.sends.into_iter().map(ExportSend::of);
     let jobs = content.jobs.into_iter().map(ExportJob::of);
     let history = content.history.map(|it| ExportEvents::of(*it));
     let line = ExportLine {
@@ -115,18 +115,25 @@ pub(super) fn write(saved: Saved, marks: Marks, to: &mut Vec<u8>) -> Result<(), 
             .into_iter()
             .map(timer)
             .collect::<Result<_, String>>()?,
-        stream: ExportStream(mail.stream),
-        last_send: mail.last,
+        stream: ExportStream(send_state.stream),
+        last_send: send_state.last,
         sends: sends.collect::<Result<_, _>>().map_err(unreadable)?,
-        received: mail.marks.into_iter().map(ExportMark::of).collect(),
-        deleted: mail.is_deleted,
+        received: send_state
+            .marks
+            .into_iter()
+            .map(ExportHighWaterMark::of)
+            .collect(),
+        deleted: send_state.is_deleted,
         state_version: content.state_version,
-        state: (!mail.is_deleted)
+        state: (!send_state.is_deleted)
             .then(|| value(&content.state))
             .transpose()?,
-        server,
+        actor_type,
         key,
-        version: MarkedVersion { version, marks },
+        version: DelimitedVersion {
+            version,
+            delimiters,
+        },
     };
     serde_json::to_writer(&mut *to, &line).map_err(|error| error.to_string())?;
     to.push(b'\n');
@@ -145,7 +152,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         );
     }
     let ExportLine {
-        server,
+        actor_type,
         key,
         version,
         timers,
@@ -159,12 +166,12 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         state_version,
         state,
     } = serde_json::from_slice(text).or_else(|_| converted(text, first))?;
-    let has_mail = !sends.is_empty() || !received.is_empty();
+    let has_sends_or_marks = !sends.is_empty() || !received.is_empty();
     let has_rest = !timers.is_empty() || !jobs.is_empty() || history.is_some();
     let state = match (state, deleted) {
         (Some(state), false) => json::packed(state)?,
         (None, false) => return Err("missing field `state`".to_owned()),
-        (None | Some(Value::Nil), true) if has_mail && !has_rest => Vec::new(),
+        (None | Some(Value::Nil), true) if has_sends_or_marks && !has_rest => Vec::new(),
         (_, true) => {
             return Err(
                 "a deleted actor must have `sends` or `received`, and no state, timers, jobs or history"
@@ -173,12 +180,15 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         }
     };
     let sends = sends.into_iter().map(ExportSend::into_saved);
-    let mail = SavedMail {
+    let send_state = SavedSendState {
         is_deleted: deleted,
         stream: stream.0,
         last: last_send,
         sends: sends.collect::<Result<_, _>>()?,
-        marks: received.into_iter().map(ExportMark::into_saved).collect(),
+        marks: received
+            .into_iter()
+            .map(ExportHighWaterMark::into_saved)
+            .collect(),
     };
     if has_duplicates(timers.iter().map(|it| &it.name)) {
         return Err("two timers have one name, or none; give each its own".to_owned());
@@ -207,7 +217,7 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         state: state.into(),
         jobs: jobs.collect::<Result<_, _>>()?,
         history: history.map(ExportEvents::into_saved).transpose()?,
-        mail: has_mail.then(|| Box::new(mail)),
+        send_state: has_sends_or_marks.then(|| Box::new(send_state)),
         timers: timers
             .into_iter()
             .map(timer)
@@ -215,14 +225,16 @@ pub(super) fn read(text: &[u8], first: u64) -> Result<Saved, String> {
         is_paused: false,
     };
     // A longer request would not reach the node, which then could not refuse this line alone.
-    if content.approx_bytes() > CONTENT_BYTES_MAX || server.len().max(key.len()) > NAME_BYTES_MAX {
+    if content.approx_bytes() > CONTENT_BYTES_MAX
+        || actor_type.len().max(key.len()) > NAME_BYTES_MAX
+    {
         return Err(
             "its name, its state, its timers, its sends or its jobs are longer than any actor's"
                 .to_owned(),
         );
     }
     Ok(Saved {
-        server,
+        actor_type,
         key,
         version,
         content,
@@ -295,7 +307,7 @@ mod tests {
             let mut again = Vec::new();
             for line in text.lines() {
                 let saved = read(line.as_bytes(), 1).expect("it is read");
-                write(saved, Marks::default(), &mut again).expect("it is written");
+                write(saved, Delimiters::default(), &mut again).expect("it is written");
             }
             assert_eq!(String::from_utf8_lossy(&again), text);
         }
@@ -305,13 +317,13 @@ mod tests {
     fn a_line_needs_only_type_key_and_state() {
         let line = read(br#"{"state": 5, "key": "ann", "type": "player"}"#, 1);
         let Saved {
-            server,
+            actor_type,
             key,
             content,
             ..
         } = line.expect("it is read");
         assert_eq!(
-            (&*server, &*key, &*content.state),
+            (&*actor_type, &*key, &*content.state),
             ("player", "ann", &[5][..])
         );
     }

@@ -9,10 +9,10 @@
 //! | `line.rs` | the format: one actor as one line of JSON |
 //! | `job.rs` | the jobs in a line |
 //! | `history.rs` | the events in a line |
-//! | `mail.rs` | the sends and the marks of receivers in such a line |
+//! | `sends.rs` | the sends and the high-water marks in such a line |
 //! | `split.rs` | finds the actors in a file that another tool may have reformatted |
-//! | `marks.rs` | the start and end marks that reveal an incomplete export |
-//! | `output.rs` | writes the lines with their marks |
+//! | `trailer.rs` | the header and the trailer, which reveal an incomplete export |
+//! | `output.rs` | writes the lines with the header and the trailer |
 //! | `client.rs` | sends the requests to the node, with retries |
 
 mod client;
@@ -21,8 +21,8 @@ mod history;
 pub(crate) mod import;
 mod job;
 mod line;
-mod mail;
-pub(crate) mod marks;
 mod output;
+mod sends;
 mod split;
 pub(crate) mod stores;
+pub(crate) mod trailer;

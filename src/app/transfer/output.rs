@@ -1,5 +1,5 @@
-//! Writes the lines of an export with their marks. It holds one actor back, since only the last
-//! line gets the end mark.
+//! Writes the lines of an export with the header and the trailer. It holds one actor back, since
+//! only the last line gets the trailer.
 
 use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
@@ -7,9 +7,9 @@ use std::io::{BufWriter, Write};
 use statekeeper::transfer::Saved;
 
 use super::line;
-use super::marks::{EndMark, Marks};
+use super::trailer::{Delimiters, Trailer};
 
-/// An export that is being written. Without [`finish`](Self::finish) it has no end mark.
+/// An export that is being written. Without [`finish`](Self::finish) it has no trailer.
 pub(super) struct Output<W: Write> {
     to: BufWriter<W>,
     held: Option<Saved>,
@@ -39,24 +39,24 @@ impl<W: Write> Output<W> {
         Ok(self.to.get_mut())
     }
 
-    /// Writes the last line, and returns its mark. An export without actors stays empty.
-    pub(super) fn finish(&mut self, missing: BTreeSet<String>) -> Result<EndMark, String> {
+    /// Writes the last line, and returns the trailer. An export without actors stays empty.
+    pub(super) fn finish(&mut self, missing: BTreeSet<String>) -> Result<Trailer, String> {
         let count = self.count;
-        let end = EndMark { count, missing };
+        let end = Trailer { count, missing };
         self.write_held(Some(end.clone()))?;
         self.flush().map(|_| end)
     }
 
-    fn write_held(&mut self, export_end: Option<EndMark>) -> Result<(), String> {
+    fn write_held(&mut self, export_end: Option<Trailer>) -> Result<(), String> {
         let Some(actor) = self.held.take() else {
             return Ok(());
         };
-        let marks = Marks {
+        let delimiters = Delimiters {
             export_start: self.count == 1,
             export_end,
         };
         let mut text = Vec::new();
-        line::write(actor, marks, &mut text)?;
+        line::write(actor, delimiters, &mut text)?;
         self.to.write_all(&text).map_err(|error| error.to_string())
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn export_stores(paths: &[PathBuf]) -> Result<(), String> {
                 "the export was interrupted: {why}; no store was changed, so fix that and export again"
             )
         })?;
-    report(&format!("exported {}", render::servers(end.count)));
+    report(&format!("exported {}", render::actors(end.count)));
     Ok(())
 }
 

@@ -7,7 +7,7 @@
 //! ```
 //! A death notice needs no encryption, and a replay is harmless: an incarnation that has ended
 //! stays ended. The notice begins with its length, which is too small to be mistaken for a node's
-//! [magic bytes](super::noise::MARK).
+//! [magic bytes](super::noise::MAGIC).
 
 use std::io;
 

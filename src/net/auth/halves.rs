@@ -99,7 +99,7 @@ impl WriteHalf {
         self.sealer.skip();
     }
 
-    /// Waits until the socket has room.
+    /// Waits until the socket has capacity.
     pub(crate) async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
     }

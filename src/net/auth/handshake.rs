@@ -7,7 +7,7 @@
 //!     ClientHello{me, expect}
 //!       + proof("initiator")      ─────▶  (an unauthenticated peer never gets a proof)
 //!                                 ◀─────  ServerHello{me, verdict} + proof("acceptor", hello)
-//!     Go                          ─────▶  (the initiator has no other link, or gave it up)
+//!     Go                          ─────▶  (the initiator has no other link, or closed it)
 //!                                 ◀─────  Ready (neither has the acceptor)
 //!   instead of its next message, either side may send Refused(why) and close
 //! ```

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //!   initiator                        acceptor
-//!     MARK, ephemeral key  ─────▶
-//!                          ◀─────   MARK, ephemeral key, tag     both now share a secret
+//!     MAGIC, ephemeral key ─────▶
+//!                          ◀─────   MAGIC, ephemeral key, tag    both now share a secret
 //!     records: length u16, ciphertext
 //! ```
 //! Noise alone authenticates nobody here, since anyone can generate such keys. Each connection has
@@ -22,7 +22,7 @@ use super::refusal::HandshakeError;
 
 /// The magic bytes that begin each direction. The first byte is that of TLS, which release 0.1.0
 /// speaks. So a node of that release answers with an alert, and we can report what it is.
-pub(crate) const MARK: [u8; 2] = [0x16, b's'];
+pub(crate) const MAGIC: [u8; 2] = [0x16, b's'];
 /// The first bytes of a TLS client.
 pub(crate) const TLS_HELLO: [u8; 2] = [0x16, 3];
 /// The first bytes of a TLS alert.
@@ -68,17 +68,17 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut noise = begin(Builder::build_initiator)?;
-    let mut first = [0; MARK.len() + FIRST_BYTES];
-    first[..MARK.len()].copy_from_slice(&MARK);
+    let mut first = [0; MAGIC.len() + FIRST_BYTES];
+    first[..MAGIC.len()].copy_from_slice(&MAGIC);
     noise
-        .write_message(&[], &mut first[MARK.len()..])
+        .write_message(&[], &mut first[MAGIC.len()..])
         .map_err(io::Error::other)?;
     io.write_all(&first).await?;
     io.flush().await?;
-    let mut mark = [0; MARK.len()];
-    io.read_exact(&mut mark).await?;
-    match mark {
-        MARK => {}
+    let mut magic = [0; MAGIC.len()];
+    io.read_exact(&mut magic).await?;
+    match magic {
+        MAGIC => {}
         TLS_ALERT => return Err(HandshakeError::Tls),
         _ => return Err(NO_NOISE),
     }
@@ -88,8 +88,8 @@ where
     Channel::new(io, noise)
 }
 
-/// Runs the Noise handshake on an inbound connection, whose [`MARK`] has been read. The caller sets
-/// the timeout.
+/// Runs the Noise handshake on an inbound connection, whose [`MAGIC`] has been read. The caller
+/// sets the timeout.
 pub(crate) async fn accept<S>(mut io: S) -> Result<(Channel<S>, Binding), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -98,10 +98,10 @@ where
     let mut first = [0; FIRST_BYTES];
     io.read_exact(&mut first).await?;
     noise.read_message(&first, &mut []).map_err(|_| NO_NOISE)?;
-    let mut second = [0; MARK.len() + SECOND_BYTES];
-    second[..MARK.len()].copy_from_slice(&MARK);
+    let mut second = [0; MAGIC.len() + SECOND_BYTES];
+    second[..MAGIC.len()].copy_from_slice(&MAGIC);
     noise
-        .write_message(&[], &mut second[MARK.len()..])
+        .write_message(&[], &mut second[MAGIC.len()..])
         .map_err(|_| NO_NOISE)?;
     io.write_all(&second).await?;
     io.flush().await?;
@@ -248,9 +248,9 @@ where
 {
     let accept = async {
         let mut theirs = theirs;
-        let mut mark = [0; MARK.len()];
-        theirs.read_exact(&mut mark).await.unwrap();
-        assert_eq!(mark, MARK);
+        let mut magic = [0; MAGIC.len()];
+        theirs.read_exact(&mut magic).await.unwrap();
+        assert_eq!(magic, MAGIC);
         accept(theirs).await
     };
     let (ours, theirs) = tokio::join!(connect(ours), accept);
@@ -305,9 +305,9 @@ mod tests {
         listener: TcpListener,
     ) -> Result<(Channel<TcpStream>, Binding), HandshakeError> {
         let mut socket = listener.accept().await?.0;
-        let mut mark = [0; MARK.len()];
-        socket.read_exact(&mut mark).await?;
-        assert_eq!(mark, MARK);
+        let mut magic = [0; MAGIC.len()];
+        socket.read_exact(&mut magic).await?;
+        assert_eq!(magic, MAGIC);
         accept(socket).await
     }
 

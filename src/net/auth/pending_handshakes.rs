@@ -38,14 +38,14 @@ impl Unproven {
     }
 
     /// Spawns the task of a connection from that address. Returns whether another task was aborted
-    /// to make room for it.
+    /// to free capacity for it.
     pub(crate) fn spawn<F>(&self, addr: IpAddr, task: impl FnOnce(HandshakeSlot) -> F) -> bool
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let (number, crowded_out) = {
             let mut list = lock(&self.0);
-            let crowded_out = list.make_room();
+            let crowded_out = list.evict_if_full();
             (list.add(addr), crowded_out)
         };
         let was_full = crowded_out.inspect(AbortHandle::abort).is_some();
@@ -78,7 +78,7 @@ impl HandshakeList {
     }
 
     /// Removes one connection if there are too many, and returns its task.
-    fn make_room(&mut self) -> Option<AbortHandle> {
+    fn evict_if_full(&mut self) -> Option<AbortHandle> {
         if self.tasks.len() < self.most {
             return None;
         }
@@ -109,7 +109,7 @@ mod tests {
             tasks: BTreeMap::new(),
         };
         let enter = |unproven: &mut HandshakeList, addr| {
-            let gone = unproven.make_room();
+            let gone = unproven.evict_if_full();
             let number = unproven.add(addr);
             let task = tokio::spawn(std::future::pending::<()>());
             unproven.attach(number, task.abort_handle());

@@ -140,7 +140,7 @@ async fn serve(
     let mut first = [0; 2];
     stream.read_exact(&mut first).await?;
     match first {
-        noise::MARK => {}
+        noise::MAGIC => {}
         noise::TLS_HELLO => return Err(noise::refuse_tls(&mut stream).await),
         length => {
             let who = death_notice::receive(&mut stream, length, &hub.config.cookie).await?;

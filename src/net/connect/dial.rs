@@ -136,8 +136,8 @@ pub(crate) async fn dial(
             None => {
                 let (done, outcome) = watch::channel(None);
                 in_progress.insert(target.clone(), outcome.clone());
-                // The dial runs in its own task: a caller that gives up must not cancel it for the
-                // others.
+                // The dial runs in its own task: a caller that stops waiting must not cancel it for
+                // the others.
                 tokio::spawn(run(Arc::clone(hub), Arc::clone(dials), target, done));
                 outcome
             }

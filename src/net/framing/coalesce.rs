@@ -38,7 +38,7 @@ impl Groups {
     /// Whether a shard may send an ack-eliciting frame now. If not, it waits, and
     /// [`arrived`](Self::arrived) reports when it may.
     pub(crate) fn may_ask(&mut self, lane: usize) -> bool {
-        // The shard's own frame does not count: the shard has given it up.
+        // The shard's own frame does not count: it has timed out.
         let may = self.unacked & !(1 << lane) == 0;
         if !may {
             self.waiting |= 1 << lane;

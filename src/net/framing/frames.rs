@@ -90,7 +90,7 @@ pub(crate) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Appends the frame to a record, which must have room for it.
+    /// Appends the frame to a record, which must have space for it.
     pub(crate) fn write(self, record: &mut Vec<u8>) {
         let Self { lane, form, body } = self;
         debug_assert!(lane < LANES_MAX && body.len() <= usize::from(u16::MAX));

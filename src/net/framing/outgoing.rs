@@ -4,7 +4,7 @@
 //! ```text
 //!   Free ──a thread adds a frame──▶ Taken ──all is written──▶ Free
 //!    │                              ▲ │ ▲
-//!    │ more shards are expected     │ │ │ the socket has room: the writer task resumes
+//!    │ more shards are expected     │ │ │ the socket has capacity: the writer task resumes
 //!    ▼                              │ ▼ │
 //!   Soon ──the last of them, or ────┘ Blocked: the socket is full
 //!          the writer task
@@ -51,7 +51,7 @@ enum WriteTurn {
     Free(WriteHalf),
     /// The thread that is writing now, or the writer task while it waits for the socket.
     Taken,
-    /// The writer task, when the socket has room.
+    /// The writer task, when the socket has capacity.
     Blocked(WriteHalf),
     /// The last of the expected shards, or the writer task when these shards have had time to send.
     Soon(WriteHalf),
@@ -118,7 +118,7 @@ impl Outgoing {
         lock(&self.state).groups.may_ask(lane)
     }
 
-    /// Adds a frame. Writes it at once, if the socket has room and the frame need not wait for
+    /// Adds a frame. Writes it at once, if the socket has capacity and the frame need not wait for
     /// others.
     pub(crate) fn send(
         &self,
@@ -190,8 +190,8 @@ impl Outgoing {
     }
 
     /// Backpressure: whether the queue is short enough for more frames.
-    pub(crate) fn has_room(&self) -> bool {
-        lock(&self.state).queue.has_room()
+    pub(crate) fn has_capacity(&self) -> bool {
+        lock(&self.state).queue.has_capacity()
     }
 
     /// Flushes the queue, unless another thread is writing, or other shards are about to add
@@ -214,7 +214,7 @@ impl Outgoing {
         }
     }
 
-    /// Writes the queue as far as the socket has room. The caller has set the turn to
+    /// Writes the queue as far as the socket has capacity. The caller has set the turn to
     /// [`WriteTurn::Taken`].
     fn write<'a>(&'a self, mut state: MutexGuard<'a, OutgoingState>, mut socket: WriteHalf) {
         for _ in 0..RECORDS_PER_TURN_MAX {
@@ -282,7 +282,7 @@ impl Outgoing {
         matches!(lock(&self.state).turn, WriteTurn::Soon(_))
     }
 
-    /// Waits until the socket has room, and writes.
+    /// Waits until the socket has capacity, and writes.
     async fn resume(&self, socket: WriteHalf) {
         loop {
             tokio::select! {
@@ -436,7 +436,7 @@ mod tests {
                         // Now and then a frame is too long for a socket to take at once.
                         let length = if n % 500 == 7 { 6_000_000 } else { n % 300 };
                         body.resize(8 + length, lane as u8);
-                        while !out.has_room() {
+                        while !out.has_capacity() {
                             std::thread::yield_now();
                         }
                         out.send(lane, AckFlags::default(), body).unwrap();
@@ -561,13 +561,13 @@ mod tests {
             }
             let refused = out.send(0, AckFlags::default(), body.clone());
             assert_eq!(refused, Err(EnqueueError::Full));
-            assert!(!out.has_room());
+            assert!(!out.has_capacity());
             assert!(sent * body.len() > 60 << 20, "the queue's capacity is used");
             for _ in 0..sent {
                 assert!(theirs.next(&out).await.1 == body);
             }
             until("all is written", || is_idle(&out)).await;
-            assert!(out.has_room());
+            assert!(out.has_capacity());
         }
     }
 

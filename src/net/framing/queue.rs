@@ -25,7 +25,7 @@ const BACKPRESSURE_BYTES: usize = 4 * 1024 * 1024;
 /// window per round trip, which is 256 MB a second at 1 ms. A larger window would delay small
 /// frames for longer.
 pub(super) const WINDOW: usize = 256 * 1024;
-/// The minimum size of a piece. No piece is added to a record with less room.
+/// The minimum size of a piece. No piece is added to a record with less space.
 const PIECE_MIN: usize = 1024;
 
 /// The send queue of one link.
@@ -67,7 +67,7 @@ impl SendQueue {
     }
 
     /// Whether the queue is short enough for more frames.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.bytes < BACKPRESSURE_BYTES
     }
 
@@ -125,8 +125,8 @@ impl SendQueue {
 
     fn add_small(&mut self, frame: Frame<'_>) {
         let length = HEAD_BYTES + frame.body.len();
-        let has_room = |record: &&mut Vec<u8>| record.len() + length <= PLAIN_MAX;
-        match self.records.back_mut().filter(has_room) {
+        let has_capacity = |record: &&mut Vec<u8>| record.len() + length <= PLAIN_MAX;
+        match self.records.back_mut().filter(has_capacity) {
             Some(record) => frame.write(record),
             None => {
                 let mut record = std::mem::take(&mut self.spare);
@@ -168,12 +168,12 @@ impl SendQueue {
     /// Adds a piece from the lane whose turn it is, if that lane has one and has credit.
     fn add_piece(&mut self, record: &mut Vec<u8>) {
         let LaneQueue { frames, credit, .. } = &mut self.lanes[self.turn];
-        let room = PLAIN_MAX - HEAD_BYTES - record.len();
+        let free = PLAIN_MAX - HEAD_BYTES - record.len();
         let Some(large) = frames.front_mut() else {
             return;
         };
         let remainder = &large.body[large.sent..];
-        let length = remainder.len().min(room).min(*credit);
+        let length = remainder.len().min(free).min(*credit);
         if length < remainder.len().min(PIECE_MIN) {
             return;
         }

@@ -61,8 +61,8 @@ impl Inlet {
         let arrived = match (form, body.try_into()) {
             (Form::Credit, Ok(bytes)) => {
                 // Cap the credit: a peer that grants more than it received only hurts itself.
-                let room = WINDOW.saturating_sub(credit.available_permits());
-                return credit.add_permits(room.min(u32::from_be_bytes(bytes) as usize));
+                let free = WINDOW.saturating_sub(credit.available_permits());
+                return credit.add_permits(free.min(u32::from_be_bytes(bytes) as usize));
             }
             (Form::Credit, Err(_)) => return,
             (Form::Whole(_), _) => StreamInput::Joined,

@@ -404,7 +404,7 @@ impl Hub {
     }
 
     /// Records that a shard no longer waits for a peer's acknowledgement.
-    pub(crate) fn give_up(&self, to: &NodeId, lane: usize) {
+    pub(crate) fn time_out_frame(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
             // Act as if the acknowledgement had arrived.
             let answer = std::iter::once((lane, AckFlags::ANSWERS));
@@ -427,8 +427,8 @@ impl Hub {
 
     /// Backpressure: whether the send queue to a peer is short enough for more frames. True if the
     /// peer is not linked.
-    pub(crate) fn has_room(&self, to: &NodeId) -> bool {
-        self.current(to).is_none_or(|link| link.out.has_room())
+    pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
+        self.current(to).is_none_or(|link| link.out.has_capacity())
     }
 
     /// Begins a new incarnation of this node. From now on, the links of the old one deliver nothing

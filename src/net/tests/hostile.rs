@@ -281,7 +281,7 @@ async fn no_incarnation_locks_its_name_out() {
         assert_eq!(refusal(ended), HandshakeRefusal::Clock);
     }
 
-    // The greatest credible incarnation leaves room for the next one.
+    // The greatest credible incarnation leaves space for the next one.
     let furthest = mallory(crate::net::auth::incarnation::latest(), 3);
     proposed(&net, &furthest).await.unwrap();
     let ended = proposed(&net, &mallory(crate::net::auth::incarnation::now(), 4)).await;

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::net::auth::handshake::ConnectionPurpose;
 use crate::net::auth::handshake::{HandshakeVerdict, answer, go, ready, receive_request, refuse};
-use crate::net::auth::noise::{self, Channel, MARK, PLAIN_MAX};
+use crate::net::auth::noise::{self, Channel, MAGIC, PLAIN_MAX};
 use crate::net::auth::refusal::{HandshakeError, HandshakeRefusal};
 use crate::net::tests::hostile::{
     LIMIT, Peer, cookie, is_closed, mallory, proposed_with, refusal, start,
@@ -129,8 +129,8 @@ async fn treat(
     how: Treats,
 ) -> Result<(), HandshakeError> {
     let (mut stream, _) = listener.accept().await?;
-    let mut mark = [0; MARK.len()];
-    stream.read_exact(&mut mark).await?;
+    let mut magic = [0; MAGIC.len()];
+    stream.read_exact(&mut magic).await?;
     let (mut channel, binding) = noise::accept(stream).await?;
     let cookie = cookie();
     let cookie = cookie.on(binding);

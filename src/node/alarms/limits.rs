@@ -19,7 +19,7 @@ const ADVICE: &str = "add a node, give the nodes more memory (--memory-max), or 
 
 pub(super) fn memory_high(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
-    (usage.budget > 0 && usage.fixed() >= usage.mark(PASSIVATE)).then(|| {
+    (usage.budget > 0 && usage.fixed() >= usage.watermark(PASSIVATE)).then(|| {
         let (fixed, budget) = (Mib(usage.fixed()), Mib(usage.budget));
         format!("this node needs {fixed} of its {budget}, with its reserve and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
     })
@@ -33,10 +33,10 @@ pub(super) fn memory_full(shared: &Shared) -> Option<String> {
     })
 }
 
-pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
+pub(super) fn no_failover_headroom(shared: &Shared) -> Option<String> {
     let ledger = shared.memory().ledger();
     let usage = ledger.own();
-    ledger.lacks_failover_room().then(|| {
+    ledger.lacks_failover_headroom().then(|| {
         let (needed, budget) = (Mib(ledger.after_failover()), Mib(usage.budget));
         let effect = match ledger.reserves_for_failover() {
             true => "so writes that create or grow a state are refused",
@@ -46,7 +46,7 @@ pub(super) fn no_failover_room(shared: &Shared) -> Option<String> {
     })
 }
 
-pub(super) fn no_room_for_copies(shared: &Shared) -> Option<String> {
+pub(super) fn no_headroom_for_copies(shared: &Shared) -> Option<String> {
     let names = names(&shared.memory().refusing(&shared.me()));
     (!names.is_empty()).then(|| {
         format!("there is no memory for all copies on {names}: actors without a backup can only be read or deleted, and one more lost node would lose them; stop no node, and start the lost one again or add another")

@@ -126,12 +126,12 @@ fn cause(kind: AlarmKind, shared: &Shared, view: &ViewInfo, should_serve: bool) 
         AlarmKind::PossibleLoss => possible_loss(view),
         AlarmKind::CopyMissing => {
             let is_syncing = view.status == Status::Syncing;
-            let no_room = is_syncing.then(|| limits::no_room_for_copies(shared));
-            no_room.flatten().or_else(|| copy_missing(view, shared.stats.backups.load(Relaxed)))
+            let no_headroom = is_syncing.then(|| limits::no_headroom_for_copies(shared));
+            no_headroom.flatten().or_else(|| copy_missing(view, shared.stats.backups.load(Relaxed)))
         }
         AlarmKind::MemoryHigh => limits::memory_high(shared),
         AlarmKind::MemoryFull => limits::memory_full(shared),
-        AlarmKind::NoFailoverRoom => limits::no_failover_room(shared),
+        AlarmKind::NoFailoverRoom => limits::no_failover_headroom(shared),
         AlarmKind::ActorsNearLimit => limits::actors_near_limit(shared),
         AlarmKind::DiskNearLimit => limits::disk_near_limit(shared),
         AlarmKind::StateNearLimit => limits::state_near_limit(shared),

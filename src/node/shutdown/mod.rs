@@ -8,8 +8,8 @@
 //!         ▼
 //!   farewell, network closes, last checkpoint ──▶ departed ──▶ actors end, name free ──▶ stopped
 //! ```
-//! Callers only wait for that task. So a caller that gives up changes nothing, and all callers get
-//! the same result.
+//! Callers only wait for that task. So a caller that stops waiting changes nothing, and all callers
+//! get the same result.
 //!
 //! Once a node has *departed*, the others no longer need it. An application that exits with its
 //! node waits only for that, because stopping 200,000 actors would take longer than handing them

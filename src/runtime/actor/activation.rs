@@ -28,7 +28,7 @@ pub(crate) struct Instance {
     failed_to_start: AtomicBool,
     /// Whether local clients may call the actor directly.
     is_open: AtomicBool,
-    /// Whether a write may need room for a whole copy on a keeper.
+    /// Whether a write may need headroom for a whole copy on a keeper.
     lacks_copy: AtomicBool,
     /// Whether the actor drops its deserialized state after each call, because the active actors
     /// took too much memory when it started.

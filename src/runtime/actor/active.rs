@@ -24,12 +24,12 @@ use crate::runtime::jobs::list;
 use crate::runtime::this_node::ThisNode;
 
 /// One active actor.
-pub(crate) struct ActiveServer<G: GenServer> {
+pub(crate) struct ActiveActor<G: GenServer> {
     pub(super) hosting: Arc<Hosting<G>>,
-    pub(super) content: ServerContent<G::State>,
+    pub(super) content: ActorContent<G::State>,
 }
 
-pub(super) enum ServerContent<S> {
+pub(super) enum ActorContent<S> {
     /// Not called yet: the serialized backup, and its version. The first call deserializes the
     /// backup, and gets the crash report if that panics.
     Encoded(Blob, u64),
@@ -43,14 +43,14 @@ pub(crate) struct Served {
     /// The current version of the backup, as the shard will count it.
     pub(crate) ver: u64,
     /// The actor's condition after the request.
-    pub(crate) health: ServerHealth,
+    pub(crate) health: ActorHealth,
     /// Casts to send when all keepers have this version.
     pub(crate) casts: Vec<Cast>,
 }
 
 /// The condition of an actor after a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ServerHealth {
+pub(crate) enum ActorHealth {
     Healthy,
     /// The request made the actor panic. Its next activation will be healthy.
     Crashed,
@@ -59,21 +59,21 @@ pub(crate) enum ServerHealth {
     FailedToStart,
 }
 
-impl<G: GenServer> Drop for ActiveServer<G> {
+impl<G: GenServer> Drop for ActiveActor<G> {
     fn drop(&mut self) {
         // An actor may be dropped under any lock, but the user's state may not, because its
         // destructor may block.
-        let content = std::mem::replace(&mut self.content, ServerContent::Encoded(Blob::EMPTY, 0));
-        if let ServerContent::Live(live) = content {
+        let content = std::mem::replace(&mut self.content, ActorContent::Encoded(Blob::EMPTY, 0));
+        if let ActorContent::Live(live) = content {
             discard(live.state.map(|state| state.value));
         }
     }
 }
 
-impl<G: GenServer> ActiveServer<G> {
+impl<G: GenServer> ActiveActor<G> {
     /// Creates an actor from `data`, its serialized backup at version `ver`.
     pub(crate) fn new(hosting: Arc<Hosting<G>>, data: Blob, ver: u64) -> Self {
-        let content = ServerContent::Encoded(data, ver);
+        let content = ActorContent::Encoded(data, ver);
         Self { hosting, content }
     }
 
@@ -94,7 +94,7 @@ impl<G: GenServer> ActiveServer<G> {
                 .await
         };
         let ((ran, casts), health) = match ran {
-            Ok(done) => (done, ServerHealth::Healthy),
+            Ok(done) => (done, ActorHealth::Healthy),
             Err(reason) => {
                 self.save_panic(instance, this_node, request, &reason);
                 let (ran, health) =
@@ -103,13 +103,13 @@ impl<G: GenServer> ActiveServer<G> {
             }
         };
         let ver = match &mut self.content {
-            ServerContent::Live(live) => {
+            ActorContent::Live(live) => {
                 if let Some(table) = live.backup.take_jobs_for_tasks() {
                     list::update_tasks(&self.hosting, instance, this_node, table);
                 }
                 live.backup.ver()
             }
-            ServerContent::Encoded(_, ver) => *ver,
+            ActorContent::Encoded(_, ver) => *ver,
         };
         if let Some(dropped) = attempt.end(instance, this_node, ver) {
             self.save_dropped(instance, this_node, *dropped);
@@ -132,21 +132,21 @@ impl<G: GenServer> ActiveServer<G> {
         attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
         let (name, at) = (instance.key.name(), (instance, this_node));
-        if let ServerContent::Encoded(data, ver) = &self.content {
+        if let ActorContent::Encoded(data, ver) = &self.content {
             let backup = Backup::read(data, *ver);
             let mut backup = backup
                 .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
             backup.share(data);
-            if backup.mailbox().is_some_and(|it| !it.outbox.is_empty()) {
+            if backup.send_state().is_some_and(|it| !it.outbox.is_empty()) {
                 this_node.transport.wake_courier(&instance.key, false);
             }
-            self.content = ServerContent::Live(Live {
+            self.content = ActorContent::Live(Live {
                 backup,
                 transport: None,
                 state: None,
             });
         }
-        let ServerContent::Live(live) = &mut self.content else {
+        let ActorContent::Live(live) = &mut self.content else {
             unreachable!("it was just decoded");
         };
         if let Some(retry) = live.backup.deduplicate(request) {
@@ -172,8 +172,8 @@ impl<G: GenServer> ActiveServer<G> {
                     live.handle(&self.hosting, instance, this_node, call).await
                 }
             }
-            Some(Operation::Mail) => {
-                return Box::pin(live.mail(&self.hosting, at, request, attempt)).await;
+            Some(Operation::Sends) => {
+                return Box::pin(live.send_request(&self.hosting, at, request, attempt)).await;
             }
             Some(Operation::Job(asked)) => {
                 return Box::pin(live.job(&self.hosting, at, (request, attempt), asked)).await;
@@ -214,10 +214,8 @@ impl<G: GenServer> ActiveServer<G> {
     /// See [`Backup::final_snapshot`].
     pub(crate) fn final_snapshot(&self, this_node: &ThisNode) -> Option<FinalSnapshot> {
         match &self.content {
-            ServerContent::Live(live) => {
-                live.backup.final_snapshot(|| this_node.transport.now_ms())
-            }
-            ServerContent::Encoded(..) => None,
+            ActorContent::Live(live) => live.backup.final_snapshot(|| this_node.transport.now_ms()),
+            ActorContent::Encoded(..) => None,
         }
     }
 }
@@ -237,7 +235,7 @@ pub(super) fn of_retry(retry: Retry) -> Ran {
     Ran::Done { reply, data: None }
 }
 
-/// Logs that a client has reused an id for another call, and returns the `first` reply with a mark.
+/// Logs that a client has reused an id for another call, and marks the `first` reply as such.
 fn of_reused_id(this_node: &ThisNode, kind: &str, name: &str, first: &[u8]) -> Ran {
     if let Some(suppressed) = this_node.throttles.reused_ids.pass() {
         let (node, key) = (&this_node.name, one_line(name));

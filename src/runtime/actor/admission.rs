@@ -4,7 +4,7 @@
 use crate::call::{self, CallFailure, Transient};
 use crate::protocol::dedup::is_long;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
-use crate::protocol::memory::NoRoom;
+use crate::protocol::memory::NoHeadroom;
 use crate::protocol::shard::{Backup, FailureKind, StateChange};
 use crate::protocol::types::is_page;
 
@@ -12,8 +12,8 @@ use super::activation::Instance;
 use super::done::Done;
 use crate::runtime::this_node::ThisNode;
 
-/// A reply up to this size may enter the dedup window without credit. A keeper always has room for
-/// that.
+/// A reply up to this size may enter the dedup window without credit. A keeper always has headroom
+/// for that.
 const SMALL_REPLY: usize = 200;
 
 /// The admission check of one request at its actor.
@@ -27,7 +27,7 @@ impl WriteAdmission<'_> {
     /// Takes the credit for what a handled request would add to the backup. `done` is none if the
     /// request has failed.
     #[inline]
-    pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoRoom> {
+    pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoHeadroom> {
         let (change, timers, reply) = match done {
             Some(done) => (&done.change.state, &done.change.timers[..], &done.reply[..]),
             None => (&StateChange::None, &[][..], &[][..]),
@@ -37,7 +37,7 @@ impl WriteAdmission<'_> {
         let is_free = match change {
             StateChange::State(_) => false,
             _ if is_page(self.instance.key.kind()) => true,
-            StateChange::Deleted => !done.is_some_and(|it| it.change.mail.has_sends()),
+            StateChange::Deleted => !done.is_some_and(|it| it.change.send_change.has_sends()),
             StateChange::None => false,
         };
         if is_free {
@@ -45,7 +45,7 @@ impl WriteAdmission<'_> {
         }
         let of_rest = done.map_or(0, |done| {
             let of_history = done.change.history.as_ref().map_or(0, |it| it.growth);
-            of_history + done.change.mail.growth() + backup.jobs().growth(&done.change.jobs)
+            of_history + done.change.send_change.growth() + backup.jobs().growth(&done.change.jobs)
         });
         let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_rest > 0;
         let makes_version = is_write || request.once || backup.is_timer_firing();
@@ -82,7 +82,7 @@ impl WriteAdmission<'_> {
     /// The outcome of a request that is not admitted. A read is still answered, although its id is
     /// not replicated, because clients that retry give every call an id.
     #[cold]
-    pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoRoom) -> Ran {
+    pub(super) fn refuse(&self, backup: &mut Backup, done: Option<Done>, why: NoHeadroom) -> Ran {
         let (memory, now_ms) = (&self.this_node.memory, || self.this_node.transport.now_ms());
         if let Some(Done { reply, .. }) = done.filter(|it| it.is_read(backup)) {
             if reply.len() <= SMALL_REPLY && !memory.is_exhausted() {
@@ -91,14 +91,14 @@ impl WriteAdmission<'_> {
             return Ran::Unchanged { reply, data: None };
         }
         let failure = match why {
-            NoRoom::NoCredit => Transient::Overloaded,
-            NoRoom::Full => {
+            NoHeadroom::NoCredit => Transient::Overloaded,
+            NoHeadroom::Full => {
                 self.this_node.report_refusal();
                 Transient::Full
             }
         };
         let reply = call::failed(&CallFailure::Transient(failure));
-        let data = backup.fail(self.request, &reply, FailureKind::NoRoom, now_ms);
+        let data = backup.fail(self.request, &reply, FailureKind::NoHeadroom, now_ms);
         // Like a read, a refusal does not wait for a keeper that refuses copies.
         Ran::Unchanged { reply, data }
     }

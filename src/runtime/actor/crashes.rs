@@ -21,7 +21,7 @@ use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::activation::Instance;
-use super::active::{ActiveServer, ServerContent, ServerHealth};
+use super::active::{ActiveActor, ActorContent, ActorHealth};
 use super::contain::contained;
 use super::hosting::Hosting;
 use super::live::made_ms;
@@ -29,7 +29,7 @@ use super::poison::attempt_context::DroppedCall;
 use super::sends;
 use crate::runtime::this_node::ThisNode;
 
-impl<G: GenServer> ActiveServer<G> {
+impl<G: GenServer> ActiveActor<G> {
     /// Builds the outcome of a request that panicked. The report enters the dedup window like a
     /// reply, so that no duplicate of the request runs later. The reason is truncated, since
     /// clients can cause long ones.
@@ -39,7 +39,7 @@ impl<G: GenServer> ActiveServer<G> {
         this_node: &ThisNode,
         request: &Request,
         reason: String,
-    ) -> (Ran, ServerHealth) {
+    ) -> (Ran, ActorHealth) {
         let crash = Crash {
             kind: G::NAME.to_owned(),
             key: instance.key.name().to_owned(),
@@ -49,12 +49,12 @@ impl<G: GenServer> ActiveServer<G> {
         report(this_node, &crash);
         let reason = crash.to_string();
         let reply = call::failed(&CallFailure::Crashed(crash));
-        let ServerContent::Live(live) = &mut self.content else {
-            return (Ran::Done { reply, data: None }, ServerHealth::FailedToStart);
+        let ActorContent::Live(live) = &mut self.content else {
+            return (Ran::Done { reply, data: None }, ActorHealth::FailedToStart);
         };
         let health = match live.state {
-            Some(_) => ServerHealth::Crashed,
-            None => ServerHealth::FailedToStart,
+            Some(_) => ActorHealth::Crashed,
+            None => ActorHealth::FailedToStart,
         };
         // If the state cannot be deserialized, a send waits for a release that can.
         if (live.state.is_some() || live.backup.state().is_none())
@@ -145,12 +145,12 @@ impl<G: GenServer> ActiveServer<G> {
         (call, now_ms): (Blob, Option<u64>),
         reason: &str,
     ) -> Option<CrashFile> {
-        let ServerContent::Live(live) = &self.content else {
+        let ActorContent::Live(live) = &self.content else {
             return None;
         };
         Some(CrashFile {
             release: this_node.release.clone(),
-            server: G::NAME.to_owned(),
+            actor_type: G::NAME.to_owned(),
             key: instance.key.name().to_owned(),
             version: instance.version(live.backup.ver() + 1),
             reason: reason.to_owned(),

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::call::{self, CallFailure};
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::MailChange;
+use crate::protocol::sends::SendChange;
 use crate::protocol::shard::{Backup, BackupChange, Cast, StateChange};
 
 /// A request that was handled.
@@ -33,9 +33,9 @@ impl Done {
         Ok(Self::plain(reply, StateChange::None))
     }
 
-    /// The same outcome, with this change of the mailbox.
-    pub(super) fn with_mail(mut self, mail: MailChange) -> Self {
-        self.change.mail = mail;
+    /// The same outcome, with this change of the send state.
+    pub(super) fn with_send_change(mut self, send_change: SendChange) -> Self {
+        self.change.send_change = send_change;
         self
     }
 
@@ -43,7 +43,7 @@ impl Done {
     #[inline]
     pub(super) fn has_sends(&self) -> bool {
         let history = self.change.history.as_ref();
-        self.change.mail.has_sends() || history.is_some_and(|it| it.mail.has_sends())
+        self.change.send_change.has_sends() || history.is_some_and(|it| it.send_change.has_sends())
     }
 
     /// Whether the request is a read, and so can safely run again. A refused request is not: a late
@@ -51,7 +51,7 @@ impl Done {
     pub(super) fn is_read(&self, backup: &Backup) -> bool {
         matches!(self.change.state, StateChange::None)
             && self.change.timers.is_empty()
-            && self.change.mail.is_none()
+            && self.change.send_change.is_none()
             && self.change.jobs.is_empty()
             && self.change.history.is_none()
             && self.casts.is_empty()

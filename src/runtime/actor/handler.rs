@@ -10,7 +10,7 @@ use crate::encoding;
 use crate::gen_server::{Answer, BoxError, Context, GenServer, HandlerTime};
 use crate::protocol::blob::Blob;
 use crate::protocol::jobs::JobChange;
-use crate::protocol::sends::{Delivery, MailChange};
+use crate::protocol::sends::{Delivery, SendChange};
 use crate::protocol::shard::{BackupChange, StateChange};
 
 use super::activation::Instance;
@@ -130,8 +130,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
             }
             return Ok(Done::plain(reply, StateChange::None));
         }
-        let mail = match (cx.take_sends(), delivery) {
-            (sends, None) if sends.is_empty() => MailChange::None,
+        let send_change = match (cx.take_sends(), delivery) {
+            (sends, None) if sends.is_empty() => SendChange::None,
             (sends, delivery) => outbox::of_handler(backup, instance, this_node, sends, delivery)?,
         };
         let mut jobs = cx.take_jobs();
@@ -142,7 +142,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let change = BackupChange {
             state: StateChange::None,
             timers,
-            mail,
+            send_change,
             jobs,
             history: None,
         };

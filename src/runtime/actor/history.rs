@@ -11,13 +11,13 @@ use crate::protocol::codec;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::history_reply;
 use crate::protocol::history::{EXPIRY_TIMER, EditContext, HistoryEdit, PAGE_BYTES, StoredHistory};
-use crate::protocol::sends::{Committed, MailChange};
+use crate::protocol::sends::{Committed, SendChange};
 use crate::protocol::shard::{Backup, HistoryChange, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 
 use super::activation::Instance;
 use super::done::Done;
-use crate::runtime::sends::outbox::{self, mailbox_of};
+use crate::runtime::sends::outbox::{self, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
 /// An actor whose history is edited.
@@ -61,14 +61,17 @@ impl HistoryEditor<'_> {
         done: &mut Done,
         edit: HistoryEdit,
     ) -> Result<(), CallFailure> {
-        let (mailbox, now_ms) = (mailbox_of(self.backup), self.this_node.transport.now_ms());
+        let (send_state, now_ms) = (
+            send_state_of(self.backup),
+            self.this_node.transport.now_ms(),
+        );
         let is_append = matches!(edit, HistoryEdit::Append(..));
         let mut next = self.backup.history().cloned().unwrap_or_default();
         let before = self.backup.history().map_or(0, StoredHistory::weight);
         let cx = EditContext {
             actor: (actor_type, self.instance.key.name()),
             is_on_disk,
-            outbox: &mailbox.outbox,
+            outbox: &send_state.outbox,
             now_ms,
             page_bytes: PAGE_BYTES,
             planted: Planted::NONE,
@@ -76,20 +79,25 @@ impl HistoryEditor<'_> {
         let mut sends = next.edit(edit, cx);
         if is_append {
             let handles_send =
-                matches!(&done.change.mail, MailChange::Commit(it) if it.mark.is_some());
-            self.check_append(sends.is_empty() || mailbox.has_room(&sends, handles_send))?;
+                matches!(&done.change.send_change, SendChange::Commit(it) if it.mark.is_some());
+            self.check_append(sends.is_empty() || send_state.has_capacity(&sends, handles_send))?;
         }
-        let stream = outbox::stamp(&mut sends, true, (self.instance, self.this_node), mailbox);
-        let mail = match sends.is_empty() {
-            true => MailChange::None,
-            false => MailChange::Commit(Box::new(Committed {
+        let stream = outbox::stamp(
+            &mut sends,
+            true,
+            (self.instance, self.this_node),
+            send_state,
+        );
+        let send_change = match sends.is_empty() {
+            true => SendChange::None,
+            false => SendChange::Commit(Box::new(Committed {
                 sends,
                 stream,
                 ..Committed::default()
             })),
         };
         // The sends of a deletion must leave also while memory is short.
-        let of_sends = if is_append { mail.growth() } else { 0 };
+        let of_sends = if is_append { send_change.growth() } else { 0 };
         let growth = (next.weight() + of_sends).saturating_sub(before);
         // An append leaves an earlier timer alone. Any other edit replaces the timer.
         let is_set = |due: &u64| {
@@ -102,12 +110,16 @@ impl HistoryEditor<'_> {
                 ..StoredTimer::new(due, u64::MAX, Blob::EMPTY)
             }));
         }
-        done.change.history = Some(Box::new(HistoryChange { next, mail, growth }));
+        done.change.history = Some(Box::new(HistoryChange {
+            next,
+            send_change,
+            growth,
+        }));
         Ok(())
     }
 
-    fn check_append(self, has_room: bool) -> Result<(), CallFailure> {
-        if has_room {
+    fn check_append(self, has_capacity: bool) -> Result<(), CallFailure> {
+        if has_capacity {
             return Ok(());
         }
         let key = &self.instance.key;
@@ -123,7 +135,7 @@ impl HistoryEditor<'_> {
 /// Answers a serialized query, as the owner does from its snapshot.
 pub(super) fn answer(backup: &Backup, query: &[u8]) -> Result<Done, CallFailure> {
     let query = codec::read(query).map_err(|_| call::of_another_release())?;
-    let outbox = || &mailbox_of(backup).outbox;
+    let outbox = || &send_state_of(backup).outbox;
     let slice = backup
         .history()
         .map(|it| it.answer(query, outbox, Planted::NONE));

@@ -10,9 +10,9 @@ use crate::protocol::blob::Blob;
 use crate::supervisor::Restart;
 
 use super::activation::Instance;
-use super::active::ActiveServer;
+use super::active::ActiveActor;
 use super::hosting::Hosting;
-use super::slot::ServerSlot;
+use super::slot::ActorSlot;
 use crate::runtime::shard::handle::ShardHandle;
 use crate::runtime::shard::residents::Resident;
 
@@ -22,7 +22,7 @@ const SHARED_BYTES: usize = 700;
 const RACTOR_BYTES: usize = 10 * 1024;
 
 /// An actor type.
-pub(crate) trait ServerType: Send + Sync {
+pub(crate) trait HostedType: Send + Sync {
     /// Its name.
     fn name(&self) -> &'static str;
     /// The restart policy of its actors.
@@ -58,16 +58,16 @@ pub(crate) struct Hosted<G: GenServer> {
 }
 
 impl<G: GenServer> Hosted<G> {
-    pub(crate) fn new(server: G, is_shared: bool) -> Self {
+    pub(crate) fn new(hosted: G, is_shared: bool) -> Self {
         Self {
-            restart: server.restart(),
-            hosting: Arc::new(Hosting::new(server)),
+            restart: hosted.restart(),
+            hosting: Arc::new(Hosting::new(hosted)),
             is_shared,
         }
     }
 }
 
-impl<G: GenServer> ServerType for Hosted<G> {
+impl<G: GenServer> HostedType for Hosted<G> {
     fn name(&self) -> &'static str {
         G::NAME
     }
@@ -88,8 +88,8 @@ impl<G: GenServer> ServerType for Hosted<G> {
     }
 
     fn start(&self, start: Start) -> Arc<dyn Resident> {
-        let server = ActiveServer::new(Arc::clone(&self.hosting), start.data, start.ver);
+        let actor = ActiveActor::new(Arc::clone(&self.hosting), start.data, start.ver);
         let supervisor = (!self.is_shared).then_some(start.supervisor);
-        ServerSlot::start(start.instance, start.shard, server, supervisor)
+        ActorSlot::start(start.instance, start.shard, actor, supervisor)
     }
 }

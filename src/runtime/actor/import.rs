@@ -11,11 +11,11 @@ use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::history::HistoryEdit;
 use crate::protocol::jobs::{JobChange, JobTable};
-use crate::protocol::sends::{MailChange, Mailbox};
+use crate::protocol::sends::{SendChange, SendState};
 use crate::protocol::shard::{Backup, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::{Epoch, Key};
-use crate::transfer::{SavedContent, SavedJob, SavedMail, SavedTimer};
+use crate::transfer::{SavedContent, SavedJob, SavedSendState, SavedTimer};
 
 use super::activation::Instance;
 use super::contain::discard;
@@ -57,13 +57,13 @@ impl<S: Send + 'static> Live<S> {
     }
 }
 
-/// Whether an actor exists for an import: it has a state, sends or marks. A deleted sender that was
-/// imported before exists too, or a repeated import would repeat its sends.
+/// Whether an actor exists for an import: it has a state, sends or high-water marks. A deleted
+/// sender that was imported before exists too, or a repeated import would repeat its sends.
 fn exists(backup: &Backup, content: &SavedContent) -> bool {
-    let deleted = content.mail.as_ref().filter(|it| it.is_deleted);
-    let was_imported = |it: &Mailbox| deleted.is_some_and(|mail| mail.stream == it.stream);
-    let has_mail = |it: &Mailbox| it.is_pending() || was_imported(it);
-    backup.state().is_some() || backup.mailbox().is_some_and(has_mail)
+    let deleted = content.send_state.as_ref().filter(|it| it.is_deleted);
+    let was_imported = |it: &SendState| deleted.is_some_and(|saved| saved.stream == it.stream);
+    let is_in_use = |it: &SendState| it.is_pending() || was_imported(it);
+    backup.state().is_some() || backup.send_state().is_some_and(is_in_use)
 }
 
 /// The changes that an import makes in this epoch. The reply is empty.
@@ -72,18 +72,18 @@ fn changes<G: GenServer>(
     mut content: SavedContent,
     epoch: Epoch,
 ) -> Result<Done, CallFailure> {
-    let is_deleted = content.mail.as_ref().is_some_and(|it| it.is_deleted);
-    let mut imported = mailbox::<G>(*content.mail.take().unwrap_or_default(), epoch)?;
+    let is_deleted = content.send_state.as_ref().is_some_and(|it| it.is_deleted);
+    let mut imported = send_state::<G>(*content.send_state.take().unwrap_or_default(), epoch)?;
     // A shell of release 0.2.17 does not ask for the pause, but resumes each actor with jobs.
     imported.is_paused = content.is_paused || !content.jobs.is_empty();
-    // An actor that is not paused, and has never used sends, gets no mailbox.
-    let mail = match backup.mailbox().is_none() && imported == Mailbox::default() {
-        true => MailChange::None,
-        false => MailChange::Import(Box::new(imported)),
+    // An actor that is not paused, and has never used sends, gets no send state.
+    let send_change = match backup.send_state().is_none() && imported == SendState::default() {
+        true => SendChange::None,
+        false => SendChange::Import(Box::new(imported)),
     };
     if is_deleted {
         let deleted = Done::plain(Blob::EMPTY, StateChange::Deleted);
-        return Ok(deleted.with_mail(mail));
+        return Ok(deleted.with_send_change(send_change));
     }
     let unfit =
         |reason| CallFailure::Codec(format!("the state does not fit '{}': {reason}", G::NAME));
@@ -102,7 +102,8 @@ fn changes<G: GenServer>(
         .iter()
         .map(|it| Ok(TimerChange::Cancel(it.name.clone())));
     let timers = cancels.chain(content.timers.into_iter().map(set::<G>));
-    let mut done = Done::plain(Blob::EMPTY, StateChange::State(state)).with_mail(mail);
+    let mut done =
+        Done::plain(Blob::EMPTY, StateChange::State(state)).with_send_change(send_change);
     done.change.timers = timers.collect::<Result<_, _>>()?;
     done.change.jobs = jobs::<G>(backup.jobs(), content.jobs).map_err(CallFailure::Codec)?;
     Ok(done)
@@ -125,19 +126,19 @@ fn jobs<G: GenServer>(before: &JobTable, saved: Vec<SavedJob>) -> Result<Vec<Job
 }
 
 /// Only the `or_else` calls can be checked here. The others belong to the types of their receivers.
-fn mailbox<G: GenServer>(mail: SavedMail, epoch: Epoch) -> Result<Mailbox, CallFailure> {
-    let mut mailbox = mail.into_mailbox(epoch).map_err(CallFailure::Codec)?;
+fn send_state<G: GenServer>(saved: SavedSendState, epoch: Epoch) -> Result<SendState, CallFailure> {
+    let mut send_state = saved.into_stored(epoch).map_err(CallFailure::Codec)?;
     let unfit = |reason| {
         CallFailure::Codec(format!(
             "an 'or_else' call does not fit '{}': {reason}",
             G::NAME
         ))
     };
-    for send in &mut mailbox.outbox {
+    for send in &mut send_state.outbox {
         let or_else = send.or_else.take().map(fitting_call::<G>);
         send.or_else = or_else.transpose().map_err(unfit)?;
     }
-    Ok(mailbox)
+    Ok(send_state)
 }
 
 fn set<G: GenServer>(timer: SavedTimer) -> Result<TimerChange, CallFailure> {

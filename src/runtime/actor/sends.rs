@@ -13,8 +13,8 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request};
 use crate::protocol::sends::{
-    Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, MarkOutcome,
-    ReceiptOutcome, Screening, Settlement,
+    Collect, Collected, Committed, Delivery, ReceiptOutcome, Screening, SendChange, SendOutcome,
+    SendReply, SendRequest, Settlement,
 };
 use crate::protocol::shard::{BackupChange, Cast, StateChange, import_pause, requests};
 use crate::protocol::types::is_page;
@@ -27,51 +27,51 @@ use super::hosting::Hosting;
 use super::live::Live;
 use super::poison::attempt_context::AttemptContext;
 use super::poison::probation::NotRun;
-use crate::runtime::sends::outbox::{mailbox_of, number_at, recent_numbers};
+use crate::runtime::sends::outbox::{number_at, recent_numbers, send_state_of};
 use crate::runtime::this_node::ThisNode;
 
 impl<S: Serialize + Send + 'static> Live<S> {
     /// Handles a request about sends.
-    pub(super) async fn mail<G: GenServer<State = S>>(
+    pub(super) async fn send_request<G: GenServer<State = S>>(
         &mut self,
         hosting: &Hosting<G>,
         at @ (instance, this_node): (&Instance, &ThisNode),
         request: &Request,
         attempt: &mut AttemptContext<'_>,
     ) -> (Ran, Vec<Cast>) {
-        let mailbox = mailbox_of(&self.backup);
-        let done = match requests::mail_of(request.call()) {
-            Some(MailRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
+        let send_state = send_state_of(&self.backup);
+        let done = match requests::send_request_of(request.call()) {
+            Some(SendRequest::Deliver(_)) if self.backup.is_paused() => Err(CallFailure::Codec(
                 "the import of its receiver has not ended; see 'alarms'".to_owned(),
             )),
-            Some(MailRequest::Deliver(delivery)) => {
+            Some(SendRequest::Deliver(delivery)) => {
                 let received = self.receive(hosting, at, (request, attempt), &delivery);
                 return received.await;
             }
-            Some(MailRequest::Collect(asked)) => {
+            Some(SendRequest::Collect(asked)) => {
                 let ran = self.collect(instance, this_node, request, asked);
                 return (ran, Vec::new());
             }
-            Some(MailRequest::Wake) => {
+            Some(SendRequest::Wake) => {
                 let recent = recent_numbers(this_node.transport.now_ms());
-                let has_marks = mailbox.old_marks(recent).next().is_some();
-                if has_marks || !mailbox.outbox.is_empty() {
+                let has_marks = send_state.old_marks(recent).next().is_some();
+                if has_marks || !send_state.outbox.is_empty() {
                     this_node.transport.wake_courier(&instance.key, has_marks);
                 }
                 self.backup.set_tasks_outdated();
                 Ok(Done::plain(Blob::EMPTY, StateChange::None))
             }
-            Some(MailRequest::Query {
+            Some(SendRequest::Query {
                 receiver,
                 stream,
                 number,
-            }) => Ok(replying(&mailbox.query(&receiver, stream, number))),
-            Some(MailRequest::Forget(forgotten)) => Ok(Done::plain(Blob::EMPTY, StateChange::None)
-                .with_mail(match mailbox.marks.is_empty() {
-                    true => MailChange::None,
-                    false => MailChange::forget(forgotten),
+            }) => Ok(replying(&send_state.query(&receiver, stream, number))),
+            Some(SendRequest::Forget(forgotten)) => Ok(Done::plain(Blob::EMPTY, StateChange::None)
+                .with_send_change(match send_state.marks.is_empty() {
+                    true => SendChange::None,
+                    false => SendChange::forget(forgotten),
                 })),
-            Some(MailRequest::Resume) => {
+            Some(SendRequest::Resume) => {
                 this_node.transport.wake_courier(&instance.key, false);
                 let change = import_pause::resumption(&self.backup);
                 let reply = call::answered(&change.is_some());
@@ -95,18 +95,18 @@ impl<S: Serialize + Send + 'static> Live<S> {
         delivery: &Delivery,
         reason: &str,
     ) -> Option<Ran> {
-        let screening = mailbox_of(&self.backup).screen(delivery, Planted::NONE);
+        let screening = send_state_of(&self.backup).screen(delivery, Planted::NONE);
         // The send to a page may be the only copy of its events, so it is tried again.
         if matches!(screening, Screening::Reply(_)) || is_page(instance.key.kind()) {
             return None;
         }
         // The handler may have changed the state. The next call reloads it from the backup.
         discard(self.state.take());
-        let reply = MailReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
+        let reply = SendReply::Decided(ReceiptOutcome::Refused(reason.to_owned())).outcome();
         let epoch = this_node.transport.conditions().epoch_of(instance.gen_);
-        let mail = Committed::of(delivery, MarkOutcome::Refused, epoch);
-        let mail = MailChange::Commit(Box::new(mail));
-        let (changes, now_ms) = (changing(mail), || this_node.transport.now_ms());
+        let send_change = Committed::of(delivery, SendOutcome::Refused, epoch);
+        let send_change = SendChange::Commit(Box::new(send_change));
+        let (changes, now_ms) = (changing(send_change), || this_node.transport.now_ms());
         let data = self.backup.write_with(request, &reply, changes, now_ms);
         data.ok().map(|data| Ran::Done { reply, data })
     }
@@ -133,12 +133,12 @@ impl<S: Serialize + Send + 'static> Live<S> {
         (request, attempt): (&Request, &mut AttemptContext<'_>),
         delivery: &Delivery,
     ) -> (Ran, Vec<Cast>) {
-        let done = match mailbox_of(&self.backup).screen(delivery, Planted::NONE) {
+        let done = match send_state_of(&self.backup).screen(delivery, Planted::NONE) {
             // The floor of a busy receiver keeps rising, so ask for a number of the present.
-            Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
+            Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
                 let present = number_at(this_node.transport.now_ms());
                 let outcome = ReceiptOutcome::BelowFloor(floor.max(present));
-                Ok(replying(&MailReply::Decided(outcome)))
+                Ok(replying(&SendReply::Decided(outcome)))
             }
             Screening::Reply(reply) => Ok(replying(&reply)),
             Screening::Later => Err(CallFailure::Transient(Transient::Overloaded)),
@@ -165,7 +165,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                 let handled = handled.unwrap_or_else(|why| Err(why.into()));
                 let handled = self.without_client::<G>(&delivery.call, handled);
                 handled.map(|done| Done {
-                    reply: mailbox_of(&self.backup).acceptance().outcome(),
+                    reply: send_state_of(&self.backup).acceptance().outcome(),
                     ..done
                 })
             }
@@ -194,14 +194,14 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let (transport, key, gen_) = (&this_node.transport, &instance.key, instance.gen_);
         let (conditions, now_ms) = (transport.conditions(), transport.now_ms());
         let mut data = None;
-        if !asked.receipts.is_empty() && !mailbox_of(&self.backup).outbox.is_empty() {
-            let mail = MailChange::Settle(Box::new(Settlement {
+        if !asked.receipts.is_empty() && !send_state_of(&self.backup).outbox.is_empty() {
+            let send_change = SendChange::Settle(Box::new(Settlement {
                 actor: key.clone(),
                 receipts: std::mem::take(&mut asked.receipts),
                 epoch: conditions.epoch_of(gen_),
                 now_ms,
             }));
-            let changes = changing(mail);
+            let changes = changing(send_change);
             match self.backup.write_with(request, &[], changes, || now_ms) {
                 Ok(written) => data = written,
                 Err(reason) => {
@@ -214,21 +214,21 @@ impl<S: Serialize + Send + 'static> Live<S> {
             transport.wake_courier(key, false);
             Collected::default()
         } else {
-            let (mailbox, recent) = (mailbox_of(&self.backup), recent_numbers(now_ms));
-            mailbox.collect((key, gen_), &asked, recent, &conditions)
+            let (send_state, recent) = (send_state_of(&self.backup), recent_numbers(now_ms));
+            send_state.collect((key, gen_), &asked, recent, &conditions)
         };
-        let reply = MailReply::Collected(collected).outcome();
+        let reply = SendReply::Collected(collected).outcome();
         Ran::Done { reply, data }
     }
 }
 
-fn replying(reply: &MailReply) -> Done {
+fn replying(reply: &SendReply) -> Done {
     Done::plain(reply.outcome(), StateChange::None)
 }
 
-fn changing(mail: MailChange) -> BackupChange {
+fn changing(send_change: SendChange) -> BackupChange {
     BackupChange {
-        mail,
+        send_change,
         ..BackupChange::default()
     }
 }
@@ -236,8 +236,8 @@ fn changing(mail: MailChange) -> BackupChange {
 /// The send in a request, which may be quarantined.
 pub(super) fn delivery_in(request: &Request) -> Option<Delivery> {
     let call = request.quarantined().map_or(request.call(), |it| it.1);
-    match requests::mail_of(call)? {
-        MailRequest::Deliver(delivery) => Some(delivery),
+    match requests::send_request_of(call)? {
+        SendRequest::Deliver(delivery) => Some(delivery),
         _ => None,
     }
 }

@@ -17,7 +17,7 @@ use crate::util::clock;
 use crate::util::sync::lock;
 
 use super::activation::Instance;
-use super::active::{ActiveServer, of_retry};
+use super::active::{ActiveActor, of_retry};
 use super::hosting::Hosting;
 use crate::runtime::this_node::ThisNode;
 
@@ -60,14 +60,14 @@ fn this_node(transport: Arc<StubTransport>) -> ThisNode {
 }
 
 /// A backup with these timers, and an empty dedup window.
-pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named: &[&StoredTimer]) -> Blob {
+pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named_timers: &[&StoredTimer]) -> Blob {
     let snapshot = SnapshotRef {
         history: None,
         attempts: &[],
         content,
         dedup: &DedupWindow::default(),
-        named,
-        mailbox: None,
+        named_timers,
+        send_state: None,
         jobs: &[],
         later: &Default::default(),
     };
@@ -77,7 +77,7 @@ pub(super) fn backup(content: SnapshotContent<Raw<'_>>, named: &[&StoredTimer]) 
 #[tokio::test]
 async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_counts() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut actor = ActiveActor::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(lossy());
     let once = call::request(Some(RequestId(7)), &[], &()).expect("it is written");
@@ -92,7 +92,7 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
     // The node sends the first try twice. Then the client retries, through another node.
     let mut heard = Vec::new();
     for request in [of_node(1), copy, of_node(2 << 80), of_node(3 << 80)] {
-        let served = server.serve(&instance, &this_node, &request, &drop).await;
+        let served = actor.serve(&instance, &this_node, &request, &drop).await;
         let Ran::Done { reply, .. } = served.ran else {
             panic!("the actor knows the outcome");
         };
@@ -106,16 +106,16 @@ async fn a_client_may_retry_what_nobody_knows_but_no_copy_of_the_first_try_count
 #[tokio::test]
 async fn a_handler_asks_others_when_what_it_saw_is_backed_up() {
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut server = ActiveServer::new(Arc::clone(&hosting), Blob::EMPTY, 0);
+    let mut actor = ActiveActor::new(Arc::clone(&hosting), Blob::EMPTY, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(5), 0);
     let transport = lossy();
     let this_node = this_node(Arc::clone(&transport));
     let call = call::request(None, &[], &()).expect("it is written");
     for number in 1..4 {
-        server.serve(&instance, &this_node, &call, &drop).await;
+        actor.serve(&instance, &this_node, &call, &drop).await;
         assert_eq!(*lock(&transport.awaited), None, "it asked nobody");
         hosting.handlers.0.store(0, Relaxed);
-        server.serve(&instance, &this_node, &call, &drop).await;
+        actor.serve(&instance, &this_node, &call, &drop).await;
         let generation = 5;
         let seen = Some(Version { generation, number });
         assert_eq!(lock(&transport.awaited).take(), seen);
@@ -131,10 +131,10 @@ async fn a_timer_fires_again_for_some_minutes_while_the_other_actor_is_unreachab
         let (due, after) = (now - age, 0);
         let content = SnapshotContent::Timed(StoredTimer::new(due, after, call), Raw(&state));
         let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(0))));
-        let mut server = ActiveServer::new(hosting, backup(content, &[]), 1);
+        let mut actor = ActiveActor::new(hosting, backup(content, &[]), 1);
         let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
         let this_node = this_node(lossy());
-        let served = server
+        let served = actor
             .serve(&instance, &this_node, &requests::timer(now, now), &drop)
             .await;
         let Ran::Done { data, .. } = served.ran else {
@@ -174,13 +174,13 @@ async fn timers_that_are_due_together_fire_each_other_and_wait_for_no_tick() {
     });
     let backup = backup(SnapshotContent::State(Raw(&state)), &timers.each_ref());
     let hosting = Arc::new(Hosting::new(Asking(AtomicUsize::new(1))));
-    let mut server = ActiveServer::new(hosting, backup, 0);
+    let mut actor = ActiveActor::new(hosting, backup, 0);
     let instance = Instance::new(Key::new(ActorKind::of(Asking::NAME), "one"), Epoch(1), 0);
     let this_node = this_node(lossy());
     let (mut next, mut versions) = (Some(requests::timer(5, 7)), Vec::new());
     while let Some(request) = next {
-        let mut served = server.serve(&instance, &this_node, &request, &drop).await;
-        let again = server.serve(&instance, &this_node, &request, &drop).await;
+        let mut served = actor.serve(&instance, &this_node, &request, &drop).await;
+        let again = actor.serve(&instance, &this_node, &request, &drop).await;
         assert!(again.casts.is_empty(), "the home has fired it, too");
         versions.push(again.ver);
         next = served.casts.pop().map(|cast| cast.request);

@@ -78,9 +78,9 @@ impl OpenCalls {
     }
 
     /// The calls that an actor's handler waits for.
-    pub(crate) fn of(&self, server: &Key) -> Vec<OpenCall> {
+    pub(crate) fn of(&self, actor: &Key) -> Vec<OpenCall> {
         let open = lock(&self.0);
-        open.get(&server.hash()).cloned().unwrap_or_default()
+        open.get(&actor.hash()).cloned().unwrap_or_default()
     }
 }
 
@@ -123,13 +123,13 @@ async fn detect_deadlock(
 async fn cycle(transport: &dyn CallTransport, call: HandlersCall, at: &Key) -> Vec<(bool, u64)> {
     let mut asked = BTreeSet::new();
     let mut next = vec![(at.clone(), call.number, Vec::new())];
-    while let Some((server, number, mut path)) = next.pop() {
-        if asked.len() == CALL_CHAIN_MAX || !asked.insert(server.hash()) {
+    while let Some((actor, number, mut path)) = next.pop() {
+        if asked.len() == CALL_CHAIN_MAX || !asked.insert(actor.hash()) {
             continue;
         }
-        let (is_queued, open) = ask(transport, &server, number, false).await;
+        let (is_queued, open) = ask(transport, &actor, number, false).await;
         path.push((is_queued, number));
-        if server.hash() == call.caller {
+        if actor.hash() == call.caller {
             return path;
         }
         let further = open.into_iter();
@@ -142,12 +142,12 @@ async fn cycle(transport: &dyn CallTransport, call: HandlersCall, at: &Key) -> V
 /// handler wait for? For `aborts`, see [`DeadlockProbe`].
 async fn ask(
     transport: &dyn CallTransport,
-    server: &Key,
+    actor: &Key,
     number: u64,
     aborts: bool,
 ) -> (bool, Vec<OpenCall>) {
     let probe = DeadlockProbe { number, aborts }.request();
-    let Ok(asked) = transport.ask(server.borrowed(), probe, Some(PAUSE_MAX)) else {
+    let Ok(asked) = transport.ask(actor.borrowed(), probe, Some(PAUSE_MAX)) else {
         return Default::default();
     };
     // An actor that is lost or is moving is probed again later.

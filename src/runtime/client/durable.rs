@@ -14,10 +14,10 @@ use crate::util::clock;
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
 use crate::runtime::shared::Shared;
 
-/// Checks that each member has a disk, and that none is given up.
+/// Checks that each member has a disk, and that none is marked failed.
 pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
     let without = shared.disk.members(|it| it.behind.is_none());
-    let given_up = shared.disk.members(|it| it.is_given_up);
+    let failed = shared.disk.members(|it| it.is_failed);
     if !without.is_empty() {
         Err(DiskError::NoDisk(without))
     } else if shared.disk.writer().is_none() {
@@ -25,8 +25,8 @@ pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
         let mut members = shared.members.info().members.clone();
         members.extend(members.is_empty().then(|| shared.name.clone()));
         Err(DiskError::NoDisk(members))
-    } else if !given_up.is_empty() {
-        Err(DiskError::GivenUp(given_up))
+    } else if !failed.is_empty() {
+        Err(DiskError::GivenUp(failed))
     } else {
         Ok(())
     }
@@ -35,12 +35,12 @@ pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
 /// Checks, before a durable call is made, that all disks accept writes. Returns the current epoch.
 ///
 /// # Errors
-/// A disk is missing or given up, or the node is not serving. The call must not be made.
+/// A disk is missing or marked failed, or the node is not serving. The call must not be made.
 pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
     check_disks(shared).map_err(|why| match why {
         DiskError::GivenUp(nodes) => {
             for node in &nodes {
-                unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskGivenUp);
+                unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskFailed);
             }
             CallError::Suspended(nodes)
         }

@@ -13,7 +13,7 @@ pub(crate) struct QueryLimits {
 impl QueryLimits {
     pub(crate) fn new() -> Self {
         Self {
-            // Half of a shard's limit is left for the scans of clients that gave up.
+            // Half of a shard's limit is left for the scans of clients that timed out.
             key_scans: Semaphore::new(SCANS_MAX / 2),
             listing: Mutex::new(()),
         }

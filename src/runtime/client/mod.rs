@@ -66,7 +66,7 @@ impl Shared {
         self.found(shard, shard.locate(key)).await
     }
 
-    /// The outcome of a probe whose home had no room to create the actor. That refusal does not
+    /// The outcome of a probe whose home had no capacity to create the actor. That refusal does not
     /// prove that the actor is absent: it needs no lease, and may be older than the probe. A locate
     /// request does prove it.
     async fn refused_probe(
@@ -259,12 +259,12 @@ impl Commits for NodeTransport {
         };
         let shard = &shared.shards[shard_of(key)];
         let (reply_tx, backed_up) = oneshot::channel();
-        let server = shard.residents.get(key);
-        let server = server.map(|server| Arc::clone(server.instance()));
-        if let Some(server) = server.filter(|it| it.gen_.0 == version.generation) {
+        let actor = shard.residents.get(key);
+        let actor = actor.map(|actor| Arc::clone(actor.instance()));
+        if let Some(actor) = actor.filter(|it| it.gen_.0 == version.generation) {
             let ver = version.number;
             shard.inbox.push(ToShard::AwaitBackup {
-                server,
+                actor,
                 ver,
                 reply_tx,
             });

@@ -61,7 +61,7 @@ impl ReplySender {
         matches!(self, Self::Call(_, client) if client.is_handler)
     }
 
-    /// Answers the client, unless it has given up.
+    /// Answers the client, unless it has stopped waiting.
     pub(crate) fn answer(self, answer: CallAnswer) {
         match self {
             // This wakes the client, whose waker may be application code.

@@ -53,7 +53,7 @@ impl WriterThread {
         let dirs = match &self.to_clear {
             Some((manifest, sets_aside)) => {
                 contents.found.manifest.clone_from(manifest);
-                contents.found.has_refused = true;
+                contents.found.has_failed_checkpoint = true;
                 match sets_aside {
                     true => Vec::new(),
                     false => self.store.previous(true)?,

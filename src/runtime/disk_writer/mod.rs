@@ -34,7 +34,7 @@ use crate::protocol::types::NodeName;
 use crate::storage::{
     Damage, Error, RefusedMarker, Store, WriteBatch, listed, old_stores, rescue, unused_stores,
 };
-use crate::util::advice::{MAKE_ROOM, for_io_error, move_aside};
+use crate::util::advice::{FREE_DISK_SPACE, for_io_error, move_aside};
 use crate::util::sync::lock;
 
 use self::checkpoint_job::{CheckpointJob, JobOutcome};
@@ -488,7 +488,7 @@ impl WriterThread {
                 "the disk catches up when it has room; old stores take room in {}: move them to another disk, since they may have the only copy of some actors",
                 listed(&old)
             ),
-            Error::LowSpace(_) => format!("{MAKE_ROOM}; then the disk catches up"),
+            Error::LowSpace(_) => format!("{FREE_DISK_SPACE}; then the disk catches up"),
             Error::Io { source, .. } => {
                 format!("{}; then the disk catches up", for_io_error(source))
             }

@@ -80,7 +80,7 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
     for fault in ["none", "full"].into_iter().take(faults) {
         let (data, writer, inbox) = start(fault);
         let (loaded, previous) = load(&writer, &inbox);
-        assert_eq!((loaded.servers[&ActorKind(1)], previous), (1, 2));
+        assert_eq!((loaded.actors[&ActorKind(1)], previous), (1, 2));
 
         for (sets_aside, expected) in [(false, 3), (true, 0)] {
             let manifest = Box::new(Manifest {
@@ -94,9 +94,12 @@ fn a_replacement_that_a_full_disk_refuses_is_loaded_as_if_it_was_done() {
             let (loaded, previous) = load(&writer, &inbox);
             let found = loaded.contents.found;
             assert_eq!((previous, found.previous.is_none()), (expected, sets_aside));
-            assert!(loaded.servers.is_empty() && !found.has_records);
+            assert!(loaded.actors.is_empty() && !found.has_records);
             let is_marked = data.path().join("a.disk/records/refused").exists();
-            assert_eq!((found.manifest.changes, found.has_refused), (9, is_marked));
+            assert_eq!(
+                (found.manifest.changes, found.has_failed_checkpoint),
+                (9, is_marked)
+            );
             assert_eq!(is_marked, fault == "full");
         }
         let old = if fault == "full" { 1 } else { 2 };

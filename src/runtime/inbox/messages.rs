@@ -19,7 +19,7 @@ use crate::runtime::actor::activation::Instance;
 use crate::runtime::client::pending_replies::ReplySender;
 use crate::runtime::disk_writer::checkpoint_job::CheckpointJob;
 use crate::runtime::shard::backpressure::Queued;
-use crate::runtime::shard::listing::ListedServer;
+use crate::runtime::shard::listing::ListedActor;
 
 /// A message to a shard.
 pub(crate) enum ToShard {
@@ -46,18 +46,18 @@ pub(crate) enum ToShard {
     /// An import has finished with an actor, which may now be passivated.
     Passivate(Key),
     /// An actor has handled the oldest call in its queue.
-    Ran { server: Arc<Instance>, ran: Ran },
+    Ran { actor: Arc<Instance>, ran: Ran },
     /// An actor has made a version that announces an attempt.
-    Announce { server: Arc<Instance>, data: Blob },
+    Announce { actor: Arc<Instance>, data: Blob },
     /// An actor has answered a queued call out of order.
     AnsweredEarly {
-        server: Arc<Instance>,
+        actor: Arc<Instance>,
         request: Request,
         reply: Blob,
     },
     /// An actor has handled a call that a local client made directly, bypassing the shard.
     Served {
-        server: Arc<Instance>,
+        actor: Arc<Instance>,
         reply_tx: ReplySender,
         request: Request,
         ran: Ran,
@@ -65,14 +65,14 @@ pub(crate) enum ToShard {
     },
     /// A handler has made casts. They are sent when all keepers have this version of the actor.
     Casts {
-        server: Arc<Instance>,
+        actor: Arc<Instance>,
         ver: u64,
         casts: Vec<Cast>,
         queued: Queued,
     },
     /// A handler waits until all keepers have this version of its actor.
     AwaitBackup {
-        server: Arc<Instance>,
+        actor: Arc<Instance>,
         ver: u64,
         reply_tx: oneshot::Sender<()>,
     },
@@ -118,9 +118,9 @@ pub(crate) enum ToShard {
     /// The shard rejects the calls that have not started, since this node is not serving.
     Refuse,
     /// Lists the actors of a type. Only one listing runs at a time.
-    LocalServers {
+    LocalActors {
         kind: ActorKind,
-        reply_tx: oneshot::Sender<Vec<ListedServer>>,
+        reply_tx: oneshot::Sender<Vec<ListedActor>>,
     },
     /// Kills an actor. The answer is false if the actor is not running here.
     Kill {
@@ -216,7 +216,7 @@ pub(crate) struct Loaded {
     /// The records of the previous stores, for each shard.
     pub(crate) previous: Vec<RecoveredRecords>,
     /// How many actors of each type are in `recovered`.
-    pub(crate) servers: BTreeMap<ActorKind, u64>,
+    pub(crate) actors: BTreeMap<ActorKind, u64>,
 }
 
 impl Loaded {
@@ -225,15 +225,15 @@ impl Loaded {
         recovered: Vec<RecoveredRecords>,
         previous: Vec<RecoveredRecords>,
     ) -> Self {
-        let mut servers = BTreeMap::new();
+        let mut actors = BTreeMap::new();
         recovered
             .iter()
-            .for_each(|records| records.count(&mut servers));
+            .for_each(|records| records.count(&mut actors));
         Self {
             contents,
             recovered,
             previous,
-            servers,
+            actors,
         }
     }
 }

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use crate::config::memory::RssReader;
 use crate::protocol::SHARDS;
-use crate::protocol::engine::Room;
-use crate::protocol::memory::{Gauge, MemoryLedger, NoRoom, Usage};
+use crate::protocol::engine::Headroom;
+use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, Usage};
 use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -44,7 +44,7 @@ const WAITING_MIN: usize = 256 * 1024;
 pub(crate) struct Budget {
     /// None: there is no limit.
     pub(crate) bytes: Option<u64>,
-    /// Whether the cluster keeps room for a failover.
+    /// Whether the cluster keeps headroom for a failover.
     pub(crate) reserves_for_failover: bool,
     /// Whether to use only the node's own counters and ignore the resident size, because other
     /// nodes of a test share the process.
@@ -65,7 +65,7 @@ pub(crate) struct MemoryCounts {
 /// The memory limits of one shard until the next sample.
 #[derive(Clone, Debug)]
 pub(crate) struct MemoryLimits {
-    pub(crate) room: Room,
+    pub(crate) headroom: Headroom,
     /// The most bytes of active actors.
     pub(crate) active: usize,
     /// The most bytes of waiting calls.
@@ -119,7 +119,7 @@ impl NodeMemory {
         lock(&self.state).ledger.own()
     }
 
-    /// How many writes this node has refused for lack of room.
+    /// How many writes this node has refused for lack of headroom.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Relaxed)
     }
@@ -162,17 +162,19 @@ impl NodeMemory {
             reserves_for_failover: state.budget.reserves_for_failover,
             ..Usage::default()
         });
-        let (own, room) = (state.ledger.own(), state.ledger.room(me));
-        self.is_any_member_short
-            .store(!room.short.is_empty() || !room.full.is_empty(), Relaxed);
-        let lacks_copies = is_syncing && !room.full.is_empty();
+        let (own, headroom) = (state.ledger.own(), state.ledger.headroom(me));
+        self.is_any_member_short.store(
+            !headroom.short.is_empty() || !headroom.full.is_empty(),
+            Relaxed,
+        );
+        let lacks_copies = is_syncing && !headroom.full.is_empty();
         self.is_degraded.store(lacks_copies, Relaxed);
         self.is_exhausted
             .store(state.ledger.is_exhausted(), Relaxed);
         let share = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX) / SHARDS;
-        let waiting = own.hard_room() / WAITING_FACTOR + counts.waiting;
+        let waiting = own.hard_headroom() / WAITING_FACTOR + counts.waiting;
         state.limits = Some(MemoryLimits {
-            room,
+            headroom,
             active: share(own.active_max()),
             waiting: share(waiting).max(WAITING_MIN),
         });
@@ -185,8 +187,8 @@ impl NodeMemory {
 
     /// The sorted names of the members that have no memory for further copies.
     pub(crate) fn refusing(&self, me: &NodeId) -> BTreeSet<NodeName> {
-        let room = lock(&self.state).ledger.room(me);
-        room.refusing.into_iter().map(|id| id.name).collect()
+        let headroom = lock(&self.state).ledger.headroom(me);
+        headroom.refusing.into_iter().map(|id| id.name).collect()
     }
 
     /// Whether a member refuses copies.
@@ -195,11 +197,11 @@ impl NodeMemory {
         state
             .limits
             .as_ref()
-            .is_some_and(|it| !it.room.refusing.is_empty())
+            .is_some_and(|it| !it.headroom.refusing.is_empty())
     }
 
-    /// Whether copies are missing while a member is full. Any write may then need room for a whole
-    /// copy.
+    /// Whether copies are missing while a member is full. Any write may then need headroom for a
+    /// whole copy.
     pub(crate) fn is_degraded(&self) -> bool {
         self.is_degraded.load(Relaxed)
     }
@@ -209,7 +211,7 @@ impl NodeMemory {
         self.is_any_member_short.load(Relaxed)
     }
 
-    /// Whether a member has no room even for the dedup windows to grow.
+    /// Whether a member has no headroom even for the dedup windows to grow.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_exhausted.load(Relaxed)
     }
@@ -218,7 +220,7 @@ impl NodeMemory {
     ///
     /// # Errors
     /// The write must be refused.
-    pub(crate) fn admit(&self, key: &Key, bytes: usize) -> Result<(), NoRoom> {
+    pub(crate) fn admit(&self, key: &Key, bytes: usize) -> Result<(), NoHeadroom> {
         lock(&self.state).ledger.admit(key, bytes as u64)
     }
 }

@@ -50,13 +50,16 @@ impl LoadSampler {
         }
         let memory = shared.memory();
         memory.sample(&me, counts, status == Status::Syncing);
-        let short = memory.limits().map(|it| it.room.short).unwrap_or_default();
+        let short = memory
+            .limits()
+            .map(|it| it.headroom.short)
+            .unwrap_or_default();
         let is_available = status == Status::Serving && !shared.lifecycle.is_draining();
         let counted = (busy.into_iter().collect(), MoveProgress { moves, scans });
         lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
         shared.sends.change_pause(|it| it.tick(shared.lease.now()));
-        let needs_room = status == Status::Syncing && memory.usage().refuses_copies;
-        if needs_room && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
+        let needs_headroom = status == Status::Syncing && memory.usage().refuses_copies;
+        if needs_headroom && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
             self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
         }
     }

@@ -61,7 +61,7 @@ impl Actor for SoloActor {
         (view, store): Self::Arguments,
     ) -> Result<SoloState, ActorProcessingErr> {
         let next = view.next(&[], None, &[]);
-        let next = match store.manifest().mark() {
+        let next = match store.manifest().view_id() {
             Some(_) => next.waiting(),
             None => next,
         };

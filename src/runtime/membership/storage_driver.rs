@@ -22,7 +22,7 @@ use crate::runtime::report::cluster_log::TARGET;
 use crate::runtime::shared::Shared;
 
 /// Holds the recovered records and the pending durable calls. Each reply sender belongs to a client
-/// whose call was admitted, and is dropped when that client has given up.
+/// whose call was admitted, and is dropped when that client has stopped waiting.
 #[derive(Default)]
 pub(super) struct StorageDriver {
     /// The records read from this node's disk, while its view waits for stores.
@@ -133,7 +133,7 @@ impl StorageDriver {
             Effect::Purged(epoch) => return shared.for_all_shards(|| ToShard::Purged(epoch)),
             Effect::Durable(is_on_disk) => {
                 for reply_tx in self.in_flight.take().into_iter().flatten() {
-                    // The client may have given up.
+                    // The client may have stopped waiting.
                     let _ = reply_tx.send(is_on_disk);
                 }
                 return;
@@ -164,7 +164,7 @@ impl StorageDriver {
     }
 }
 
-/// Publishes the status of all disks in `epoch`. Logs when a disk is given up, and when it has
+/// Publishes the status of all disks in `epoch`. Logs when a disk is marked failed, and when it has
 /// caught up again.
 pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) {
     if statuses.is_empty() && shared.disk.epoch().is_none() {
@@ -172,11 +172,11 @@ pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) 
     }
     let before = shared.disk.publish(epoch, statuses.clone());
     for DiskStatus {
-        node, is_given_up, ..
+        node, is_failed, ..
     } in &statuses
     {
-        let was_given_up = before.iter().any(|it| it.node == *node && it.is_given_up);
-        match (was_given_up, is_given_up) {
+        let was_marked_failed = before.iter().any(|it| it.node == *node && it.is_failed);
+        match (was_marked_failed, is_failed) {
             (false, true) => {
                 warn!(target: TARGET, node = %shared.name, "the disk of {node} has accepted no writes for 10 s, and its log says why: calls are still answered; after a full shutdown, {node} counts as missing unless it has caught up")
             }
@@ -202,7 +202,7 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
         text += &format!("; without {}", names(&restored.missing));
     }
     let Some(Loaded {
-        contents, servers, ..
+        contents, actors, ..
     }) = loaded.filter(|_| !has_memory)
     else {
         let own = match has_memory {
@@ -211,8 +211,8 @@ fn log_restored(shared: &Shared, restored: &Restored, loaded: Option<&Loaded>, h
         };
         return warn!(target: TARGET, node = %shared.name, "{text}; {own}");
     };
-    let servers: u64 = servers.values().sum();
-    text += &format!("; this node has read {servers} actors");
+    let actors: u64 = actors.values().sum();
+    text += &format!("; this node has read {actors} actors");
     match contents.written_ms.filter(|_| !contents.was_closed) {
         None => {
             info!(target: TARGET, node = %shared.name, "{text}, and had written everything when it stopped")
@@ -228,7 +228,7 @@ fn log_unhosted(shared: &Shared, view: &View, loaded: &Loaded) {
     let types = loaded.contents.found.manifest.types.iter();
     let names: BTreeMap<ActorKind, &str> =
         types.map(|name| (ActorKind::of(name), &**name)).collect();
-    for (kind, count) in &loaded.servers {
+    for (kind, count) in &loaded.actors {
         if *count > 0 && !view.members.iter().any(|member| member.hosts.has(*kind)) {
             let hash = format!("#{:08x}", kind.0);
             let name = one_line(names.get(kind).copied().unwrap_or(&hash));

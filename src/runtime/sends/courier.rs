@@ -75,9 +75,9 @@ async fn drive(shared: &Shared) {
                     let answered = move |outcome| CourierInput::Answered {
                         purpose,
                         since,
-                        reply: call::mail_reply(outcome),
+                        reply: call::read_send_reply(outcome),
                     };
-                    let request = requests::mail(&request);
+                    let request = requests::send_request(&request);
                     match shared.this_node.transport.ask(to.borrowed(), request, None) {
                         Ok(StartedCall::Later(outcome)) => open.push(outcome.map(answered).boxed()),
                         Ok(StartedCall::Now(outcome)) => courier.handle(answered(Ok(outcome))),

@@ -1,4 +1,4 @@
-//! Prepares the sends of a handler for the commit, if its actor's outbox has room for them.
+//! Prepares the sends of a handler for the commit, if its actor's outbox has capacity for them.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use crate::call::{CallFailure, Transient};
 use crate::log::{one_line, warn};
 use crate::protocol::sends::{
-    Committed, Delivery, MailChange, Mailbox, MarkOutcome, NUMBERS_PER_MS, QueuedSend,
+    Committed, Delivery, NUMBERS_PER_MS, QueuedSend, SendChange, SendOutcome, SendState,
 };
 use crate::protocol::shard::Backup;
 use crate::protocol::types::Key;
@@ -14,10 +14,10 @@ use crate::protocol::types::Key;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::this_node::ThisNode;
 
-/// For how long a mark is left to the courier that has delivered its send.
+/// For how long a high-water mark is left to the courier that has delivered its send.
 const RECENT_MS: u64 = 10_000;
 
-/// The change of the mailbox for a handler that has succeeded.
+/// The change of the send state for a handler that has succeeded.
 ///
 /// # Errors
 /// The outbox is full.
@@ -27,12 +27,12 @@ pub(crate) fn of_handler(
     this_node: &ThisNode,
     mut sends: Vec<QueuedSend>,
     delivery: Option<&Delivery>,
-) -> Result<MailChange, CallFailure> {
-    let (transport, mailbox) = (&this_node.transport, mailbox_of(backup));
+) -> Result<SendChange, CallFailure> {
+    let (transport, send_state) = (&this_node.transport, send_state_of(backup));
     let epoch = transport.conditions().epoch_of(instance.gen_);
-    if !sends.is_empty() && !mailbox.has_room(&sends, delivery.is_some()) {
-        check_that_waiting_helps((&instance.key, mailbox), &sends, delivery)?;
-        // The courier may have receipts that make room.
+    if !sends.is_empty() && !send_state.has_capacity(&sends, delivery.is_some()) {
+        check_that_waiting_helps((&instance.key, send_state), &sends, delivery)?;
+        // The courier may have receipts that free capacity.
         transport.wake_courier(&instance.key, false);
         if let Some(suppressed) = this_node.throttles.sends.pass() {
             let (node, key) = (&this_node.name, one_line(instance.key.name()));
@@ -45,10 +45,10 @@ pub(crate) fn of_handler(
         &mut sends,
         delivery.is_some(),
         (instance, this_node),
-        mailbox,
+        send_state,
     );
-    let arrival = delivery.map(|it| Committed::of(it, MarkOutcome::Accepted, epoch));
-    Ok(MailChange::Commit(Box::new(Committed {
+    let arrival = delivery.map(|it| Committed::of(it, SendOutcome::Accepted, epoch));
+    Ok(SendChange::Commit(Box::new(Committed {
         sends,
         stream,
         ..arrival.unwrap_or_default()
@@ -61,10 +61,10 @@ pub(crate) fn stamp(
     sends: &mut [QueuedSend],
     sets_time: bool,
     (instance, this_node): (&Instance, &ThisNode),
-    mailbox: &Mailbox,
+    send_state: &SendState,
 ) -> u64 {
     if sends.is_empty() {
-        return mailbox.stream;
+        return send_state.stream;
     }
     let transport = &this_node.transport;
     let (now_ms, epoch) = (
@@ -77,28 +77,28 @@ pub(crate) fn stamp(
             send.made_ms = now_ms;
         }
     }
-    match mailbox.stream {
+    match send_state.stream {
         0 => u64::from(transport.random() as u32) + 1,
         stream => stream,
     }
 }
 
-/// Fails a handler for good if waiting would never make room for its sends.
+/// Fails a handler for good if waiting would never free capacity for its sends.
 fn check_that_waiting_helps(
-    (actor, mailbox): (&Key, &Mailbox),
+    (actor, send_state): (&Key, &SendState),
     sends: &[QueuedSend],
     delivery: Option<&Delivery>,
 ) -> Result<(), CallFailure> {
-    // Only the handlers of an actor's sends to itself make room for more of those.
+    // Only the handlers of an actor's sends to itself free capacity for more of those.
     let blocks_itself = || {
-        let own = mailbox
+        let own = send_state
             .outbox
             .iter()
             .chain(sends)
             .filter(|it| it.to == *actor);
-        !Mailbox::default().has_room(&Vec::from_iter(own.cloned()), true)
+        !SendState::default().has_capacity(&Vec::from_iter(own.cloned()), true)
     };
-    let reason = if !Mailbox::default().has_room(sends, delivery.is_some()) {
+    let reason = if !SendState::default().has_capacity(sends, delivery.is_some()) {
         "the handler sends more than an outbox holds; send the rest in a later call"
     } else if delivery.is_some_and(|it| it.from == *actor) && blocks_itself() {
         "the actor has filled its outbox with sends to itself; keep its work in its state"
@@ -108,10 +108,10 @@ fn check_that_waiting_helps(
     Err(CallFailure::Failed(reason.to_owned()))
 }
 
-/// The mailbox of an actor. It is empty if the actor has none.
-pub(crate) fn mailbox_of(backup: &Backup) -> &Mailbox {
-    static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
-    backup.mailbox().unwrap_or_else(|| &EMPTY)
+/// The send state of an actor. It is empty if the actor has none.
+pub(crate) fn send_state_of(backup: &Backup) -> &SendState {
+    static EMPTY: LazyLock<SendState> = LazyLock::new(SendState::default);
+    backup.send_state().unwrap_or_else(|| &EMPTY)
 }
 
 /// The number of a send that is made at that time.

@@ -2,7 +2,7 @@
 //! to admit another call.
 //!
 //! ```text
-//!   client (waiting) ──▶ inbox (queued) ──▶ engine (held) ──▶ actor ── room ──▶ inbox (outcomes)
+//!   client (waiting) ──▶ inbox (queued) ──▶ engine (held) ──▶ actor ── wait ──▶ inbox (outcomes)
 //! ```
 //! The engine limits the bytes that it holds itself. This file limits the calls and outcomes that
 //! are queued in front of the engine.
@@ -20,8 +20,8 @@ const OUTCOMES_SHARE: usize = 4;
 #[derive(Debug)]
 pub(crate) struct ShardLoad {
     bytes_max: usize,
-    /// How many bytes the node's memory has room for, at most `bytes_max`.
-    room: AtomicUsize,
+    /// How many bytes the node's memory has headroom for, at most `bytes_max`.
+    capacity: AtomicUsize,
     clients_max: usize,
     /// Clients that wait for an answer.
     clients: AtomicUsize,
@@ -33,7 +33,7 @@ pub(crate) struct ShardLoad {
     outcomes: AtomicUsize,
     /// Whether the engine's reply cache is full.
     is_cache_full: AtomicBool,
-    /// Notifies actors that outcomes were taken, or that the reply cache has room again.
+    /// Notifies actors that outcomes were taken, or that the reply cache has capacity again.
     taken: Notify,
 }
 
@@ -52,7 +52,7 @@ impl ShardLoad {
     pub(crate) fn new(bytes_max: usize, clients_max: usize) -> Self {
         Self {
             bytes_max,
-            room: AtomicUsize::new(bytes_max),
+            capacity: AtomicUsize::new(bytes_max),
             clients_max,
             clients: AtomicUsize::new(0),
             queued: AtomicUsize::new(0),
@@ -80,21 +80,21 @@ impl ShardLoad {
 
     /// Whether to admit one more client with a call of this size. Concurrent clients may exceed the
     /// limit, but only by one call per thread. Outcomes do not count here:
-    /// [`has_room`](Self::has_room) limits them.
+    /// [`has_capacity`](Self::has_capacity) limits them.
     pub(crate) fn admits(&self, bytes: usize) -> bool {
         let waiting = self.queued.load(Relaxed) + self.held.load(Relaxed);
         // One call may always wait, so that a full node serves large calls one by one.
-        let room = if waiting == 0 {
+        let capacity = if waiting == 0 {
             self.bytes_max
         } else {
-            self.room.load(Relaxed)
+            self.capacity.load(Relaxed)
         };
-        waiting.saturating_add(bytes) <= room && self.clients() < self.clients_max
+        waiting.saturating_add(bytes) <= capacity && self.clients() < self.clients_max
     }
 
-    /// Sets how many bytes the node's memory has room for.
-    pub(crate) fn set_room(&self, bytes: usize) {
-        self.room.store(bytes.min(self.bytes_max), Relaxed);
+    /// Sets how many bytes the node's memory has headroom for.
+    pub(crate) fn set_capacity(&self, bytes: usize) {
+        self.capacity.store(bytes.min(self.bytes_max), Relaxed);
     }
 
     /// Whether the waiting bytes or clients exceed half of their limit.
@@ -134,17 +134,17 @@ impl ShardLoad {
     }
 
     /// Whether actors may handle more calls.
-    pub(crate) fn has_room(&self) -> bool {
-        self.outcomes.load(Relaxed) < self.room.load(Relaxed) / OUTCOMES_SHARE
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.outcomes.load(Relaxed) < self.capacity.load(Relaxed) / OUTCOMES_SHARE
             && !self.is_cache_full.load(Relaxed)
     }
 
     /// Waits until actors may handle more calls.
-    pub(crate) async fn room(&self) {
-        while !self.has_room() {
+    pub(crate) async fn wait_for_capacity(&self) {
+        while !self.has_capacity() {
             let taken = self.taken.notified();
             // The outcomes may have been taken meanwhile.
-            if self.has_room() {
+            if self.has_capacity() {
                 return;
             }
             taken.await;
@@ -204,21 +204,21 @@ mod tests {
     }
 
     #[test]
-    fn a_server_waits_while_the_reply_cache_is_full() {
+    fn an_actor_waits_while_the_reply_cache_is_full() {
         let load = ShardLoad::new(100, 1);
         load.set_cache_full(true);
-        let mut waiting = Box::pin(load.room());
+        let mut waiting = Box::pin(load.wait_for_capacity());
         assert!((&mut waiting).now_or_never().is_none());
         load.set_cache_full(false);
         assert!(waiting.now_or_never().is_some());
     }
 
     #[test]
-    fn a_server_waits_until_outcomes_are_taken() {
+    fn an_actor_waits_until_outcomes_are_taken() {
         let load = ShardLoad::new(100, 1);
-        assert!(load.room().now_or_never().is_some());
+        assert!(load.wait_for_capacity().now_or_never().is_some());
         load.add_outcome(30);
-        let mut waiting = Box::pin(load.room());
+        let mut waiting = Box::pin(load.wait_for_capacity());
         assert!((&mut waiting).now_or_never().is_none());
         load.take_outcomes(30);
         assert!(waiting.now_or_never().is_some());

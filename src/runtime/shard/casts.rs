@@ -9,7 +9,7 @@ use crate::call::{Operation, Version, read_outcome};
 use crate::error::CallError;
 use crate::log::{one_line, warn};
 use crate::protocol::engine::REQUEST_BYTES;
-use crate::protocol::sends::MailRequest;
+use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::{Cast, requests};
 use crate::protocol::types::Key;
 use crate::util::sync::lock;
@@ -22,7 +22,7 @@ use crate::runtime::this_node::ThisNode;
 /// may run in the driver.
 pub(crate) fn spawn(shard: Arc<ShardHandle>, mut casts: Vec<Cast>) {
     let is_wake_up =
-        |it: &mut Cast| requests::mail_of(it.request.call()) == Some(MailRequest::Wake);
+        |it: &mut Cast| requests::send_request_of(it.request.call()) == Some(SendRequest::Wake);
     let wake_ups = Vec::from_iter(casts.extract_if(.., is_wake_up));
     if !wake_ups.is_empty() {
         tokio::spawn(send_spread(Arc::clone(&shard.this_node), wake_ups));
@@ -87,7 +87,7 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
     });
 }
 
-/// Logs that a shard dropped an actor's casts for lack of room. Rate-limited to once a second.
+/// Logs that a shard dropped an actor's casts for lack of capacity. Rate-limited to once a second.
 pub(crate) fn report_dropped(shard: &ShardHandle, key: &Key) {
     if let Some(suppressed) = shard.this_node.throttles.casts.pass() {
         let (node, key) = (&shard.this_node.name, one_line(key.name()));
@@ -100,7 +100,7 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
     let (transport, limit) = (&this_node.transport, &this_node.throttles.casts);
     let begin = |Cast { key, request }| {
         let operation = Operation::read(request.call());
-        let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Mail));
+        let is_repeated = matches!(operation, Some(Operation::Timer | Operation::Sends));
         let asked = transport.ask(key.borrowed(), request, None);
         (asked, key, is_repeated)
     };

@@ -119,7 +119,7 @@ impl ShardHandle {
         // the actors to direct calls, and then waits for all counted calls.
         let queued = self.load.queue(bytes);
         // A handler that calls another actor must not grow the stack.
-        let may_run = self.load.has_room() && !contain::is_inside();
+        let may_run = self.load.has_capacity() && !contain::is_inside();
         // Only the shard can register a watcher.
         let may_run = may_run && requests::watcher(&request).is_none();
         // Only the shard knows whether a keeper lacks its copy.
@@ -127,9 +127,9 @@ impl ShardHandle {
         // A client can cast from a thread without a runtime, but a handler needs one. Every task
         // has a runtime, and checking for a task is faster.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());
-        let server = may_run.then(|| self.residents.get_open(key)).flatten();
-        let (request, queued) = match server {
-            Some(server) => match server.call(request, queued, client) {
+        let actor = may_run.then(|| self.residents.get_open(key)).flatten();
+        let (request, queued) = match actor {
+            Some(actor) => match actor.call(request, queued, client) {
                 Ok(reply) => return Ok(reply),
                 Err(call) => call,
             },

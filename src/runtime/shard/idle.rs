@@ -115,8 +115,8 @@ impl IdleWheel {
             if self.reached > self.now {
                 break;
             }
-            let room = DUE_MAX - due.len();
-            due.extend(bucket.drain(bucket.len().saturating_sub(room)..));
+            let free = DUE_MAX - due.len();
+            due.extend(bucket.drain(bucket.len().saturating_sub(free)..));
             if !bucket.is_empty() {
                 return due;
             }
@@ -137,8 +137,8 @@ impl IdleWheel {
             if keys.len() == count {
                 break;
             }
-            let room = count - keys.len();
-            keys.extend(bucket.drain(..room.min(bucket.len())));
+            let free = count - keys.len();
+            keys.extend(bucket.drain(..free.min(bucket.len())));
         }
         keys
     }
@@ -156,8 +156,8 @@ mod tests {
 
     const IDLE: Duration = Duration::from_millis(640);
 
-    fn key(server: u64) -> Key {
-        Key::new(ActorKind(1), server.to_string())
+    fn key(actor: u64) -> Key {
+        Key::new(ActorKind(1), actor.to_string())
     }
 
     fn due(idle: &mut IdleWheel, start: Instant, at_ms: u64) -> Vec<Key> {
@@ -206,7 +206,7 @@ mod tests {
         let start = Instant::now();
         let mut idle = IdleWheel::new(IDLE, start);
         let many = DUE_MAX as u64 * 2 + 500;
-        (0..many).for_each(|server| idle.started(&key(server)));
+        (0..many).for_each(|actor| idle.started(&key(actor)));
         let mut lots = Vec::new();
         let mut seen = HashSet::new();
         for at in [10_000, 10_001, 10_002, 10_003] {
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_looked_at_once_however_often_its_server_ends() {
+    fn a_key_is_looked_at_once_however_often_its_actor_ends() {
         let start = Instant::now();
         let mut idle = IdleWheel::new(IDLE, start);
         for _ in 0..100 {
@@ -239,7 +239,7 @@ mod tests {
         let mut idle = IdleWheel::new(IDLE, start);
         idle.started(&key(1));
         due(&mut idle, start, 300);
-        (2..5).for_each(|server| idle.started(&key(server)));
+        (2..5).for_each(|actor| idle.started(&key(actor)));
         assert_eq!(idle.first(1), [key(1)]);
         assert_eq!(idle.first(2).len(), 2);
         assert_eq!(idle.first(5).len(), 1);

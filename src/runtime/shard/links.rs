@@ -20,7 +20,7 @@ pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut
             answers: head.ack.is_some(),
         };
         if !net.send(peer, lane, ties, frame.finish(cluster, head)) {
-            // This only clears an outbox: it needs no lease, and has no effects.
+            // This only clears a peer queue: it needs no lease, and has no effects.
             let not_sent = Input::NotSent(peer.clone());
             shard.handle(Leased::NO, not_sent);
         }
@@ -28,8 +28,8 @@ pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut
 }
 
 impl FrameLinks for ShardLane<'_> {
-    fn has_room(&mut self, peer: &NodeId) -> bool {
-        self.net.has_room(peer)
+    fn has_capacity(&mut self, peer: &NodeId) -> bool {
+        self.net.has_capacity(peer)
     }
 
     fn may_ask(&mut self, peer: &NodeId) -> bool {

@@ -11,15 +11,15 @@ use crate::protocol::types::{ActorKind, Key, NodeId};
 const AT_ONCE: usize = 8 * PREFETCHED;
 
 /// An actor on this node: key, state, version, keepers.
-pub(crate) type ListedServer = (Key, Blob, u64, Vec<NodeId>);
+pub(crate) type ListedActor = (Key, Blob, u64, Vec<NodeId>);
 
 /// A listing in progress. An actor that stays on this node from the request to the answer appears
 /// exactly once.
 pub(crate) struct LocalListing {
     /// The keys that are still to be looked up.
     keys: std::vec::IntoIter<Key>,
-    found: Vec<ListedServer>,
-    reply_tx: oneshot::Sender<Vec<ListedServer>>,
+    found: Vec<ListedActor>,
+    reply_tx: oneshot::Sender<Vec<ListedActor>>,
 }
 
 impl LocalListing {
@@ -27,7 +27,7 @@ impl LocalListing {
     pub(crate) fn begin(
         engine: &Engine,
         kind: ActorKind,
-        reply_tx: oneshot::Sender<Vec<ListedServer>>,
+        reply_tx: oneshot::Sender<Vec<ListedActor>>,
     ) -> Self {
         let keys = engine.owned_keys().filter(|key| key.kind() == kind);
         let keys: Vec<Key> = keys.collect();
@@ -39,7 +39,7 @@ impl LocalListing {
     }
 
     /// Looks up the next batch of keys. Returns None when the list is complete and sent, or when
-    /// the client has given up.
+    /// the client has stopped waiting.
     pub(crate) fn advance(mut self, engine: &Engine) -> Option<Self> {
         if self.reply_tx.is_closed() {
             return None;
@@ -57,7 +57,7 @@ impl LocalListing {
         if !self.keys.as_slice().is_empty() {
             return Some(self);
         }
-        // The client may have given up just now.
+        // The client may have stopped waiting just now.
         let _ = self.reply_tx.send(self.found);
         None
     }

@@ -6,13 +6,14 @@
 //! | `backpressure.rs` | admits or refuses a call |
 //! | `driver/` | the event loop of one shard |
 //! | `runner.rs` | schedules the driver on one thread at a time |
-//! | `residents.rs`, `servers.rs` | the table of active actors; starts, stops and restarts them |
+//! | `residents.rs`, `actors.rs` | the table of active actors; starts, stops and restarts them |
 //! | `idle.rs` | idle timeouts for passivation |
 //! | `casts.rs` | sends the casts of actors |
 //! | `net_events.rs`, `links.rs` | frames from and to other nodes |
 //! | `mover.rs` | picks the actors to rebalance |
 //! | `listing.rs`, `sizes.rs` | incremental scans: the shard's actors, and the largest states |
 
+mod actors;
 pub(crate) mod backpressure;
 pub(crate) mod casts;
 mod driver;
@@ -24,5 +25,4 @@ pub(crate) mod mover;
 pub(crate) mod net_events;
 pub(crate) mod residents;
 pub(crate) mod runner;
-mod servers;
 mod sizes;

@@ -10,7 +10,7 @@ use crate::protocol::balance::Affinity;
 use crate::protocol::types::NodeId;
 use crate::util::sync::lock;
 
-use super::servers::Servers;
+use super::actors::ActiveActors;
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::shared::Shared;
 
@@ -59,7 +59,7 @@ impl Mover {
         &mut self,
         shared: &Shared,
         shard: usize,
-        servers: &mut Servers,
+        actors: &mut ActiveActors,
     ) -> Vec<(Arc<Instance>, NodeId)> {
         self.debt = self.debt.saturating_sub(TICK_BYTES);
         let (urgency, number) = {
@@ -67,8 +67,8 @@ impl Mover {
             (rebalancer.urgency(), rebalancer.request_number())
         };
         let known = self.request.filter(|it| Some(it.0) == number);
-        self.request = known.or(number.map(|it| (it, servers.ticks())));
-        let (buckets, mut picked) = (servers.buckets(), Vec::new());
+        self.request = known.or(number.map(|it| (it, actors.ticks())));
+        let (buckets, mut picked) = (actors.buckets(), Vec::new());
         let least = if urgency == Some(true) {
             URGENT_BUCKETS
         } else {
@@ -77,7 +77,7 @@ impl Mover {
         let end = buckets.min(self.next + buckets.div_ceil(SCAN_TICKS).max(least));
         let mut candidates = Vec::new();
         let asked_at = self.request.map(|it| it.1);
-        servers.scan(self.next..end, urgency, asked_at, |instance, affinity| {
+        actors.scan(self.next..end, urgency, asked_at, |instance, affinity| {
             // A closed actor is draining already.
             if affinity != Affinity::Here && instance.is_open() {
                 candidates.push((Arc::clone(instance), affinity));

@@ -49,7 +49,7 @@ pub(crate) trait Resident: Send + Sync {
     /// Ends the actor as a crash would.
     fn kill(&self);
     /// Its ractor actor, if it has one.
-    fn actor(&self) -> Option<ActorId>;
+    fn ractor_actor(&self) -> Option<ActorId>;
 }
 
 /// The active actors by key. Clients read the table, and the shard's driver writes it.
@@ -58,7 +58,7 @@ pub(crate) struct Residents(RwLock<ResidentTable>);
 
 #[derive(Default)]
 struct ResidentTable {
-    servers: HashTable<ResidentEntry>,
+    actors: HashTable<ResidentEntry>,
     is_closed: bool,
 }
 
@@ -66,7 +66,7 @@ struct ResidentEntry {
     /// The [`spread`] hash of the key. It is stored inline so that a lookup does not touch the
     /// memory of other actors.
     hash: u64,
-    server: Arc<dyn Resident>,
+    actor: Arc<dyn Resident>,
 }
 
 impl Residents {
@@ -83,42 +83,42 @@ impl Residents {
 
     /// The number of active actors.
     pub(crate) fn len(&self) -> usize {
-        self.read().servers.len()
+        self.read().actors.len()
     }
 
     /// The number of buckets in the hash table.
     pub(crate) fn buckets(&self) -> usize {
-        self.read().servers.num_buckets()
+        self.read().actors.num_buckets()
     }
 
     /// Passes the actors in these buckets to `visit`.
     pub(crate) fn visit(&self, buckets: Range<usize>, mut visit: impl FnMut(&Arc<Instance>)) {
         let table = self.read();
-        let entries = buckets.filter_map(|bucket| table.servers.get_bucket(bucket));
-        entries.for_each(|entry| visit(entry.server.instance()));
+        let entries = buckets.filter_map(|bucket| table.actors.get_bucket(bucket));
+        entries.for_each(|entry| visit(entry.actor.instance()));
     }
 
     /// Adds an actor that has started.
-    pub(crate) fn insert(&self, server: Arc<dyn Resident>) {
-        let hash = spread(server.instance().key.hash());
-        let servers = &mut self.write().servers;
-        servers.insert_unique(hash, ResidentEntry { hash, server }, |entry| entry.hash);
+    pub(crate) fn insert(&self, actor: Arc<dyn Resident>) {
+        let hash = spread(actor.instance().key.hash());
+        let actors = &mut self.write().actors;
+        actors.insert_unique(hash, ResidentEntry { hash, actor }, |entry| entry.hash);
     }
 
     /// Ends the activation, and removes its actor if it is still in the table.
     pub(crate) fn remove(&self, instance: &Arc<Instance>) -> Option<Arc<dyn Resident>> {
         instance.end();
-        let is_it = |entry: &ResidentEntry| Arc::ptr_eq(entry.server.instance(), instance);
+        let is_it = |entry: &ResidentEntry| Arc::ptr_eq(entry.actor.instance(), instance);
         let mut table = self.write();
-        let found = table.servers.find_entry(spread(instance.key.hash()), is_it);
-        Some(found.ok()?.remove().0.server)
+        let found = table.actors.find_entry(spread(instance.key.hash()), is_it);
+        Some(found.ok()?.remove().0.actor)
     }
 
     /// Ends all actors, including those with a suspended handler.
     pub(crate) fn clear(&self) {
-        let servers = std::mem::take(&mut self.write().servers);
-        servers.iter().for_each(|it| it.server.instance().end());
-        servers.iter().for_each(|it| it.server.stop());
+        let actors = std::mem::take(&mut self.write().actors);
+        actors.iter().for_each(|it| it.actor.instance().end());
+        actors.iter().for_each(|it| it.actor.stop());
     }
 
     /// Allows or forbids direct calls from clients.
@@ -139,7 +139,7 @@ impl ResidentTable {
     fn find(&self, key: KeyRef<'_>) -> Option<&Arc<dyn Resident>> {
         let hash = spread(key.hash());
         let is_it =
-            |entry: &ResidentEntry| entry.hash == hash && key.is(&entry.server.instance().key);
-        self.servers.find(hash, is_it).map(|entry| &entry.server)
+            |entry: &ResidentEntry| entry.hash == hash && key.is(&entry.actor.instance().key);
+        self.actors.find(hash, is_it).map(|entry| &entry.actor)
     }
 }

@@ -24,7 +24,7 @@ use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shared::Shared;
 
 /// The batch size: how many actors a task runs before it lets the driver handle their outcomes.
-const SERVERS_AT_ONCE: usize = 16;
+const ACTORS_AT_ONCE: usize = 16;
 
 /// Runs one shard.
 pub(crate) struct Runner {
@@ -63,14 +63,14 @@ impl Runner {
             self.add_runnable(driver);
             result
         };
-        self.run_servers();
+        self.run_actors();
         Ok(result)
     }
 
     /// Handles the items in the shard's inbox, unless another thread is doing so or is about to.
     pub(super) fn run_if_idle(self: &Arc<Self>) {
         self.drive_if_idle();
-        self.run_servers();
+        self.run_actors();
     }
 
     /// Sends the shard a tick, and has it handled. A shard coalesces the ticks that it finds in one
@@ -112,13 +112,13 @@ impl Runner {
 
     /// Spawns a task that runs the actors with queued calls. One task for many is much cheaper than
     /// one for each.
-    fn run_servers(self: &Arc<Self>) {
+    fn run_actors(self: &Arc<Self>) {
         if lock(&self.runnable).is_empty() {
             return;
         }
         let runner = Arc::clone(self);
         tokio::spawn(async move {
-            while runner.run_some_servers() {
+            while runner.run_some_actors() {
                 tokio::task::yield_now().await;
             }
         });
@@ -126,12 +126,12 @@ impl Runner {
 
     /// Runs a batch of actors, and lets the driver handle their outcomes. Returns false if the run
     /// queue is empty.
-    fn run_some_servers(&self) -> bool {
-        for _ in 0..SERVERS_AT_ONCE {
+    fn run_some_actors(&self) -> bool {
+        for _ in 0..ACTORS_AT_ONCE {
             // The lock is released before the actor runs.
-            let server = lock(&self.runnable).pop_front();
-            let Some(server) = server else { break };
-            server.run();
+            let actor = lock(&self.runnable).pop_front();
+            let Some(actor) = actor else { break };
+            actor.run();
         }
         self.drive_if_idle();
         !lock(&self.runnable).is_empty()
@@ -222,12 +222,12 @@ impl Actor for ShardActor {
         event: SupervisionEvent,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        let (actor, abnormal) = match event {
-            SupervisionEvent::ActorFailed(actor, _) => (actor.get_id(), true),
-            SupervisionEvent::ActorTerminated(actor, _, reason) => {
+        let (ractor_actor, abnormal) = match event {
+            SupervisionEvent::ActorFailed(ractor_actor, _) => (ractor_actor.get_id(), true),
+            SupervisionEvent::ActorTerminated(ractor_actor, _, reason) => {
                 // We never kill these ractor actors, but ractor lets any code do so.
                 let killed = reason.as_deref().is_some_and(|r| r == "killed");
-                (actor.get_id(), killed)
+                (ractor_actor.get_id(), killed)
             }
             // The other events depend on ractor's features. None of them is an exit.
             _ => return Ok(()),
@@ -236,7 +236,7 @@ impl Actor for ShardActor {
             // The inbox holds the outcomes of the calls that the actor handled before it ended.
             // Read them first, so that the next activation does not get these calls again.
             let is_done = !driver.round();
-            driver.actor_ended(actor, abnormal);
+            driver.ractor_actor_ended(ractor_actor, abnormal);
             is_done
         })?;
         if !is_done {
@@ -264,7 +264,7 @@ mod tests {
     use crate::protocol::shard::FinalSnapshot;
     use crate::protocol::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
     use crate::runtime::actor::activation::Instance;
-    use crate::runtime::actor::hosted::{Hosted, ServerType};
+    use crate::runtime::actor::hosted::{Hosted, HostedType};
     use crate::runtime::client::NodeTransport;
     use crate::runtime::client::pending_replies::{
         CallRejection, CallReply, ClientInfo, ReplySender,
@@ -304,7 +304,7 @@ mod tests {
     }
 
     impl Fake {
-        fn server(run: impl Fn() + Send + Sync + 'static) -> Arc<dyn Resident> {
+        fn actor(run: impl Fn() + Send + Sync + 'static) -> Arc<dyn Resident> {
             Arc::new(Self {
                 instance: Arc::new(Instance::new(key("fake"), Epoch(1), 0)),
                 run: Box::new(run),
@@ -348,7 +348,7 @@ mod tests {
             panic!("a bug of ours");
         }
 
-        fn actor(&self) -> Option<ActorId> {
+        fn ractor_actor(&self) -> Option<ActorId> {
             None
         }
     }
@@ -364,7 +364,7 @@ mod tests {
     /// Starts a shard with its ractor actor.
     async fn start() -> (Arc<Runner>, ActorCell) {
         let (cluster, config, me) = (ClusterId(1), Config::new("a@h"), member("a@h"));
-        let idlers: Arc<dyn ServerType> = Arc::new(Hosted::new(Idlers, true));
+        let idlers: Arc<dyn HostedType> = Arc::new(Hosted::new(Idlers, true));
         let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
         let shared = Arc::new_cyclic(|itself| {
             let transport = Arc::new(NodeTransport::Inside(itself.clone()));
@@ -433,7 +433,7 @@ mod tests {
         let (runner, actor) = start().await;
         let shard = &runner.shard;
         until_idle(shard).await;
-        shard.residents.insert(Fake::server(|| {}));
+        shard.residents.insert(Fake::actor(|| {}));
         let killed = kill(shard);
         runner.run_if_idle();
         assert_eq!(killed.await, Ok(true));
@@ -450,7 +450,7 @@ mod tests {
 
     /// Installs a view of two nodes, and starts an actor whose home is this node. Returns the
     /// actor's key.
-    async fn server_of(shard: &Arc<ShardHandle>) -> Key {
+    async fn actor_of(shard: &Arc<ShardHandle>) -> Key {
         let mut view = View::alone(ClusterId(1), member("a@h"));
         view.epoch = view.epoch.next();
         view.members.push(member("b@h"));
@@ -472,11 +472,11 @@ mod tests {
     async fn the_outcome_of_an_ended_activation_is_discarded() {
         let (runner, _actor) = start().await;
         let shard = &runner.shard;
-        let key = server_of(shard).await;
+        let key = actor_of(shard).await;
         let resident = || shard.residents.get(key.borrowed());
-        let server = Arc::clone(resident().expect("it was waited for").instance());
-        shard.inbox.push(ToShard::Ended(Arc::clone(&server)));
-        until("it has ended", || server.has_ended()).await;
+        let actor = Arc::clone(resident().expect("it was waited for").instance());
+        shard.inbox.push(ToShard::Ended(Arc::clone(&actor)));
+        until("it has ended", || actor.has_ended()).await;
 
         let (reply_tx, _answer) = oneshot::channel();
         let ran = Ran::Done {
@@ -485,26 +485,26 @@ mod tests {
         };
         shard.load.add_outcome(ran.weight());
         shard.inbox.push(ToShard::Served {
-            server: Arc::clone(&server),
+            actor: Arc::clone(&actor),
             reply_tx: ReplySender::Call(reply_tx, client()),
             request: Request::default(),
             ran,
             queued: shard.load.queue(Request::default().weight()),
         });
-        let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &server));
+        let successor = || resident().is_some_and(|next| !Arc::ptr_eq(next.instance(), &actor));
         until("its next activation runs here", successor).await;
     }
 
     #[tokio::test]
-    async fn nothing_of_a_server_that_has_crashed_stays_in_memory() {
+    async fn nothing_of_an_actor_that_has_crashed_stays_in_memory() {
         let (runner, _actor) = start().await;
         let shard = &runner.shard;
-        let key = server_of(shard).await;
-        let server = shard.residents.get(key.borrowed());
-        let server = server.expect("it was waited for");
-        let left = Arc::downgrade(&server);
-        let ended = ToShard::Ended(Arc::clone(server.instance()));
-        drop(server);
+        let key = actor_of(shard).await;
+        let actor = shard.residents.get(key.borrowed());
+        let actor = actor.expect("it was waited for");
+        let left = Arc::downgrade(&actor);
+        let ended = ToShard::Ended(Arc::clone(actor.instance()));
+        drop(actor);
         shard.inbox.push(ended);
         until("its memory is free", || left.strong_count() == 0).await;
     }
@@ -512,20 +512,19 @@ mod tests {
     /// A long-running handler blocks its task. The next task that the shard spawns runs the other
     /// actors.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_server_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
+    async fn an_actor_that_blocks_its_thread_leaves_the_others_to_the_next_task() {
         let (runner, _actor) = start().await;
         let (unblock, blocked) = mpsc::channel::<()>();
         let blocked = Mutex::new(blocked);
-        let slow =
-            Fake::server(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
+        let slow = Fake::actor(move || assert!(lock(&blocked).recv().is_err(), "the test is over"));
         let (reply_tx, has_run) = oneshot::channel();
         let reply_tx = Mutex::new(Some(reply_tx));
-        let quick = Fake::server(move || {
+        let quick = Fake::actor(move || {
             let reply_tx = lock(&reply_tx).take().expect("it runs once");
             let _ = reply_tx.send(());
         });
         lock(&runner.runnable).extend([slow, quick]);
-        runner.run_servers();
+        runner.run_actors();
         // A tick of the shard spawns the next task.
         runner.run_if_idle();
         assert!(has_run.await.is_ok());

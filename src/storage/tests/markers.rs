@@ -11,10 +11,10 @@ fn stall(refusal: &std::sync::Arc<RefusedMarker>) {
 #[test]
 fn a_refusal_is_known_to_the_next_process_until_it_is_taken_back() {
     let data = Data::new();
-    for has_refused in [true, false] {
-        data.open().0.set_refused(has_refused);
+    for has_failed_checkpoint in [true, false] {
+        data.open().0.set_refused(has_failed_checkpoint);
         let (store, contents, _) = data.open();
-        assert_eq!(contents.found.has_refused, has_refused);
+        assert_eq!(contents.found.has_failed_checkpoint, has_failed_checkpoint);
         assert!(
             !store.has_lost(),
             "a full disk has no room for a compaction"

@@ -411,7 +411,7 @@ fn a_store_above_a_lowered_limit_can_be_read() -> Result<(), Error> {
 }
 
 #[test]
-fn without_a_limit_the_records_still_leave_room_for_others() {
+fn without_a_limit_the_records_still_leave_space_for_others() {
     let data = Data::new();
     let refused = Limit(u64::MAX).check(data.0.path(), 0, u64::MAX / 2);
     assert!(matches!(refused, Err(Error::LowSpace(_))), "{refused:?}");

@@ -42,7 +42,7 @@ fn member(data: &Data, node: &str, peers: &[&str], records: &[(&str, &str)]) -> 
         site: None,
         until: Epoch(0),
         changes: 0,
-        was_given_up: false,
+        was_marked_failed: false,
     };
     let mut last_manifest = manifest(1);
     last_manifest.entries.push(entry(node, place.id()));
@@ -188,7 +188,7 @@ fn unused_stores_are_those_with_records_and_without_a_node() -> Result<(), Error
 #[test]
 fn on_another_host_a_store_gets_a_new_id_only_if_nobody_knows_it() -> Result<(), Error> {
     let (some, none) = (&[("p", "1")][..], &[][..]);
-    for (node, peers, records, has_refused, is_new) in [
+    for (node, peers, records, has_failed_checkpoint, is_new) in [
         ("a@2", &[][..], none, false, true),
         ("a@1", &[], none, false, false),
         ("a@2", &["b@1"], none, false, false),
@@ -197,7 +197,7 @@ fn on_another_host_a_store_gets_a_new_id_only_if_nobody_knows_it() -> Result<(),
     ] {
         let data = Data::new();
         let mut store = member(&data, "a@1", peers, records);
-        store.set_refused(has_refused);
+        store.set_refused(has_failed_checkpoint);
         let id = store.store_dir().id();
         drop(store);
         let place = StoreDir::take(data.0.path(), &NodeName::new(node))?;

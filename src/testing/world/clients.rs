@@ -13,12 +13,12 @@ use crate::protocol::sends::Purpose;
 use crate::protocol::types::{Key, NodeId};
 
 use super::event_queue::{EventKey, EventQueue};
-use super::port::{ServerOnNode, SimReplySender, TIMEOUT_MS};
+use super::port::{ActorOnNode, SimReplySender, TIMEOUT_MS};
 
 /// The recipient of a request's outcome.
 pub(super) enum SimClient {
     /// The handler of that actor, or the test.
-    Caller(Option<ServerOnNode>, SimReplySender),
+    Caller(Option<ActorOnNode>, SimReplySender),
     /// A handler that probes for a deadlock or waits for a backup, or a job between two attempts.
     /// It is exempt from faults, and is not traced.
     Silent(SimReplySender),

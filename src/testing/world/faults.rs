@@ -37,7 +37,7 @@ pub(super) enum Fault {
     /// The reply or the cast is lost.
     Drop,
     /// The actor is killed, and restarts.
-    KillServer,
+    KillActor,
     /// The actor is passivated.
     Passivate,
     /// The actor's node is lost.
@@ -80,7 +80,7 @@ impl Faults {
 
     /// What goes wrong at this moment, if anything.
     pub(super) fn at(&mut self, point: FaultPoint) -> Option<Fault> {
-        use Fault::{Drop, KillServer, LoseAnyNode, LoseNode, Partition, Passivate};
+        use Fault::{Drop, KillActor, LoseAnyNode, LoseNode, Partition, Passivate};
         if !self.are_on || self.port.random_in(0..100) >= self.percent {
             return None;
         }
@@ -94,9 +94,9 @@ impl Faults {
         self.left = self.left.checked_sub(1)?;
         let faults: &[Fault] = match point {
             FaultPoint::AnswerToTest | FaultPoint::Cast => &[Drop],
-            FaultPoint::AnswerToHandler => &[Drop, Drop, KillServer, LoseNode, Partition],
+            FaultPoint::AnswerToHandler => &[Drop, Drop, KillActor, LoseNode, Partition],
             FaultPoint::Handled => &[
-                KillServer,
+                KillActor,
                 Passivate,
                 LoseNode,
                 Partition,

@@ -17,18 +17,18 @@
 //! | `event_queue.rs`, `timers.rs` | the events in virtual time, and the next timer of all actors |
 //! | `driver/` | connects nodes, actors and clients, and injects faults |
 //! | `nodes.rs` | the nodes and the network |
-//! | `servers.rs` | the active actors |
+//! | `actors.rs` | the active actors |
 //! | `clients.rs` | pending requests and subscriptions |
 //! | `faults.rs` | decides when a fault happens, and which |
 //! | `trace.rs` | the trace that a failure prints |
 
+mod actors;
 mod clients;
 mod driver;
 mod event_queue;
 mod faults;
 mod nodes;
 mod port;
-mod servers;
 mod tasks;
 mod timers;
 mod trace;
@@ -54,9 +54,9 @@ use event_queue::EventQueue;
 use port::SimCalls;
 use tasks::Tasks;
 
+pub(super) use actors::{SimTypes, needs_runtime};
 pub(super) use event_queue::BEGIN_MS;
 pub(super) use port::{WorldCommand, WorldPort};
-pub(super) use servers::{SimTypes, needs_runtime};
 pub(super) use trace::{shown, value};
 
 /// The default limit on the steps of a run.
@@ -97,11 +97,11 @@ pub(super) struct World {
 }
 
 impl World {
-    /// `is_single_server`: an actor cannot call others, and its timers do not fire.
+    /// `is_single_actor`: an actor cannot call others, and its timers do not fire.
     pub(super) fn new(
         seed: u64,
         mut types: SimTypes,
-        is_single_server: bool,
+        is_single_actor: bool,
         planted: Planted,
     ) -> Self {
         types.add(|| Arc::new(Hosting::new(Pages::<true>)));
@@ -109,7 +109,7 @@ impl World {
         let port = WorldPort::new(seed);
         Self {
             _tables: FixedTables::begin(),
-            driver: SimDriver::new(&port, types, is_single_server, planted),
+            driver: SimDriver::new(&port, types, is_single_actor, planted),
             spawned: Rc::default(),
             sleepers: EventQueue::new(),
             settlers: EventQueue::new(),
@@ -174,7 +174,7 @@ impl World {
             if let Some(reason) = self.abort_reason() {
                 return Err(reason);
             }
-            yields = if self.advance(tasks.has_woken() || self.driver.servers.job_tasks.has_woken())
+            yields = if self.advance(tasks.has_woken() || self.driver.actors.job_tasks.has_woken())
             {
                 0
             } else {
@@ -214,27 +214,27 @@ impl World {
 
     /// Polls the handlers until they have finished or wait for the simulation.
     fn poll_handlers(&mut self) {
-        let servers = &self.driver.servers;
+        let actors = &self.driver.actors;
         // A handler may be stuck although it has not run: another task of its actor was waiting.
-        if !servers.handlers.has_woken() && servers.stuck().is_none() {
+        if !actors.handlers.has_woken() && actors.stuck().is_none() {
             return;
         }
         for _ in 0..YIELDS_MAX {
-            for task in self.driver.servers.handlers.take_woken() {
-                let handled = self.driver.servers.poll(task);
+            for task in self.driver.actors.handlers.take_woken() {
+                let handled = self.driver.actors.poll(task);
                 self.take_commands();
                 if let Some(handled) = handled {
                     self.driver.report(handled);
                 }
             }
-            let servers = &self.driver.servers;
-            if servers.stuck().is_some() {
-                servers.handlers.wake_all();
-            } else if !servers.handlers.has_woken() {
+            let actors = &self.driver.actors;
+            if actors.stuck().is_some() {
+                actors.handlers.wake_all();
+            } else if !actors.handlers.has_woken() {
                 return;
             }
         }
-        if let Some(key) = self.driver.servers.stuck() {
+        if let Some(key) = self.driver.actors.stuck() {
             self.driver.stop = Some(RunAbort::Waits(key.clone()));
         }
     }
@@ -242,11 +242,11 @@ impl World {
     /// Polls the tasks of jobs and feeds until they wait.
     fn poll_jobs(&mut self) {
         for _ in 0..ROUNDS_MAX {
-            if !self.driver.servers.job_tasks.has_woken() {
+            if !self.driver.actors.job_tasks.has_woken() {
                 return;
             }
-            for task in self.driver.servers.job_tasks.take_woken() {
-                self.driver.servers.job_tasks.poll(task);
+            for task in self.driver.actors.job_tasks.take_woken() {
+                self.driver.actors.job_tasks.poll(task);
                 self.take_commands();
             }
         }
@@ -273,7 +273,7 @@ impl World {
                 WorldCommand::WakeCourier(place, has_marks) => {
                     driver.wake_courier(place, has_marks)
                 }
-                WorldCommand::Spawn(task) => _ = driver.servers.job_tasks.spawn(task),
+                WorldCommand::Spawn(task) => _ = driver.actors.job_tasks.spawn(task),
                 WorldCommand::Follow(key, follower) => {
                     driver.followers.add(key.clone(), follower);
                     driver.ask_version(key);

@@ -20,7 +20,7 @@ use crate::protocol::view::View;
 use crate::wire::{self, FrameBuffer};
 
 use super::event_queue::EventQueue;
-use super::port::{ServerOnNode, TIMEOUT_MS, WorldPort};
+use super::port::{ActorOnNode, TIMEOUT_MS, WorldPort};
 
 /// The limit on the pending requests of a shard.
 const WAITING_MAX: usize = 10_000;
@@ -120,7 +120,7 @@ impl Nodes {
     }
 
     /// The latest backup that this actor has written on this node.
-    pub(super) fn backup_at(&self, (id, key): &ServerOnNode) -> Option<&Blob> {
+    pub(super) fn backup_at(&self, (id, key): &ActorOnNode) -> Option<&Blob> {
         Some(self.shards.get(id)?.engine().owned_state(key)?.2)
     }
 

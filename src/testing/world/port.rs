@@ -34,7 +34,7 @@ pub(super) const TIMEOUT_MS: u64 = 10_000;
 const COMMANDS_MAX: usize = 100_000;
 
 /// An actor on one node.
-pub(super) type ServerOnNode = (NodeId, Key);
+pub(super) type ActorOnNode = (NodeId, Key);
 
 /// The reply sender of a call.
 pub(super) type SimReplySender = oneshot::Sender<Result<Blob, CallError>>;
@@ -43,7 +43,7 @@ pub(super) type SimReplySender = oneshot::Sender<Result<Blob, CallError>>;
 pub(crate) enum WorldCommand {
     /// A call of the handler at `from`, or of the test.
     Call {
-        from: Option<ServerOnNode>,
+        from: Option<ActorOnNode>,
         key: Key,
         request: Request,
         timeout_ms: u64,
@@ -51,15 +51,15 @@ pub(crate) enum WorldCommand {
     },
     /// A handler waits until the keepers have a version of its actor.
     AwaitBackup {
-        from: ServerOnNode,
+        from: ActorOnNode,
         version: Version,
         timeout_ms: u64,
         reply: SimReplySender,
     },
     /// An actor with this generation announces an attempt in this version.
-    Announce(ServerOnNode, Epoch, Blob),
-    /// An actor wakes the courier of its node, perhaps for its marks.
-    WakeCourier(ServerOnNode, bool),
+    Announce(ActorOnNode, Epoch, Blob),
+    /// An actor wakes the courier of its node, perhaps for its high-water marks.
+    WakeCourier(ActorOnNode, bool),
     /// The task of a job or a feed begins.
     Spawn(BoxFuture<'static, ()>),
     Follow(Key, watch::Sender<Version>),
@@ -141,7 +141,7 @@ impl WorldPort {
         lock(&self.commands).take();
     }
 
-    fn check_room(&self) -> Result<(), CallError> {
+    fn check_capacity(&self) -> Result<(), CallError> {
         match lock(&self.commands).as_ref().map(VecDeque::len) {
             None => Err(CallError::Leaving),
             Some(COMMANDS_MAX..) => Err(CallError::Overloaded),
@@ -155,7 +155,7 @@ impl WorldPort {
 pub(super) struct SimCalls {
     port: Arc<WorldPort>,
     /// None for the test.
-    from: Option<ServerOnNode>,
+    from: Option<ActorOnNode>,
     pub(super) open_calls: Arc<OpenCalls>,
     /// Each wait holds a weak reference.
     waits: Arc<()>,
@@ -165,7 +165,7 @@ pub(super) struct SimCalls {
 }
 
 impl SimCalls {
-    pub(super) fn new(port: &Arc<WorldPort>, from: Option<ServerOnNode>) -> Self {
+    pub(super) fn new(port: &Arc<WorldPort>, from: Option<ActorOnNode>) -> Self {
         Self {
             port: Arc::clone(port),
             from,
@@ -219,7 +219,7 @@ impl Calls for SimCalls {
         mut request: Request,
         timeout: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
-        self.port.check_room()?;
+        self.port.check_capacity()?;
         self.renumber(&mut request);
         let of_handler = call::of_handler(&request);
         let outcome = self.wait(Err(CallError::Lost), |reply| WorldCommand::Call {
@@ -292,7 +292,7 @@ impl Commits for SimCalls {
 
 impl Changes for SimCalls {
     fn versions(&self, key: KeyRef<'_>) -> Result<watch::Receiver<Version>, CallError> {
-        self.port.check_room()?;
+        self.port.check_capacity()?;
         // Each follower has its own channel, since tokio wakes the receivers of one channel in a
         // random order.
         let (latest, versions) = watch::channel(Version::default());

@@ -12,7 +12,7 @@ use crate::protocol::types::Key;
 
 use super::nodes::Nodes;
 
-/// The actors that have ever had a timer, a send, a mark or a job.
+/// The actors that have ever had a timer, a send, a high-water mark or a job.
 #[derive(Default)]
 pub(super) struct SimTimers(BTreeSet<Key>);
 
@@ -32,10 +32,10 @@ impl SimTimers {
             .min()
     }
 
-    /// Whether any actor has sends or marks.
-    pub(super) fn have_mail(&self, nodes: &Nodes) -> bool {
+    /// Whether any actor has sends or high-water marks.
+    pub(super) fn have_sends_or_marks(&self, nodes: &Nodes) -> bool {
         let mut backups = self.0.iter().filter_map(|key| nodes.backup(key));
-        backups.any(snapshot::has_mail)
+        backups.any(snapshot::has_sends_or_marks)
     }
 
     /// How many jobs the actors have.
@@ -47,10 +47,10 @@ impl SimTimers {
     /// Whether any actor has sends.
     pub(super) fn have_sends(&self, nodes: &Nodes) -> bool {
         let backups = self.0.iter().filter_map(|key| nodes.backup(key));
-        let mut pending = backups.filter(|it| snapshot::has_mail(it));
+        let mut pending = backups.filter(|it| snapshot::has_sends_or_marks(it));
         pending.any(|backup| {
             let backup = Backup::read(backup, 0);
-            backup.is_ok_and(|it| it.mailbox().is_some_and(|it| !it.outbox.is_empty()))
+            backup.is_ok_and(|it| it.send_state().is_some_and(|it| !it.outbox.is_empty()))
         })
     }
 

@@ -16,14 +16,14 @@ use crate::protocol::blob::Blob;
 use crate::protocol::defect::Planted;
 use crate::protocol::engine::Request;
 use crate::protocol::jobs::{JobRequest, JobTable};
-use crate::protocol::sends::MailRequest;
+use crate::protocol::sends::SendRequest;
 use crate::protocol::shard::{Backup, requests};
 use crate::protocol::snapshot::StoredTimer;
 use crate::protocol::types::Key;
 
+use super::actors::SimTypes;
 use super::event_queue::BEGIN_MS;
-use super::port::{ServerOnNode, WorldPort};
-use super::servers::SimTypes;
+use super::port::{ActorOnNode, WorldPort};
 
 /// How many lines are kept.
 const LINES_MAX: usize = 10_000;
@@ -55,7 +55,7 @@ pub(super) struct RunTrace {
     unhandled: BTreeMap<u64, u32>,
     /// For each running handler: the timers that its actor had before, and the name of the one that
     /// fires.
-    timers: BTreeMap<ServerOnNode, (Vec<StoredTimer>, Option<SmolStr>)>,
+    timers: BTreeMap<ActorOnNode, (Vec<StoredTimer>, Option<SmolStr>)>,
 }
 
 impl RunTrace {
@@ -136,7 +136,7 @@ impl RunTrace {
     /// Records that an actor, or the test, "calls" or "casts to" another actor.
     pub(super) fn sent(
         &mut self,
-        from: Option<&ServerOnNode>,
+        from: Option<&ActorOnNode>,
         verb: &str,
         key: &Key,
         request: &Request,
@@ -158,7 +158,7 @@ impl RunTrace {
     /// Records that an actor with this backup starts handling a request.
     pub(super) fn begun(
         &mut self,
-        place @ (node, key): &ServerOnNode,
+        place @ (node, key): &ActorOnNode,
         request: &Request,
         backup: &[u8],
     ) {
@@ -176,13 +176,14 @@ impl RunTrace {
                 let what = format!("{} of {}", value(&timer.call), timer_label(timer));
                 (what, hash((key, &timer.name, timer.time())))
             }
-            (Some(Operation::Mail), _) => {
-                let Some(MailRequest::Deliver(it)) = requests::mail_of(request.call()) else {
+            (Some(Operation::Sends), _) => {
+                let Some(SendRequest::Deliver(it)) = requests::send_request_of(request.call())
+                else {
                     return;
                 };
-                let (server, from) = (self.name(key), self.name(&it.from));
+                let (actor, from) = (self.name(key), self.name(&it.from));
                 let (node, what) = (&node.name, value(&it.call));
-                return self.record(format!("{server} on {node} is sent {what} by {from}"));
+                return self.record(format!("{actor} on {node} is sent {what} by {from}"));
             }
             (Some(Operation::Job(asked)), _) => {
                 if let Some(what) = job_request(asked).and_then(|it| of_job(&it, backup.jobs())) {
@@ -193,15 +194,15 @@ impl RunTrace {
             (_, Some(what)) => (what, identity(key, request)),
             (_, None) => return,
         };
-        let (server, node) = (self.name(key), &node.name);
+        let (actor, node) = (self.name(key), &node.name);
         if backup.deduplicate(request).is_some() {
-            return self.record(format!("{server} on {node} knows {what} by its id"));
+            return self.record(format!("{actor} on {node} knows {what} by its id"));
         }
         match self.unhandled.entry(identity).or_insert(1) {
-            0 => self.mark(format!("{server} on {node} handles {what} again")),
+            0 => self.mark(format!("{actor} on {node} handles {what} again")),
             unhandled => {
                 *unhandled -= 1;
-                self.record(format!("{server} on {node} handles {what}"));
+                self.record(format!("{actor} on {node} handles {what}"));
             }
         }
     }
@@ -210,7 +211,7 @@ impl RunTrace {
     /// records how the new `backup` changes the timers.
     pub(super) fn ended(
         &mut self,
-        place @ (_, key): &ServerOnNode,
+        place @ (_, key): &ActorOnNode,
         outcome: &[u8],
         backup: Option<&[u8]>,
     ) {
@@ -248,23 +249,23 @@ impl RunTrace {
 
     pub(super) fn answered(
         &mut self,
-        to: Option<&ServerOnNode>,
+        to: Option<&ActorOnNode>,
         key: &Key,
         outcome: &Result<Blob, CallError>,
     ) {
-        let (caller, server) = (self.caller(to), self.name(key));
+        let (caller, actor) = (self.caller(to), self.name(key));
         match outcome {
-            Ok(outcome) => self.record(format!("{server} answers {caller}: {}", shown(outcome))),
+            Ok(outcome) => self.record(format!("{actor} answers {caller}: {}", shown(outcome))),
             // The test often gets no reply, and retries. If those lines were marked, they would
             // fill a short trace.
             Err(error) => self.add(
                 to.is_some(),
-                format!("{caller} gets no answer from {server}: {error:?}"),
+                format!("{caller} gets no answer from {actor}: {error:?}"),
             ),
         }
     }
 
-    fn caller(&self, from: Option<&ServerOnNode>) -> String {
+    fn caller(&self, from: Option<&ActorOnNode>) -> String {
         from.map_or_else(|| "the test".to_owned(), |(_, key)| self.name(key))
     }
 
@@ -331,7 +332,7 @@ fn asked(request: &Request) -> Option<String> {
         Operation::Timers => Some("timers()".to_owned()),
         Operation::State => Some("state()".to_owned()),
         Operation::Timer
-        | Operation::Mail
+        | Operation::Sends
         | Operation::Job(_)
         | Operation::History(_)
         | Operation::DeadlockProbe

@@ -112,8 +112,8 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         every_ms: 300,
         call: Blob::from(b"a call"),
     };
-    let servers = vec![Saved {
-        server: "player".to_owned(),
+    let actors = vec![Saved {
+        actor_type: "player".to_owned(),
         key: "a".to_owned(),
         version: call::Version {
             generation: 3,
@@ -157,7 +157,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         (
             "Import",
             TransferRequest::Import {
-                servers: servers.clone(),
+                actors: actors.clone(),
                 replaces: true,
             },
         ),
@@ -166,7 +166,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         (
             "Exported",
             TransferReply::Exported {
-                servers,
+                actors,
                 next,
                 missing: Vec::new(),
             },
@@ -174,7 +174,7 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
         (
             "Exported, incomplete",
             TransferReply::Exported {
-                servers: Vec::new(),
+                actors: Vec::new(),
                 next,
                 missing: vec!["a@h".to_owned()],
             },
@@ -202,21 +202,21 @@ fn exports_and_imports_are_read_and_written_as_recorded() {
 
 #[test]
 fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
-    let (server, key) = ("account".to_owned(), "b".to_owned());
-    let mail = transfer::SavedMail {
+    let (actor_type, key) = ("account".to_owned(), "b".to_owned());
+    let send_state = transfer::SavedSendState {
         is_deleted: true,
         stream: 1 << 62,
         last: 9,
         sends: vec![transfer::SavedSend {
-            server: server.clone(),
+            actor_type: actor_type.clone(),
             key: key.clone(),
             number: 8,
             made_ms: 1_700_000_000_000,
             call: Blob::from(b"a call"),
             or_else: Some(Blob::from(b"another")),
         }],
-        marks: vec![transfer::SavedMark {
-            server: server.clone(),
+        marks: vec![transfer::SavedHighWaterMark {
+            actor_type: actor_type.clone(),
             key: key.clone(),
             stream: 7,
             number: 6,
@@ -224,11 +224,11 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         }],
     };
     let saved = Saved {
-        server: server.clone(),
+        actor_type: actor_type.clone(),
         key: "a".to_owned(),
         version: call::Version::default(),
         content: transfer::SavedContent {
-            mail: Some(Box::new(mail)),
+            send_state: Some(Box::new(send_state)),
             ..transfer::SavedContent::default()
         },
     };
@@ -244,22 +244,22 @@ fn exports_and_imports_of_sends_are_read_and_written_as_recorded() {
         knows_events: false,
     };
     let import = TransferRequest::ImportWithSends {
-        servers: vec![saved],
+        actors: vec![saved],
         replaces: true,
     };
-    let servers = vec![(server, key)];
+    let actors = vec![(actor_type, key)];
     let orders = [
         ("Export", export),
         ("ImportWithSends", import),
-        ("Resume", TransferRequest::Resume { servers }),
+        ("Resume", TransferRequest::Resume { actors }),
     ];
     check_codec("transfer_sends", &orders);
 }
 
 #[test]
 fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
-    let servers = vec![Saved {
-        server: "account".to_owned(),
+    let actors = vec![Saved {
+        actor_type: "account".to_owned(),
         key: "a".to_owned(),
         version: call::Version::default(),
         content: transfer::SavedContent {
@@ -270,7 +270,7 @@ fn the_requests_around_a_paused_import_are_read_and_written_as_recorded() {
     let replaces = false;
     let requests = [
         ("Begin", TransferRequest::Begin),
-        ("Import", TransferRequest::Import { servers, replaces }),
+        ("Import", TransferRequest::Import { actors, replaces }),
         ("Sync", TransferRequest::Sync(300)),
     ];
     check_codec("transfer_pause", &requests);

@@ -85,8 +85,8 @@ fn what_stores_events_is_read_and_written_as_recorded() {
         knows_events: true,
     };
     let import = TransferRequest::ImportWithEvents {
-        servers: vec![Saved {
-            server: "room".to_owned(),
+        actors: vec![Saved {
+            actor_type: "room".to_owned(),
             key: "7".to_owned(),
             version: call::Version::default(),
             content,

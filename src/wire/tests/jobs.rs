@@ -35,14 +35,17 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         jobs: JobTable(vec![job()]),
         ..Snapshot::default()
     };
-    let with_mailbox = Snapshot {
-        mailbox: Some(Box::default()),
+    let with_send_state = Snapshot {
+        send_state: Some(Box::default()),
         ..backup.clone()
     };
-    let samples = [("a job", backup), ("a job and a mailbox", with_mailbox)];
+    let samples = [("a job", backup), ("a job and a mailbox", with_send_state)];
     for bytes in samples.iter().map(|(_, it)| transfer::serialize(it)) {
         assert_eq!(
-            (snapshot::job_count(&bytes), snapshot::has_mail(&bytes)),
+            (
+                snapshot::job_count(&bytes),
+                snapshot::has_sends_or_marks(&bytes)
+            ),
             (1, false)
         );
     }
@@ -50,7 +53,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
 
     let member = Member {
         knows_jobs: true,
-        stopped_in_order: Some(6),
+        stopped_gracefully: Some(6),
         ..flagless(NodeId::new("a@h", 7), "10.0.0.1:4000")
     };
     check_codec("job_members", &[("a member with jobs", member)]);
@@ -60,7 +63,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         ..SavedContent::default()
     };
     let saved = Saved {
-        server: "order".to_owned(),
+        actor_type: "order".to_owned(),
         key: "7".to_owned(),
         version: call::Version::default(),
         content,
@@ -73,7 +76,7 @@ fn what_stores_jobs_is_read_and_written_as_recorded() {
         knows_events: false,
     };
     let import = TransferRequest::ImportWithJobs {
-        servers: vec![saved],
+        actors: vec![saved],
         replaces: true,
     };
     check_codec(

@@ -17,7 +17,7 @@ use crate::protocol::membership::{ClusterConfig, Hello, Role};
 use crate::protocol::shard::{Leased, OpenLinks, Settings, Shard, ShardFrame};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
+    ActorKind, Hosts, Member, Millis, NodeId, NodeName, RequestId, StoreId, ViewId,
 };
 use crate::protocol::view::{Recovery, View};
 
@@ -62,7 +62,7 @@ struct ZonedMember {
     #[serde(default, skip_serializing_if = "is_default")]
     knows_jobs: bool,
     #[serde(default, skip_serializing_if = "is_default")]
-    stopped_in_order: Option<u64>,
+    stopped_gracefully: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
     knows_delegation: bool,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -90,7 +90,7 @@ fn zoned(name: &str) -> ZonedMember {
         reports_load: true,
         knows_sends: true,
         knows_jobs: true,
-        stopped_in_order: None,
+        stopped_gracefully: None,
         knows_delegation: true,
         joins_in_groups: true,
         level: 1,
@@ -139,7 +139,7 @@ enum ToMembers {
         serial: u64,
         role: Role,
         view: Option<ZonedView>,
-        latest: Option<Mark>,
+        latest: Option<ViewId>,
         leads: bool,
         invites: u64,
         seen: Vec<(NodeId, u64)>,

@@ -62,8 +62,8 @@ fn whole(read: FrameMessage<'_>) -> Msg {
 }
 
 fn messages() -> Vec<Msg> {
-    let named = samples::of_shards().into_iter();
-    named.map(|(_, msg)| msg).collect()
+    let named_timers = samples::of_shards().into_iter();
+    named_timers.map(|(_, msg)| msg).collect()
 }
 
 #[test]
@@ -83,9 +83,9 @@ fn a_frame_reads_back_as_it_was_written() {
 }
 
 #[test]
-fn a_finished_frame_is_empty_and_keeps_a_little_room() {
+fn a_finished_frame_is_empty_and_keeps_a_little_capacity() {
     let mut frame = FrameBuffer::default();
-    for bytes in [10, 2 * FRAME_ROOM_MAX] {
+    for bytes in [10, 2 * FRAME_CAPACITY_MAX] {
         let (mut state, mut once) = (Vec::new(), FrameBuffer::default());
         state.resize(bytes, 7);
         for frame in [&mut frame, &mut once] {
@@ -93,7 +93,7 @@ fn a_finished_frame_is_empty_and_keeps_a_little_room() {
         }
         assert_eq!(frame.finish(CLUSTER, head()), once.finish(CLUSTER, head()));
         assert_eq!(frame.len(), 0);
-        assert!((1..=FRAME_ROOM_MAX).contains(&frame.body.capacity()));
+        assert!((1..=FRAME_CAPACITY_MAX).contains(&frame.body.capacity()));
     }
 }
 

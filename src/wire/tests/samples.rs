@@ -14,7 +14,7 @@ use crate::protocol::engine::{
 use crate::protocol::membership::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
 use crate::protocol::site::Site;
 use crate::protocol::types::{
-    ActorKind, Hosts, Mark, Member, Millis, NodeId, NodeName, RequestId, StoreId,
+    ActorKind, Hosts, Member, Millis, NodeId, NodeName, RequestId, StoreId, ViewId,
 };
 use crate::protocol::view::{Restored, View};
 
@@ -83,7 +83,7 @@ pub(super) fn store_info() -> StoreInfo {
         manifest,
         generation: Epoch(5),
         has_records: true,
-        has_refused: true,
+        has_failed_checkpoint: true,
         ..StoreSummary::default()
     };
     StoreInfo {
@@ -101,7 +101,7 @@ fn progress() -> DiskProgress {
         base: Epoch(4),
         purged: Epoch(3),
         gc_epoch: Epoch(2),
-        is_given_up: true,
+        is_failed: true,
         asks: 9,
         urgent: 8,
         answers: 7,
@@ -445,7 +445,7 @@ fn the_messages_of_the_membership_are_read_and_written_as_recorded() {
         membership::Msg::Hello(Box::new(Hello {
             serial: 5,
             role,
-            latest: view.as_ref().map(|view| Mark {
+            latest: view.as_ref().map(|view| ViewId {
                 epoch,
                 cluster: view.cluster,
             }),

@@ -1,11 +1,11 @@
-//! A sample of a backup with a mailbox, and of each request and reply about sends.
+//! A sample of a backup with a send state, and of each request and reply about sends.
 
 use super::flagless;
 use super::recorded::{check, check_all_variants, check_codec};
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{
-    Collect, Collected, Delivery, MailReply, MailRequest, Mailbox, MarkId, MarkOutcome, QueuedSend,
-    Receipt, ReceiptOutcome, SendBatch, SenderMark,
+    Collect, Collected, Delivery, HighWaterMark, HighWaterMarkId, QueuedSend, Receipt,
+    ReceiptOutcome, SendBatch, SendOutcome, SendReply, SendRequest, SendState,
 };
 use crate::protocol::shard::requests;
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
@@ -33,8 +33,8 @@ fn delivery() -> Delivery {
     }
 }
 
-fn mark_id() -> MarkId {
-    MarkId {
+fn mark_id() -> HighWaterMarkId {
+    HighWaterMarkId {
         from: account("c"),
         stream: STREAM,
         number: NUMBER,
@@ -43,7 +43,7 @@ fn mark_id() -> MarkId {
 }
 
 #[test]
-fn backups_with_a_mailbox_are_read_and_written_as_recorded() {
+fn backups_with_a_send_state_are_read_and_written_as_recorded() {
     let send = |number, or_else| QueuedSend {
         to: account("b"),
         number,
@@ -53,17 +53,17 @@ fn backups_with_a_mailbox_are_read_and_written_as_recorded() {
         or_else,
     };
     let outcomes = [
-        ("c", MarkOutcome::Accepted),
-        ("d", MarkOutcome::Refused),
-        ("e", MarkOutcome::Announced),
-        ("f", MarkOutcome::Postponed),
+        ("c", SendOutcome::Accepted),
+        ("d", SendOutcome::Refused),
+        ("e", SendOutcome::Announced),
+        ("f", SendOutcome::Postponed),
     ];
     check_all_variants(&outcomes);
-    let marks = outcomes.map(|(from, outcome)| SenderMark {
+    let marks = outcomes.map(|(from, outcome)| HighWaterMark {
         from: account(from),
-        ..SenderMark::of(&delivery(), outcome, Epoch(299))
+        ..HighWaterMark::of(&delivery(), outcome, Epoch(299))
     });
-    let mailbox = Mailbox {
+    let send_state = SendState {
         outbox: vec![
             send(NUMBER, Some(Blob::from(b"another call"))),
             send(NUMBER + 1, None),
@@ -73,15 +73,15 @@ fn backups_with_a_mailbox_are_read_and_written_as_recorded() {
         last: NUMBER + 1,
         floor: NUMBER - 7,
         is_paused: true,
-        ..Mailbox::default()
+        ..SendState::default()
     };
     let deleted = Snapshot {
-        mailbox: Some(Box::new(mailbox)),
+        send_state: Some(Box::new(send_state)),
         ..Snapshot::default()
     };
     let living = Snapshot {
         content: SnapshotContent::State(Blob::from(b"state")),
-        named: vec![StoredTimer {
+        named_timers: vec![StoredTimer {
             name: "rounds".into(),
             ..StoredTimer::new(MADE_MS, 60_000, Blob::from(b"a call"))
         }],
@@ -112,21 +112,21 @@ fn requests_about_sends_are_read_and_written_as_recorded() {
         busy: vec![(7, NUMBER), (u64::MAX, u64::MAX)],
         wants_marks: true,
     };
-    let query = MailRequest::Query {
+    let query = SendRequest::Query {
         receiver: account("b"),
         stream: STREAM,
         number: NUMBER,
     };
     let samples = [
-        ("Wake", MailRequest::Wake),
-        ("Collect", MailRequest::Collect(collect)),
-        ("Deliver", MailRequest::Deliver(delivery())),
+        ("Wake", SendRequest::Wake),
+        ("Collect", SendRequest::Collect(collect)),
+        ("Deliver", SendRequest::Deliver(delivery())),
         ("Query", query),
-        ("Resume", MailRequest::Resume),
-        ("Forget", MailRequest::Forget(vec![mark_id()])),
+        ("Resume", SendRequest::Resume),
+        ("Forget", SendRequest::Forget(vec![mark_id()])),
     ];
-    let write = |request: &MailRequest| requests::mail(request).call().to_vec();
-    check("mail_requests", &samples, write, requests::mail_of);
+    let write = |request: &SendRequest| requests::send_request(request).call().to_vec();
+    check("mail_requests", &samples, write, requests::send_request_of);
     check_all_variants(&samples);
 }
 
@@ -150,16 +150,16 @@ fn replies_about_sends_are_read_and_written_as_recorded() {
     ];
     check_all_variants(&outcomes);
     let mut samples = vec![
-        ("Collected", MailReply::Collected(collected)),
-        ("OutOfOrder", MailReply::OutOfOrder),
-        ("Announced", MailReply::Announced),
-        ("Unsettled", MailReply::Unsettled),
-        ("Settled", MailReply::Settled),
-        ("NeverSent", MailReply::NeverSent),
-        ("AcceptedUrgently", MailReply::AcceptedUrgently),
+        ("Collected", SendReply::Collected(collected)),
+        ("OutOfOrder", SendReply::OutOfOrder),
+        ("Announced", SendReply::Announced),
+        ("Unsettled", SendReply::Unsettled),
+        ("Settled", SendReply::Settled),
+        ("NeverSent", SendReply::NeverSent),
+        ("AcceptedUrgently", SendReply::AcceptedUrgently),
     ];
-    samples.extend(outcomes.map(|(name, outcome)| (name, MailReply::Decided(outcome))));
-    let write = |reply: &MailReply| reply.outcome().to_vec();
-    check("mail_replies", &samples, write, MailReply::read);
+    samples.extend(outcomes.map(|(name, outcome)| (name, SendReply::Decided(outcome))));
+    let write = |reply: &SendReply| reply.outcome().to_vec();
+    check("mail_replies", &samples, write, SendReply::read);
     check_all_variants(&samples);
 }

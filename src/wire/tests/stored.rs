@@ -15,7 +15,7 @@ use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
 use crate::protocol::types::{Epoch, Member, RequestId, StoreId};
 
 #[test]
-fn the_backups_of_servers_are_read_and_written_as_recorded() {
+fn the_backups_of_actors_are_read_and_written_as_recorded() {
     let mut dedup = DedupWindow::default();
     for n in 0..2 * DEDUP_WINDOW_LEN as u128 {
         let ids = Ids {
@@ -37,8 +37,8 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
     };
     let (state, none) = (Blob::from(b"state"), DedupWindow::default());
     let timer = StoredTimer::new(1_700_000_000_000, 60_000, Blob::from(b"a call"));
-    let named = Snapshot {
-        named: vec![StoredTimer {
+    let named_timers = Snapshot {
+        named_timers: vec![StoredTimer {
             name: "rounds".into(),
             every: 60_000,
             late: 1_000,
@@ -68,7 +68,7 @@ fn the_backups_of_servers_are_read_and_written_as_recorded() {
             "a state and what clients asked",
             backup(SnapshotContent::State(state), &dedup),
         ),
-        ("a timer with a name", named),
+        ("a timer with a name", named_timers),
         ("a fingerprint", backup(SnapshotContent::Nothing, &compared)),
     ];
     check_codec("backups", &samples);

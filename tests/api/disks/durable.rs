@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Outcome};
 
-use super::{Account, SERVERS, add_to_all, with_disk, without_disk};
+use super::{ACTORS, Account, add_to_all, with_disk, without_disk};
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, locate, number_of, power_cycle};
 
@@ -51,12 +51,12 @@ async fn concurrent_durable_calls_share_their_fsyncs() -> Res {
     // Alternate the two, so that a busy machine slows both.
     for _ in 0..3 {
         let begun = Instant::now();
-        for key in 0..SERVERS {
+        for key in 0..ACTORS {
             one(key).await?;
         }
         in_a_row = in_a_row.min(begun.elapsed());
         let begun = Instant::now();
-        try_join_all((0..SERVERS).map(one)).await?;
+        try_join_all((0..ACTORS).map(one)).await?;
         together = together.min(begun.elapsed());
     }
     assert!(2 * together < in_a_row, "{together:?} and {in_a_row:?}");

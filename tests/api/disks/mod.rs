@@ -23,7 +23,7 @@ use crate::actors::{Res, actor, locate, power_cycle};
 use crate::support::{WAIT_TIMEOUT, until};
 
 /// How many actors a test needs so that each node owns some, and is a keeper of others.
-const SERVERS: u64 = 30;
+const ACTORS: u64 = 30;
 
 /// Defines an actor type that is like [`Counter`], but for its name and this constant.
 macro_rules! counter {
@@ -80,8 +80,8 @@ async fn three_with_data(
 /// Adds `number` to each of the many actors of that type, and checks that each then has `total`.
 async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: u64) -> Res {
     let one = async |key: u64| add(&actor::<G>(node, &key.to_string()), number).await;
-    let totals = try_join_all((0..SERVERS).map(one)).await?;
-    assert_eq!(totals, [total; SERVERS as usize], "{}", G::NAME);
+    let totals = try_join_all((0..ACTORS).map(one)).await?;
+    assert_eq!(totals, [total; ACTORS as usize], "{}", G::NAME);
     Ok(())
 }
 
@@ -185,24 +185,24 @@ async fn the_id_of_a_call_still_counts_after_a_power_loss() -> Res {
 }
 
 #[tokio::test]
-async fn a_deleted_server_stays_deleted_although_a_node_that_was_away_has_it_on_disk() -> Res {
+async fn a_deleted_actor_stays_deleted_although_a_node_that_was_away_has_it_on_disk() -> Res {
     let cluster = Cluster::start(3, with_disk).await?;
     let node = cluster.node(0);
     add_to_all::<Counter>(&node, 1, 1).await?;
     flush(&node).await?;
     cluster.kill(2).await;
     cluster.ready().await?;
-    for key in 0..SERVERS {
-        let server = actor::<Counter>(&node, &key.to_string());
+    for key in 0..ACTORS {
+        let actor = actor::<Counter>(&node, &key.to_string());
         match key % 2 {
-            0 => assert!(server.delete().await?),
-            _ => _ = run(&server, [Delete]).await?,
+            0 => assert!(actor.delete().await?),
+            _ => _ = run(&actor, [Delete]).await?,
         }
     }
     flush(&node).await?;
     for _ in 0..2 {
         power_cycle(&cluster).await?;
-        for key in 0..SERVERS {
+        for key in 0..ACTORS {
             let found = locate::<Counter>(&cluster.node(2), &key.to_string()).await;
             assert_eq!(found, None, "actor {key}");
         }

@@ -22,7 +22,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     .await;
 
     let (mut served, mut begun_anew) = (0, 0);
-    for key in (0..SERVERS).map(|it| it.to_string()) {
+    for key in (0..ACTORS).map(|it| it.to_string()) {
         begun_anew += 1 - add(&actor::<Cache>(&node, &key), 0).await?;
         let (counter, mut answer) = (node.server::<Counter>(&key), Err(CallError::Lost));
         // A busy machine may cost the node its lease for a moment.
@@ -40,7 +40,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
         }
     }
     assert!(
-        served > 0 && served < SERVERS && begun_anew > 0,
+        served > 0 && served < ACTORS && begun_anew > 0,
         "{served} {begun_anew}"
     );
     let mut names: Vec<_> = node.keys::<Counter>().collect().await;
@@ -50,7 +50,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
     );
     assert_eq!(names.len() as u64, served);
     let caches = node.names::<Cache>("");
-    assert_eq!(retried(async || caches.count().await).await, SERVERS);
+    assert_eq!(retried(async || caches.count().await).await, ACTORS);
     let unsafe_now = node.wait_safe(Duration::ZERO).await.expect_err("keys wait");
     assert!(
         unsafe_now.to_string().contains(missing[0].as_str()),
@@ -62,7 +62,7 @@ async fn only_actors_on_disk_wait_for_missing_nodes_and_their_lists_are_incomple
 }
 
 #[tokio::test]
-async fn a_node_cannot_both_refuse_a_loss_and_give_disks_up() {
+async fn a_node_cannot_both_refuse_a_loss_and_abandon_disks() {
     let mut config = Config::new("a@h");
     config.on_possible_loss = OnPossibleLoss::Refuse;
     let refused = with_disk(config)

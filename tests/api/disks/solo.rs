@@ -10,7 +10,7 @@ use statekeeper::{CallError, Node, StartError};
 use tempfile::tempdir;
 use tokio::runtime::Runtime;
 
-use super::{SERVERS, add_to_all, flush, records_in, three_with_data, with_disk, without_disk};
+use super::{ACTORS, add_to_all, flush, records_in, three_with_data, with_disk, without_disk};
 use crate::actors::counter::{Counter, add};
 use crate::actors::own_process::this_test;
 use crate::actors::{Res, actor};
@@ -72,7 +72,7 @@ async fn a_solo_node_answers_nothing_after_its_final_checkpoint() -> Res {
             answered
         })
     };
-    let clients = Vec::from_iter((0..SERVERS).map(busy));
+    let clients = Vec::from_iter((0..ACTORS).map(busy));
     let first = node.server::<Counter>("0");
     let is_answered = async || first.state().await.is_ok_and(|total| total > Some(1));
     until("a client has an answer", is_answered).await;
@@ -180,7 +180,7 @@ async fn the_advice_for_a_damaged_solo_store_saves_the_intact_actors() -> Res {
     let node = start("solo", &data).await?;
     let imported = node.import(&fs::read(export)?[..]).await;
     assert!(imported.is_err_and(|why| why.to_string().contains("incomplete")));
-    assert!(node.names::<Counter>("").count().await? >= SERVERS - 1);
+    assert!(node.names::<Counter>("").count().await? >= ACTORS - 1);
     assert!(data.join("solo.disk.old/records").is_dir());
     Ok(node.leave().await?)
 }

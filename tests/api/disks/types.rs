@@ -10,7 +10,7 @@ use statekeeper::testing::Cluster;
 use statekeeper::{CallError, Node, NodeBuilder};
 
 use super::{
-    Account, Cache, CacheOnDisk, SERVERS, add_to_all, flush, records_in, three_with_data, with_disk,
+    ACTORS, Account, Cache, CacheOnDisk, add_to_all, flush, records_in, three_with_data, with_disk,
 };
 use crate::actors::counter::{Counter, add};
 use crate::actors::{Res, actor, number_of, power_cycle, stop_all};
@@ -136,7 +136,7 @@ async fn a_type_that_nobody_registers_is_kept_and_exported_under_its_name() -> R
     let lines: Vec<Value> = text.lines().flat_map(serde_json::from_str).collect();
     let is_account = |line: &&Value| line["type"] == "account" && line["state"] == 7;
     let accounts = lines.iter().filter(is_account).count();
-    assert_eq!(accounts as u64, SERVERS, "{text}");
+    assert_eq!(accounts as u64, ACTORS, "{text}");
 
     release.switch(&cluster, false).await?;
     add_to_all::<Account>(&cluster.node(2), 0, 7).await

@@ -48,15 +48,15 @@ async fn an_import_of_only_the_pages_keeps_those_in_use_and_a_copy_of_their_acto
     let is_page = |it: &&str| it.starts_with(r#"{"type":"statekeeper."#);
     let (pages, actor): (Vec<_>, Vec<_>) = lines.lines().partition(is_page);
     assert_eq!(pages.len(), 7);
-    // The marks of a whole export are in `version`.
-    let unmarked = |line: &&str| -> Res<String> {
+    // The header and the trailer of an export are in `version`.
+    let undelimited = |line: &&str| -> Res<String> {
         let mut line: serde_json::Map<_, _> = serde_json::from_str(line)?;
         line.remove("version");
         Ok(serde_json::to_string(&line)? + "\n")
     };
-    let pages: String = pages.iter().map(unmarked).collect::<Res<_>>()?;
+    let pages: String = pages.iter().map(undelimited).collect::<Res<_>>()?;
     node.import(pages.as_bytes()).await?;
-    let copy = unmarked(&actor[0])?.replace("kitchen", "hall");
+    let copy = undelimited(&actor[0])?.replace("kitchen", "hall");
     let error = node.import(copy.as_bytes()).await.unwrap_err();
     assert!(
         error.to_string().contains("belong to another actor"),

@@ -6,7 +6,7 @@ use statekeeper::CallError;
 use super::*;
 
 #[tokio::test]
-async fn a_stream_follows_a_server_from_before_its_birth_and_across_a_loss() -> Res {
+async fn a_stream_follows_an_actor_from_before_its_birth_and_across_a_loss() -> Res {
     let cluster = Hall::default().cluster(Node::builder).await?;
     let hall = |node| actor::<Hall>(&cluster.node(node), "new");
     let mut counts = hall(2).with_id("ignored").follow(Call::Taken);

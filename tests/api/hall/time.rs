@@ -20,7 +20,7 @@ async fn set<N: ToString>(
 async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
     let hall = Hall::default();
     let cluster = hall.cluster(Node::builder).await?;
-    let (server, before) = (opera(&cluster.node(1)), SystemTime::now());
+    let (actor, before) = (opera(&cluster.node(1)), SystemTime::now());
     let lose = async {
         hall.gate.has(1).await;
         sleep(MOMENT).await;
@@ -28,7 +28,7 @@ async fn a_handler_that_runs_again_on_another_node_sees_the_same_time() -> Res {
         hall.gate.has(2).await;
         hall.gate.open();
     };
-    let now = tokio::join!(server.call(Call::Stall), lose).0?;
+    let now = tokio::join!(actor.call(Call::Stall), lose).0?;
     assert!(hall.runs().iter().all(|run| *run == now));
     assert!(before < now + MOMENT && now < SystemTime::now());
     Ok(())
@@ -73,12 +73,12 @@ async fn timers_are_set_changed_and_cancelled_by_name_and_fire_in_order() -> Res
 async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -> Res {
     let hall = Hall::default();
     let cluster = hall.cluster(Node::builder).await?;
-    let (server, period) = (opera(&cluster.node(1)), 7 * MOMENT);
-    let begin = set(&server, [("rounds", Every(period))]).await?;
-    notes(&server, 1).await?;
+    let (actor, period) = (opera(&cluster.node(1)), 7 * MOMENT);
+    let begin = set(&actor, [("rounds", Every(period))]).await?;
+    notes(&actor, 1).await?;
     cluster.kill(0).await;
-    let before = notes(&server, 1).await?.len();
-    let rounds = notes(&server, before + 1).await?;
+    let before = notes(&actor, 1).await?.len();
+    let rounds = notes(&actor, before + 1).await?;
     assert!(rounds.is_sorted_by(|a, b| a < b), "each counts once");
     for run in hall.runs() {
         assert_eq!(
@@ -90,7 +90,7 @@ async fn rounds_go_on_in_step_after_errors_panics_and_the_loss_of_their_node() -
 }
 
 #[tokio::test]
-async fn a_timer_that_waits_for_another_server_holds_up_no_other_timer() -> Res {
+async fn a_timer_that_waits_for_another_actor_holds_up_no_other_timer() -> Res {
     let hall = Hall::default();
     let node = solo(hall.clone()).await?;
     set(&opera(&node), [("a", Asking), ("b", After(MOMENT))]).await?;

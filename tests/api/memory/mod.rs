@@ -125,7 +125,7 @@ async fn a_full_cluster_refuses_growth_and_nothing_else() -> Res {
     );
     let (kept, deleted) = stored.split_at(stored.len() / 2);
     let mut numbers = kept.iter();
-    // One node may have a little room left.
+    // One node may have a little headroom left.
     let grown = loop {
         let grown = text(&nodes[1], *numbers.next().ok_or("all have grown")?);
         if set(&grown, 'b', BYTES + 1).await == Err(CallError::Full) {
@@ -178,7 +178,7 @@ async fn the_replies_to_reads_do_not_fill_a_full_cluster_further() -> Res {
 }
 
 #[tokio::test]
-async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_for_room() -> Res {
+async fn a_write_to_a_full_keeper_is_not_done_and_a_timer_waits_for_headroom() -> Res {
     let sized = |config: Config| {
         let is_small = number_of(&config.name) == 1;
         limited(config).memory_max(if is_small { BUDGET } else { 16 * BUDGET })
@@ -196,7 +196,7 @@ async fn a_write_that_its_keeper_has_no_room_for_is_not_done_and_a_timer_waits_f
         (&CallError::Full, Outcome::NotDone)
     );
 
-    // The shorter text makes room for the timer.
+    // The shorter text frees memory for the timer.
     let double_later = |to| Call::DoubleLater(BYTES - 1_000, to);
     first.call(double_later).await?;
     let before = owner.vitals().writes_refused;

@@ -89,7 +89,7 @@ fn casts_timeouts_and_panics_have_their_usual_outcomes() {
 }
 
 #[test]
-fn a_lone_server_may_use_the_time_and_has_no_timers_and_no_others() {
+fn a_lone_actor_may_use_the_time_and_has_no_timers_and_no_others() {
     simulate(
         seeds(),
         || Hall,

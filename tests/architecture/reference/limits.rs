@@ -21,12 +21,12 @@ const LIMITS: &str = "
 | Possible poison messages | protocol/src/attempts.rs | MESSAGES_MAX |
 | Actors in a chain | call/payload.rs | CALL_CHAIN_MAX |
 | Text of a failure | call/outcome.rs | REASON_MAX |
-| Sends in an actor's outbox | protocol/src/sends/mailbox.rs | OUTBOX_SENDS_MAX |
-| Size of an outbox | protocol/src/sends/mailbox.rs | OUTBOX_BYTES_MAX |
-| Sends in an outbox for one | protocol/src/sends/mailbox.rs | RECEIVER_SENDS_MAX |
-| Size of the sends for one | protocol/src/sends/mailbox.rs | RECEIVER_BYTES_MAX |
-| Size of one send | protocol/src/sends/mailbox.rs | RECEIVER_BYTES_MAX |
-| Senders that one receiver | protocol/src/sends/mailbox.rs | MARKS_MAX |
+| Sends in an actor's outbox | protocol/src/sends/outbox.rs | OUTBOX_SENDS_MAX |
+| Size of an outbox | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
+| Sends in an outbox for one | protocol/src/sends/outbox.rs | RECEIVER_SENDS_MAX |
+| Size of the sends for one | protocol/src/sends/outbox.rs | RECEIVER_BYTES_MAX |
+| Size of one send | protocol/src/sends/outbox.rs | RECEIVER_BYTES_MAX |
+| Senders that one receiver | protocol/src/sends/outbox.rs | HIGH_WATER_MARKS_MAX |
 | Jobs of an actor | protocol/src/jobs.rs | JOBS_MAX |
 | Size of their inputs | protocol/src/jobs.rs | JOB_BYTES_MAX |
 | Running [jobs] | runtime/jobs/tasks.rs | RUNNING_MAX |
@@ -34,7 +34,7 @@ const LIMITS: &str = "
 | Backoff between | protocol/src/jobs.rs | BACKOFF_MS_MAX |
 | Tries of a job | runtime/jobs/driver.rs | END_TRIES_MAX |
 | Size of the events of one call | gen_server/history/emit.rs | CALL_BYTES_MAX |
-| Pages that wait | protocol/src/sends/mailbox.rs | OUTBOX_BYTES_MAX |
+| Pages that wait | protocol/src/sends/outbox.rs | OUTBOX_BYTES_MAX |
 | Size of a page that | protocol/src/blob.rs | VALUE_BYTES_MAX |
 | Buffer of a node | call/feeds.rs | BYTES_MAX |
 | Age of an id | protocol/src/dedup/old_ids.rs | REMEMBERED_MS |
@@ -67,13 +67,13 @@ const LIMITS: &str = "
 | Requests a second | http/mod.rs | RATE_MAX |
 | Concurrent requests | http/guard.rs | REQUESTS_MAX |
 | Concurrent scrapes | http/guard.rs | SCRAPES_MAX |
-| Concurrent streams of changes | http/servers.rs | STREAMS_MAX |
-| Concurrent streams of events | http/servers.rs | EVENT_STREAMS_MAX |
+| Concurrent streams of changes | http/actors.rs | STREAMS_MAX |
+| Concurrent streams of events | http/actors.rs | EVENT_STREAMS_MAX |
 | Events in a page | http/events.rs | EVENTS_MAX |
-| Concurrent lists | http/servers.rs | LISTS_MAX |
-| Keys in a page | http/servers.rs | PAGE_MAX |
-| Keys in a request | http/servers.rs | PLACES_MAX |
-| Length of an Idempotency-Key | http/servers.rs | ID_MAX |
+| Concurrent lists | http/actors.rs | LISTS_MAX |
+| Keys in a page | http/actors.rs | PAGE_MAX |
+| Keys in a request | http/actors.rs | PLACES_MAX |
+| Length of an Idempotency-Key | http/actors.rs | ID_MAX |
 | Length of a token | http/token.rs | CHARS_MIN |
 | Tokens in a file | http/token.rs | TOKENS_MAX |
 | Unread body | http/keep_alive.rs | DISCARD_MAX |

@@ -61,7 +61,7 @@ async fn neither_silent_clients_nor_panics_keep_others_out() {
 }
 
 #[tokio::test]
-async fn websockets_count_against_the_limit_and_leave_room_for_requests() {
+async fn websockets_count_against_the_limit_and_leave_capacity_for_requests() {
     let echo = async |mut socket: WebSocket| {
         while let Some(Ok(message)) = socket.recv().await {
             let _ = socket.send(message).await;

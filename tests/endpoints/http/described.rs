@@ -122,7 +122,7 @@ fn the_api_serves_the_document_and_has_each_of_its_operations() {
 /// Generators take 32 bits for an integer, refuse unknown words and fields, and append a path to
 /// the first server's URL.
 #[test]
-fn the_document_leaves_generators_no_room_for_narrow_types() {
+fn the_document_keeps_generators_from_choosing_narrow_types() {
     let mut left = vec![&*DOCUMENT];
     while let Some(item) = left.pop() {
         let kinds = [&item["type"], &item["type"][0]];

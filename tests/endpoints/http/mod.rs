@@ -1,6 +1,7 @@
 //! Tests of the HTTP API as an application mounts it. Each response is checked against the OpenAPI
 //! document.
 
+mod actors;
 mod bounded;
 mod clients;
 mod connections;
@@ -9,7 +10,6 @@ mod events;
 mod exposure;
 mod guard;
 mod sends;
-mod servers;
 mod sessions;
 mod watching;
 

@@ -213,13 +213,13 @@ impl<'a> Clients<'a> {
         };
         let mut due = 0;
         let mut certain = true;
-        // Some clients give up while their request is still in flight.
+        // Some clients time out while their request is still in flight.
         let timeout_ms = match rng.between(0, 3) {
             0 => rng.between(100, 1_500),
             _ => rng.between(3_000, 12_000),
         };
-        let give_up = Instant::now() + Duration::from_millis(timeout_ms);
-        while Instant::now() < give_up && !matches!(call.outcome, Outcome::Total(_)) {
+        let deadline = Instant::now() + Duration::from_millis(timeout_ms);
+        while Instant::now() < deadline && !matches!(call.outcome, Outcome::Total(_)) {
             if self.ask(&mut call, &line, &to, rng) {
                 due += 1;
                 // Sometimes retry early, so that two nodes have the same request at the same time.
@@ -347,7 +347,7 @@ impl<'a> Clients<'a> {
                     tail.due -= 1;
                     let before = call.outcome.clone();
                     tail.answered &= self.record_reply(call, reply);
-                    // The client had given up. It learns the outcome only now, so the call returns
+                    // The client had timed out. It learns the outcome only now, so the call returns
                     // now.
                     if call.outcome != before {
                         call.returned = self.fleet.now();

@@ -118,7 +118,7 @@ fn judge_player(player: &str, mut calls: Vec<&Call>, losses: &[Loss]) -> Option<
          the best attempt orders {} of them, up to a total of {total}{}\n",
         calls.len(),
         contradiction.ordered,
-        if contradiction.given_up {
+        if contradiction.abandoned {
             "; the search was given up, there are too many unknown outcomes"
         } else {
             ""

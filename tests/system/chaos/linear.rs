@@ -56,7 +56,7 @@ pub(crate) struct Contradiction {
     /// The answered call that did not fit there.
     pub(crate) stuck: usize,
     /// The search reached its limit.
-    pub(crate) given_up: bool,
+    pub(crate) abandoned: bool,
 }
 
 /// The limit of the search, in steps.
@@ -180,7 +180,7 @@ impl<'a> Search<'a> {
             ordered: 0,
             total: 0,
             stuck: 0,
-            given_up: false,
+            abandoned: false,
         };
         let mut at = self.next[end];
         for _ in 0..TRIES_MAX {
@@ -215,7 +215,7 @@ impl<'a> Search<'a> {
                 None => self.next[end],
             };
         }
-        best.given_up = true;
+        best.abandoned = true;
         Err(best)
     }
 

@@ -25,7 +25,7 @@ fn unknown(amount: i64, invoked: u64) -> Unknown {
 #[track_caller]
 fn stuck(answered: &[Answered], unknown: &[Unknown], lost: &[Lost]) -> usize {
     let contradiction = check(answered, unknown, lost).expect_err("no order explains this");
-    assert!(!contradiction.given_up);
+    assert!(!contradiction.abandoned);
     contradiction.stuck
 }
 
@@ -136,7 +136,7 @@ fn thousands_of_calls_are_judged_in_seconds_be_they_right_or_wrong() {
     for wrong in [4_499, 2_249] {
         answered[wrong].total -= 1;
         let contradiction = check(&answered, &unknown, &[]).expect_err("made to be wrong");
-        assert!(!contradiction.given_up, "{contradiction:?}");
+        assert!(!contradiction.abandoned, "{contradiction:?}");
     }
     assert!(start.elapsed() < Duration::from_secs(60));
 }

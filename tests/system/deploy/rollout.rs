@@ -43,7 +43,7 @@ impl Rollout {
     }
 
     #[track_caller]
-    fn gives_up(&self, deleted: &[&str], reason: &str) {
+    fn aborts(&self, deleted: &[&str], reason: &str) {
         assert_eq!(self.ended.code, Some(1), "{:?}", self.ended);
         assert!(self.ended.stderr.contains(reason), "{:?}", self.ended);
         assert_eq!(self.deleted(), deleted);
@@ -83,7 +83,7 @@ fn an_outdated_pod_that_is_down_goes_first() {
 
 #[test]
 fn a_bad_release_stops_at_one_pod() {
-    Rollout::run("wanted_revision=bad").gives_up(&["app-2"], "app-2 is not ready");
+    Rollout::run("wanted_revision=bad").aborts(&["app-2"], "app-2 is not ready");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_bad_release_is_undone_even_if_the_other_pods_are_too_few_to_be_safe() {
 #[test]
 fn no_pod_is_replaced_while_two_are_down() {
     let rollout = Rollout::run("pod app-0 old stuck; pod app-1 old crashed");
-    rollout.gives_up(&[], "app-0 and app-1 are not ready");
+    rollout.aborts(&[], "app-0 and app-1 are not ready");
 }
 
 #[test]
@@ -104,20 +104,20 @@ fn no_pod_with_a_process_is_replaced_while_copies_are_missing() {
     for state in ["ready", "stuck"] {
         let unsafe_cluster = "on_wait_safe() { echo 'not safe yet' >&2; false; }";
         let rollout = Rollout::run(&format!("pod app-2 old {state}; {unsafe_cluster}"));
-        rollout.gives_up(&[], "not safe yet");
+        rollout.aborts(&[], "not safe yet");
     }
 }
 
 /// The other nodes repair the loss within seconds, long before Kubernetes notices it.
 #[test]
 fn no_pod_is_replaced_while_a_lost_one_is_still_listed_as_ready() {
-    Rollout::run("pod app-1 old lost").gives_up(&[], "wait_safe has failed on app-1");
+    Rollout::run("pod app-1 old lost").aborts(&[], "wait_safe has failed on app-1");
 }
 
 #[test]
 fn a_pod_that_fails_during_wait_safe_is_noticed() {
     let setup = "on_wait_safe() { [ $(now) != 0 ] || pod app-0 new crashed; }";
-    Rollout::run(setup).gives_up(&[], "app-0 is not ready");
+    Rollout::run(setup).aborts(&[], "app-0 is not ready");
 }
 
 #[test]

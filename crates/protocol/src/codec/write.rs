@@ -70,18 +70,18 @@ fn number(mut number: u64, to: &mut Vec<u8>) {
     to.push(number as u8);
 }
 
-/// Writes the length of the following bytes into the `room` bytes reserved at `at`. If the length
+/// Writes the length of the following bytes into the `reserved` bytes at `at`. If the length
 /// needs more or fewer bytes, the following bytes are shifted.
-fn set_length(to: &mut Vec<u8>, at: usize, room: usize) {
-    let length = to.len() - at - room;
-    if room == 1 && length <= 0x7f {
+fn set_length(to: &mut Vec<u8>, at: usize, reserved: usize) {
+    let length = to.len() - at - reserved;
+    if reserved == 1 && length <= 0x7f {
         to[at] = length as u8;
         return;
     }
     let (digits, len) = digits(length as u64);
-    match len == room {
-        true => to[at..at + room].copy_from_slice(&digits[..len]),
-        false => drop(to.splice(at..at + room, digits[..len].iter().copied())),
+    match len == reserved {
+        true => to[at..at + reserved].copy_from_slice(&digits[..len]),
+        false => drop(to.splice(at..at + reserved, digits[..len].iter().copied())),
     }
 }
 
@@ -98,9 +98,9 @@ pub fn with_length(
 ) -> Result<(), Error> {
     let at = to.len();
     number(estimated_len as u64, to);
-    let room = to.len() - at;
+    let reserved = to.len() - at;
     write(to)?;
-    set_length(to, at, room);
+    set_length(to, at, reserved);
     Ok(())
 }
 

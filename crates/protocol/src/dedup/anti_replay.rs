@@ -6,8 +6,8 @@
 //! redirected it. The high-water mark of the evicted ids then passes it, although it was never
 //! executed. This window tells such a request from a late duplicate.
 //!
-//! It only refines the mark: every evicted id is at or below its floor, or listed. So it need not
-//! be backed up, and costs a write no bytes. The next activation starts with the mark as its floor.
+//! It only refines the high-water mark: every evicted id is at or below its floor, or listed. So it
+//! needs no backup, and costs a write no bytes. The next activation has the mark as its floor.
 
 use std::collections::VecDeque;
 

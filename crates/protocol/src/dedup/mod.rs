@@ -6,7 +6,7 @@
 //! ```text
 //!   Issuer, at the client's node           dedup window, at the actor
 //!      open ids ──── request: id, span ──▶ replies to requests that may be retried
-//!         ▲                                    │     │ no room for the reply
+//!         ▲                                    │     │ the reply does not fit
 //!         └─────────────── reply ──────────────┘     ▼
 //!                                          of a client: its id, for minutes
 //!                                          of a node:   its latest id
@@ -380,7 +380,7 @@ impl DedupWindow {
             true => len,
             false => 0,
         };
-        let room = match is_long(reply.len()) {
+        let capacity = match is_long(reply.len()) {
             true => 0,
             false => DEDUP_BYTES_MAX - reply.len(),
         };
@@ -404,7 +404,7 @@ impl DedupWindow {
             count -= 1;
             bytes -= of_like(forgotten);
         }
-        while bytes > room
+        while bytes > capacity
             && let Some(forgotten) = self.evict_oldest(|entry| of_like(entry.reply.len()) > 0)
         {
             bytes -= forgotten;
@@ -543,7 +543,7 @@ impl EvictedIds {
                 mark
             }
             None => {
-                // The node may have had a mark that a full list has lost.
+                // The node may have had a high-water mark that a full list has lost.
                 let may_be_lost = self.of_nodes.len() >= EVICTED_NODES_MAX;
                 // A loop, since a window from a peer may have more entries than it should.
                 while self.of_nodes.len() >= EVICTED_NODES_MAX {

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_server_keeps_nothing() {
+    fn an_idle_actor_keeps_nothing() {
         for count in [1, 10 * BATCH] {
             let mut old = called(count, 1);
             let end = BEGIN + count as u64;

@@ -13,10 +13,10 @@
 //!   view that waits for stores, a node that still has its memory writes one more checkpoint. Then
 //!   it reads its store, and writes nothing until the recovery: the shards assume that the disk has
 //!   exactly what was read.
-//! - *A disk that completes no checkpoint for [`GIVEN_UP_AFTER`] is given up.* Nobody waits for it,
-//!   and the other members' manifests record that it is behind. It counts again when it has caught
-//!   up. The timeout belongs to the disk, not to the incarnation: while a checkpoint hangs, no
-//!   other can be requested, so nothing would start the timeout again.
+//! - *A disk that completes no checkpoint for [`FAILED_AFTER`] is marked failed.* Nobody waits for
+//!   it, and the other members' manifests record that it is behind. It counts again when it has
+//!   caught up. The timeout belongs to the disk, not to the incarnation: while a checkpoint hangs,
+//!   no other can be requested, so nothing would start the timeout again.
 //! - *A stalled checkpoint leaves a marker in the store*, so that a cold start knows that more than
 //!   the last second is missing.
 //! - *A pause of the process does not count against its disk.* The node has changed nothing
@@ -38,8 +38,8 @@ const CHECKPOINT_INTERVAL: Millis = Millis(380);
 /// The stall timeout: a checkpoint that takes longer is marked as stalled.
 const STALLED_AFTER: Millis = Millis(3_000);
 
-/// The timeout after which a disk that has completed no checkpoint is given up.
-pub const GIVEN_UP_AFTER: Millis = Millis(10_000);
+/// The timeout after which a disk that has completed no checkpoint is marked failed.
+pub const FAILED_AFTER: Millis = Millis(10_000);
 
 /// This node's store, and the state of its checkpoints.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -63,7 +63,7 @@ pub(super) struct Checkpoints {
     has_failed: bool,
     /// Whether the checkpoint in progress has stalled.
     is_stalled: bool,
-    is_given_up: bool,
+    is_failed: bool,
     /// While the view waits for stores: since when, and the last checkpoint to request before the
     /// store is read.
     waits: Option<(Millis, u64)>,
@@ -86,7 +86,7 @@ impl Checkpoints {
             tried_at: None,
             has_failed: false,
             is_stalled: false,
-            is_given_up: false,
+            is_failed: false,
             waits: None,
             has_requested_read: false,
             released: 0,
@@ -192,25 +192,25 @@ impl Checkpoints {
         self.tried_at = self.tried_at.map(|at| at + pause);
     }
 
-    /// Checks the timeouts: marks the store if its checkpoint has stalled, and gives the disk up if
-    /// none has completed for too long.
+    /// Checks the timeouts: marks the store if its checkpoint has stalled, and marks the disk
+    /// failed if none has completed for too long.
     pub(super) fn check_timeouts(&mut self, now: Millis, out: &mut Vec<Effect>) {
         let began = self.requested.1.max(self.tried_at.unwrap_or_default());
         let is_late = self.is_under_way && now - began >= STALLED_AFTER;
         if !std::mem::replace(&mut self.is_stalled, is_late) && is_late {
             out.push(Effect::Stalled);
         }
-        if !self.is_given_up && self.tried_at.is_some_and(|at| now - at >= GIVEN_UP_AFTER) {
-            self.is_given_up = true;
+        if !self.is_failed && self.tried_at.is_some_and(|at| now - at >= FAILED_AFTER) {
+            self.is_failed = true;
             // The others now expect one change more than the disk has. Any complete checkpoint
             // provides it.
             self.manifest_mut().changes = self.written.changes + 1;
         }
         // A full disk can still be read. A hung one must not hold up the cluster.
-        if self.is_given_up
+        if self.is_failed
             && self
                 .waits
-                .is_some_and(|(since, _)| now - since >= GIVEN_UP_AFTER)
+                .is_some_and(|(since, _)| now - since >= FAILED_AFTER)
         {
             self.store.is_read.get_or_insert(false);
         }
@@ -252,7 +252,8 @@ impl Checkpoints {
     /// Records that the last checkpoint is durable, and returns its number.
     pub(super) fn on_written(&mut self, manifest: Manifest, has_records: bool) -> u64 {
         let found = &mut self.store.summary;
-        (found.has_records, found.has_refused) = (found.has_records || has_records, false);
+        (found.has_records, found.has_failed_checkpoint) =
+            (found.has_records || has_records, false);
         found.manifest.changes = found.manifest.changes.max(manifest.changes);
         self.written = manifest;
         self.complete_at = self.complete_at.max(self.requested.1);
@@ -309,8 +310,8 @@ impl Checkpoints {
         self.store.has_memory
     }
 
-    pub(super) fn is_given_up(&self) -> bool {
-        self.is_given_up
+    pub(super) fn is_failed(&self) -> bool {
+        self.is_failed
     }
 
     pub(super) fn progress(&self, now: Millis) -> DiskProgress {
@@ -319,7 +320,7 @@ impl Checkpoints {
         };
         // Until its first checkpoint, the disk has nothing of this incarnation. If the others
         // expected any changes, they would count the store as lost.
-        let is_expected = self.is_given_up || self.written.entries.iter().any(is_mine);
+        let is_expected = self.is_failed || self.written.entries.iter().any(is_mine);
         DiskProgress {
             behind: now - self.complete_at,
             changes: if is_expected { self.written.changes } else { 0 },
@@ -327,7 +328,7 @@ impl Checkpoints {
             base: self.written.base,
             purged: self.written.purged,
             gc_epoch: self.written.gc_epoch,
-            is_given_up: self.is_given_up,
+            is_failed: self.is_failed,
             ..DiskProgress::default()
         }
     }
@@ -338,7 +339,7 @@ impl Checkpoints {
     }
 
     fn cancel_timeout(&mut self) {
-        (self.tried_at, self.is_given_up) = (None, false);
+        (self.tried_at, self.is_failed) = (None, false);
     }
 
     fn clear(&mut self, view: &View, may_be_needed: bool, out: &mut Vec<Effect>) {

@@ -58,9 +58,9 @@ impl DurableWait {
         let restored = view.restored().map(|restored| restored.epoch);
         let is_unbroken =
             !view.waits() && view.lost_at().max(restored.unwrap_or_default()) <= since;
-        let all_work = view.has_stores() && rounds.given_up() == 0;
-        let checkpoints = checkpoints
-            .filter(|checkpoints| checkpoints.is_attached() && !checkpoints.is_given_up());
+        let all_work = view.has_stores() && rounds.failed() == 0;
+        let checkpoints =
+            checkpoints.filter(|checkpoints| checkpoints.is_attached() && !checkpoints.is_failed());
         let Some(checkpoints) = checkpoints.filter(|_| is_unbroken && all_work) else {
             return self.fail(out);
         };

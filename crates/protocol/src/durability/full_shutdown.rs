@@ -64,18 +64,18 @@ impl FullShutdown {
         self.drain.map_or(0, DrainPhases::phase)
     }
 
-    /// Reports to the driver how this node shuts down, once that is decided. `is_given_up` refers
+    /// Reports to the driver how this node shuts down, once that is decided. `is_failed` refers
     /// to this node's own disk.
     pub(super) fn drive(
         &mut self,
         now: Millis,
         view: &View,
-        is_given_up: bool,
+        is_failed: bool,
         rounds: &SyncRounds,
         planted: Planted,
         out: &mut Vec<Effect>,
     ) {
-        let all_work = view.has_stores() && !is_given_up && rounds.given_up() == 0;
+        let all_work = view.has_stores() && !is_failed && rounds.failed() == 0;
         // The last member may hand over to a node that is about to join.
         let could_stop_together = all_work && view.members.len() > 1;
         let all_stop = self.is_stopping() && rounds.disks().all(|it| it.is_stopping);

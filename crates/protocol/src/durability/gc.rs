@@ -20,7 +20,7 @@
 //! - *A newcomer is admitted only after the view has become the base.* Until then its store may
 //!   have the only durable copy. Also, with one newcomer since the base, each key keeps a member
 //!   that has it on disk, which an outage relies on.
-//! - *Nobody waits for a disk that is given up*, unless there are more such disks than backups.
+//! - *Nobody waits for a failed disk*, unless there are more such disks than backups.
 //!   Then the other disks do not have everything, and all disks keep what they have.
 //!
 //! [`Gc`] owns the GC progress of the installed view. It advances the epochs of the manifest,
@@ -85,8 +85,8 @@ impl Gc {
         if planted.has(Defect::RemovedAtOnce) {
             checkpoints.release(u64::MAX);
         }
-        let given_up = rounds.given_up() + usize::from(checkpoints.is_given_up());
-        if !self.is_synced || given_up as u64 > view.cluster_config.backups {
+        let failed = rounds.failed() + usize::from(checkpoints.is_failed());
+        if !self.is_synced || failed as u64 > view.cluster_config.backups {
             return;
         }
         let is_answered = |(round, _): &mut (u64, u64)| {
@@ -102,10 +102,10 @@ impl Gc {
         }
         // A sole member may be lost with its store. Then the stores of the earlier members must
         // still be usable.
-        let mut working = rounds.disks().filter(|it| !it.is_given_up).peekable();
+        let mut working = rounds.disks().filter(|it| !it.is_failed).peekable();
         let has_peers = view.members.len() > 1;
         let misses_nobody = view.outages().is_empty() || planted.has(Defect::GcDuringOutage);
-        let is_purged = if checkpoints.is_given_up() {
+        let is_purged = if checkpoints.is_failed() {
             working.peek().is_some() && working.all(|it| it.gc_epoch == view.epoch)
         } else {
             let are_purged = working.all(|it| it.purged == view.epoch);

@@ -137,5 +137,5 @@ pub struct DiskStatus {
     /// Whether the disk has all copies that the view has placed on its node.
     pub has_all: bool,
     /// Whether the disk has completed no checkpoint for so long that nobody waits for it.
-    pub is_given_up: bool,
+    pub is_failed: bool,
 }

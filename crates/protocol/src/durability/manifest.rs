@@ -13,7 +13,7 @@ use super::progress::DiskProgress;
 use crate::codec;
 use crate::outage::{Outage, ReportedLoss};
 use crate::site::Site;
-use crate::types::{ActorKind, ClusterId, Epoch, Mark, Member, NodeId, StoreId};
+use crate::types::{ActorKind, ClusterId, Epoch, Member, NodeId, StoreId, ViewId};
 use crate::view::View;
 
 /// The maximum number of member entries in a manifest. Beyond it, the member that left first is
@@ -74,8 +74,8 @@ pub struct MemberEntry {
     pub until: Epoch,
     /// Its store is up to date only if its [`Manifest::changes`] are at least this.
     pub changes: u64,
-    /// Whether its disk was given up. Then the store lacks changes, although it is not an old copy.
-    pub was_given_up: bool,
+    /// Whether its disk was marked failed. Then the store lacks changes, but is no old copy.
+    pub was_marked_failed: bool,
 }
 
 /// A summary of a store: all that a reader finds in it, apart from the records.
@@ -90,7 +90,7 @@ pub struct StoreSummary {
     pub has_records: bool,
     /// Whether the last checkpoint failed or stalled. Then the node may have been in later views
     /// than the manifest records.
-    pub has_refused: bool,
+    pub has_failed_checkpoint: bool,
     /// Whether some entries cannot be read. One of them may have removed a record, so the store
     /// could revive a deleted actor.
     #[serde(default, skip_serializing_if = "codec::is_default")]
@@ -138,14 +138,14 @@ impl StoreInfo {
 
 impl Manifest {
     /// The cluster and epoch of the manifest's view. None if the store was never in a cluster.
-    pub fn mark(&self) -> Option<Mark> {
+    pub fn view_id(&self) -> Option<ViewId> {
         let (epoch, cluster) = (self.epoch, self.cluster);
-        (epoch > Epoch(0)).then_some(Mark { epoch, cluster })
+        (epoch > Epoch(0)).then_some(ViewId { epoch, cluster })
     }
 
     /// Whether the store was last in that cluster.
     pub fn is_of(&self, cluster: ClusterId) -> bool {
-        self.mark().is_some_and(|mark| mark.cluster == cluster)
+        self.view_id().is_some_and(|it| it.cluster == cluster)
     }
 
     /// Whether the previous stores may be deleted once this manifest is durable: all copies of its
@@ -175,7 +175,7 @@ impl Manifest {
         let had_more = |entry: &MemberEntry| {
             let is_less =
                 |(id, had): &(StoreId, u64)| entry.store == Some(*id) && *had < entry.changes;
-            !entry.was_given_up && had.iter().any(is_less)
+            !entry.was_marked_failed && had.iter().any(is_less)
         };
         self.is_of(view.cluster) && !self.leads_to(view) && self.entries.iter().any(had_more)
     }
@@ -256,8 +256,8 @@ impl Manifest {
             .iter_mut()
             .find(|entry| entry.incarnation == *from)
         {
-            entry.changes = progress.changes.saturating_add(progress.is_given_up.into());
-            entry.was_given_up = progress.is_given_up;
+            entry.changes = progress.changes.saturating_add(progress.is_failed.into());
+            entry.was_marked_failed = progress.is_failed;
         }
     }
 
@@ -288,7 +288,7 @@ impl MemberEntry {
             site: member.site,
             until,
             changes: 0,
-            was_given_up: false,
+            was_marked_failed: false,
         }
     }
 }

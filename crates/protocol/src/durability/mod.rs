@@ -17,7 +17,7 @@
 //! | question | file |
 //! | --- | --- |
 //! | What does the manifest of a store contain? | `manifest.rs` |
-//! | When is a checkpoint written, and when is a disk given up? | `checkpoint.rs` |
+//! | When is a checkpoint written, and when is a disk marked failed? | `checkpoint.rs` |
 //! | How does a node learn that the other disks have caught up? | `sync_rounds.rs` |
 //! | When may a disk drop a record, and a shard a tombstone? | `gc.rs` |
 //! | When may a compaction delete the old files? | `compaction.rs` |
@@ -52,7 +52,7 @@ use full_shutdown::FullShutdown;
 use gc::Gc;
 use sync_rounds::SyncRounds;
 
-pub use checkpoint::GIVEN_UP_AFTER;
+pub use checkpoint::FAILED_AFTER;
 pub use compaction::Compaction;
 pub use drain::{CHAIN_MAX, DrainPhases, DrainStep};
 pub use interface::{Checkpoint, CheckpointResult, DiskStatus, Effect, Input, ShutdownMode};
@@ -195,12 +195,12 @@ impl Durability {
         {
             rounds.on_requested();
         }
-        let is_given_up = self
+        let is_failed = self
             .checkpoints
             .as_ref()
-            .is_some_and(Checkpoints::is_given_up);
+            .is_some_and(Checkpoints::is_failed);
         self.shutdown
-            .drive(now, view, is_given_up, rounds, planted, out);
+            .drive(now, view, is_failed, rounds, planted, out);
         if self
             .unrecorded_restore
             .is_some_and(|epoch| self.all(now, |it| it.manifest_epoch >= epoch))
@@ -221,7 +221,7 @@ impl Durability {
     /// the disk takes no checkpoints.
     pub fn flush(&mut self) -> Option<u64> {
         let checkpoints = self.checkpoints.as_mut().filter(|_| !self.waited)?;
-        (checkpoints.is_attached() && !checkpoints.is_given_up()).then(|| checkpoints.expedite())
+        (checkpoints.is_attached() && !checkpoints.is_failed()).then(|| checkpoints.expedite())
     }
 
     /// Whether the checkpoint of that number is durable.
@@ -263,8 +263,8 @@ impl Durability {
     /// not yet recorded the recovery from them.
     ///
     /// After the next power loss, the cluster jumps beyond the epochs that the disks have recorded.
-    /// No version that a client has seen may have a later epoch than that. If all disks are given
-    /// up, the cluster answers anyway, and only the clock ensures it.
+    /// No version that a client has seen may have a later epoch than that. If all disks are marked
+    /// failed, the cluster answers anyway, and only the clock ensures it.
     pub fn holds_answers(&self) -> bool {
         self.waited || self.unrecorded_restore.is_some()
     }
@@ -275,17 +275,14 @@ impl Durability {
     }
 
     /// Whether the disks have all copies of the installed `view`, so that a newcomer may replace
-    /// its store. None while that is pending. False if too many disks are given up, so that it
+    /// its store. None while that is pending. False if too many disks are marked failed, so that it
     /// never happens.
     pub fn have_all(&self, now: Millis, view: &View) -> Option<bool> {
         let own = self.attached_progress(now);
-        let (given_up, working): (Vec<&DiskProgress>, _) = self
-            .rounds
-            .disks()
-            .chain(&own)
-            .partition(|it| it.is_given_up);
-        if given_up.len() as u64 > view.cluster_config.backups
-            || working.is_empty() && !given_up.is_empty()
+        let (failed, working): (Vec<&DiskProgress>, _) =
+            self.rounds.disks().chain(&own).partition(|it| it.is_failed);
+        if failed.len() as u64 > view.cluster_config.backups
+            || working.is_empty() && !failed.is_empty()
         {
             return Some(false);
         }
@@ -302,7 +299,7 @@ impl Durability {
             behind: heard.map(|(progress, at)| progress.behind + (now - at)),
             at: now,
             has_all: heard.is_some_and(|(progress, _)| progress.base == epoch),
-            is_given_up: heard.is_some_and(|(progress, _)| progress.is_given_up),
+            is_failed: heard.is_some_and(|(progress, _)| progress.is_failed),
         };
         let mut disk_statuses: Vec<DiskStatus> = all.map(status).collect();
         disk_statuses.sort_by(|a, b| a.node.cmp(&b.node));
@@ -316,11 +313,11 @@ impl Durability {
         self.checkpoints.is_some() || self.rounds.disks().next().is_some()
     }
 
-    /// Whether the condition holds for all disks of the view that are not given up.
+    /// Whether the condition holds for all disks of the view that are not marked failed.
     fn all(&self, now: Millis, is_far: impl Fn(&DiskProgress) -> bool) -> bool {
         let own = self.checkpoints.as_ref().map(|_| self.own_progress(now));
         let mut all = self.rounds.disks().chain(&own);
-        all.all(|it| it.is_given_up || is_far(it))
+        all.all(|it| it.is_failed || is_far(it))
     }
 
     /// The progress of this node's disk, if this incarnation is writing checkpoints.

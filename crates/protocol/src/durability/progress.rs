@@ -27,7 +27,7 @@ pub struct DiskProgress {
     /// The durable [`Manifest::gc_epoch`](super::Manifest::gc_epoch).
     pub gc_epoch: Epoch,
     /// Whether the disk has completed no checkpoint for so long that nobody should wait for it.
-    pub is_given_up: bool,
+    pub is_failed: bool,
     /// The sender's latest sync round in this view.
     pub asks: u64,
     /// The sender's latest urgent sync round, which cannot wait for the next regular checkpoint.

@@ -231,7 +231,7 @@ impl<'a> RecoveryPlan<'a> {
     /// The missing members, and those whose last checkpoint failed.
     fn lacking(&self) -> Vec<&MemberEntry> {
         let missing = self.missing();
-        self.last_incarnations(|it| missing.contains(&it) || self.has_refused(it))
+        self.last_incarnations(|it| missing.contains(&it) || self.has_failed_checkpoint(it))
     }
 
     /// Whether some actor may have had all its copies on the lacking members, or on members that no
@@ -244,7 +244,7 @@ impl<'a> RecoveryPlan<'a> {
         // Half of the members may have continued in a view that no store here has recorded. One
         // member of two cannot serve unless a third node has joined.
         let (witnesses, members) = self.count_members(|it| {
-            (self.is_present(it) || self.had_nothing(it)) && !self.has_refused(it)
+            (self.is_present(it) || self.had_nothing(it)) && !self.has_failed_checkpoint(it)
         });
         let may_have_gone_on = 2 * witnesses <= members && members - witnesses > 1;
         self.holders().is_empty() || may_have_gone_on || !self.has_copies_without(&lacking)
@@ -316,13 +316,13 @@ impl<'a> RecoveryPlan<'a> {
         let found = self.present.iter().find(|(incarnation, store)| {
             let (found, manifest) = (&store.summary, store.manifest());
             let is_on_disk = self.has_disk(store)
-                && !found.has_refused
+                && !found.has_failed_checkpoint
                 && manifest.begun <= absent.until
                 && manifest.changes >= absent.changes;
             let is_in_memory = absent.back.as_ref() == Some(incarnation) && self.has_memory(store);
             // The member had just joined, and vanished before its first checkpoint.
             let had_nothing =
-                absent.changes == 0 && is_stopped_and_intact(store) && !found.has_refused;
+                absent.changes == 0 && is_stopped_and_intact(store) && !found.has_failed_checkpoint;
             absent.store == Some(store.id) && (is_on_disk || is_in_memory || had_nothing)
         });
         // A base from within the outage says nothing about the keys that are waiting.
@@ -371,9 +371,11 @@ impl<'a> RecoveryPlan<'a> {
     }
 
     /// Whether that member has lost its memory, and the last checkpoint of its store failed.
-    fn has_refused(&self, entry: &MemberEntry) -> bool {
-        let has_refused = |store: &StoreInfo| store.summary.has_refused && !store.has_memory;
-        self.stores_of(entry).any(has_refused) && !self.planted.has(Defect::FullDiskWitness)
+    fn has_failed_checkpoint(&self, entry: &MemberEntry) -> bool {
+        let has_failed_checkpoint =
+            |store: &StoreInfo| store.summary.has_failed_checkpoint && !store.has_memory;
+        self.stores_of(entry).any(has_failed_checkpoint)
+            && !self.planted.has(Defect::FullDiskWitness)
     }
 
     /// Whether that member brings all its copies of the base. A store that was emptied after the
@@ -399,7 +401,7 @@ impl<'a> RecoveryPlan<'a> {
     fn absence(&self, entry: &MemberEntry) -> Option<Absence> {
         entry.store?;
         if let Some(store) = self.stores_of(entry).next() {
-            let has_reason = entry.was_given_up || store.summary.is_damaged;
+            let has_reason = entry.was_marked_failed || store.summary.is_damaged;
             return (self.is_behind(store, entry) && !has_reason).then_some(Absence::OldCopy);
         }
         let is_named =
@@ -466,8 +468,8 @@ fn merged<'a>(manifests: impl Iterator<Item = &'a Manifest>) -> Vec<MemberEntry>
             .entry(&entry.incarnation)
             .or_insert_with(|| entry.clone());
         known.until = known.until.max(entry.until);
-        (known.changes, known.was_given_up) =
-            (known.changes, known.was_given_up).max((entry.changes, entry.was_given_up));
+        (known.changes, known.was_marked_failed) =
+            (known.changes, known.was_marked_failed).max((entry.changes, entry.was_marked_failed));
     }
     let mut entries: Vec<MemberEntry> = entries.into_values().collect();
     entries.sort_by_key(|entry| entry.until);

@@ -90,9 +90,9 @@ impl SyncRounds {
         self.asks
     }
 
-    /// Whether all other disks that are not given up have answered that round.
+    /// Whether all other disks that are not marked failed have answered that round.
     pub(super) fn is_answered(&self, round: u64) -> bool {
-        self.disks().all(|it| it.is_given_up || it.answers >= round)
+        self.disks().all(|it| it.is_failed || it.answers >= round)
     }
 
     /// Whether another member urgently waits for our next checkpoint.
@@ -121,9 +121,9 @@ impl SyncRounds {
         with_store.map(|peer| &peer.heard.0)
     }
 
-    /// How many disks of the other members are given up.
-    pub(super) fn given_up(&self) -> usize {
-        self.disks().filter(|it| it.is_given_up).count()
+    /// How many disks of the other members are marked failed.
+    pub(super) fn failed(&self) -> usize {
+        self.disks().filter(|it| it.is_failed).count()
     }
 
     /// The other members. Each one with a store comes with its latest progress, and when that

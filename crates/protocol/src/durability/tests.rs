@@ -119,9 +119,9 @@ impl Three {
         self.install(view(self.view.epoch.0 + 1, &[0, 1]));
     }
 
-    /// Whether the first node knows the disk of the last one as given up.
-    fn is_last_given_up(&self) -> bool {
-        self.nodes[0].disk_statuses(self.now, &id(0), self.view.epoch)[2].is_given_up
+    /// Whether the first node knows the disk of the last one as failed.
+    fn is_last_failed(&self) -> bool {
+        self.nodes[0].disk_statuses(self.now, &id(0), self.view.epoch)[2].is_failed
     }
 
     /// The store of that node, as its next process finds it.
@@ -184,11 +184,11 @@ fn a_durable_reply_waits_for_the_slowest_disk() {
 }
 
 #[test]
-fn a_durable_reply_is_unknown_when_a_disk_is_given_up() {
+fn a_durable_reply_is_unknown_when_a_disk_is_marked_failed() {
     let mut three = Three::new();
     three.hanging = vec![2];
     three.give(0, Input::Durable { since: Epoch(2) });
-    three.pass(GIVEN_UP_AFTER + Millis(1_000));
+    three.pass(FAILED_AFTER + Millis(1_000));
     assert_eq!(three.effects[0], [Effect::Durable(false)]);
 }
 
@@ -197,8 +197,8 @@ fn a_node_that_was_paused_in_a_checkpoint_still_writes_its_final_one() {
     let mut three = Three::new();
     three.hanging = vec![2];
     three.pass(Millis(500));
-    three.now = three.now + GIVEN_UP_AFTER;
-    three.nodes[2].on_pause(GIVEN_UP_AFTER);
+    three.now = three.now + FAILED_AFTER;
+    three.nodes[2].on_pause(FAILED_AFTER);
     three.step(2);
     assert_eq!(three.effects[2], []);
     assert!(three.nodes[2].flush().is_some());
@@ -215,19 +215,19 @@ fn after_hanging_across_an_eviction(before: Millis, planted: Planted) -> Three {
     three.pass(before);
     three.evict_last();
     three.install(view(4, &[0, 1, 2]));
-    three.pass((GIVEN_UP_AFTER - before) + Millis(1_500));
+    three.pass((FAILED_AFTER - before) + Millis(1_500));
     three
 }
 
 #[test]
-fn a_disk_that_hangs_across_an_eviction_is_given_up_in_time_and_blocks_no_newcomer() {
+fn a_disk_that_hangs_across_an_eviction_is_marked_failed_in_time_and_blocks_no_newcomer() {
     for before in [1_000, 9_000, 12_000].map(Millis) {
         let mut three = after_hanging_across_an_eviction(before, Planted::NONE);
-        assert!(three.is_last_given_up(), "evicted after {before:?}");
+        assert!(three.is_last_failed(), "evicted after {before:?}");
         assert_eq!(three.nodes[0].have_all(three.now, &three.view), Some(true));
         three.hanging.clear();
         three.pass(Millis(1_000));
-        assert!(!three.is_last_given_up(), "it has caught up");
+        assert!(!three.is_last_failed(), "it has caught up");
     }
 }
 
@@ -235,7 +235,7 @@ fn a_disk_that_hangs_across_an_eviction_is_given_up_in_time_and_blocks_no_newcom
 #[cfg(debug_assertions)]
 fn a_hung_disk_without_a_timeout_blocks_newcomers() {
     let three = after_hanging_across_an_eviction(Millis(1_000), Defect::HungDiskForgotten.into());
-    assert!(!three.is_last_given_up());
+    assert!(!three.is_last_failed());
     assert_eq!(three.nodes[0].have_all(three.now, &three.view), None);
 }
 
@@ -247,14 +247,14 @@ fn a_checkpoint_that_an_eviction_has_voided_does_not_count_against_the_disk() {
     three.evict_last();
     three.checkpoints[2] = None;
     three.give(2, Input::NotWritten);
-    three.pass(GIVEN_UP_AFTER);
+    three.pass(FAILED_AFTER);
     three.install(view(4, &[0, 1, 2]));
     three.pass(Millis(1_000));
-    assert!(!three.is_last_given_up());
+    assert!(!three.is_last_failed());
 }
 
 #[test]
-fn tombstones_wait_for_all_disks_but_not_for_one_that_is_given_up() {
+fn tombstones_wait_for_all_disks_but_not_for_a_failed_one() {
     let purged_after = |hanging: &[usize], time| {
         let mut three = Three::new();
         three.hanging = hanging.to_vec();
@@ -339,10 +339,10 @@ fn nobody_waits_for_the_drain_phases_of_a_release_that_has_none() {
 }
 
 #[test]
-fn members_hand_over_if_a_disk_is_given_up() {
+fn members_hand_over_if_a_disk_is_marked_failed() {
     let mut three = Three::new();
     three.hanging = vec![2];
-    three.pass(GIVEN_UP_AFTER + Millis(1_000));
+    three.pass(FAILED_AFTER + Millis(1_000));
     assert_eq!(three.effects[2].remove(0), Effect::Stalled);
     (0..3).for_each(|node| three.give(node, Input::Stopping));
     three.pass(Millis(300));
@@ -458,7 +458,7 @@ fn only_the_counters_of_members_may_wait_for_a_later_manifest() {
     };
     assert!(may_wait(|it| it.entries[0].changes += 1));
     assert!(!may_wait(|it| it.entries[0].changes = 0));
-    assert!(!may_wait(|it| it.entries[0].was_given_up = true));
+    assert!(!may_wait(|it| it.entries[0].was_marked_failed = true));
     assert!(!may_wait(|it| it.changes += 1));
     assert!(!may_wait(|it| it.entries.clear()));
 }

@@ -27,7 +27,7 @@ pub enum Effect {
         msg: Msg,
     },
     /// Send `to` the copy of the key that it lacks (see
-    /// [`Engine::copy_of`](super::Engine::copy_of)) when the connection has room. The copy then
+    /// [`Engine::copy_of`](super::Engine::copy_of)) when the connection has capacity. The copy then
     /// coalesces all updates up to that moment.
     Copy {
         /// The node that is to keep the copy.

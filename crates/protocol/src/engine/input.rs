@@ -3,7 +3,7 @@
 use super::super::blob::Blob;
 use super::super::types::{ActorKind, Epoch, Key, NodeId};
 use super::super::view::View;
-use super::epoch::room::Room;
+use super::epoch::headroom::Headroom;
 use super::messages::Msg;
 use super::request::{REQUEST_BYTES, Request};
 use super::selection::Selection;
@@ -114,7 +114,7 @@ pub enum Input {
         to: NodeId,
     },
     /// The current memory status of the members.
-    Room(Box<Room>),
+    Headroom(Box<Headroom>),
     /// This node needs the memory of its surplus records. All disks have what the members had at
     /// the previous `DropSurplus`.
     DropSurplus,
@@ -132,7 +132,7 @@ pub enum Input {
     /// All shards of this node have completed the barrier of this epoch: every copy is in place, so
     /// the cluster can survive the loss of a node.
     Synced(Epoch),
-    /// There is room for more of the repair copies that a new view needs: see
+    /// There is capacity for more of the repair copies that a new view needs: see
     /// [`is_repairing`](super::Engine::is_repairing).
     Repair,
     /// Time has passed: retransmit old unacknowledged messages, and answer the clients that only

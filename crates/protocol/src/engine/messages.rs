@@ -137,7 +137,7 @@ pub enum Msg {
         /// What the sender has.
         report: Report,
     },
-    /// From the home: the actor does not exist, and there is no room to create it.
+    /// From the home: the actor does not exist, and there is no capacity to create it.
     Full {
         /// The key.
         key: Key,

@@ -89,7 +89,7 @@ impl Request {
         self.set_call(&[&marked, self.call()].concat());
     }
 
-    /// Quarantines the request without the names and the call, for which there is no room.
+    /// Quarantines the request without the names and the call, which do not fit.
     pub(super) fn quarantine_briefly(&mut self) {
         self.set_call(&[QUARANTINED]);
     }
@@ -143,7 +143,7 @@ pub enum CallAnswer {
     NotServing,
     /// The request may have been executed.
     Unknown,
-    /// Not executed: the actor does not exist, and there is no room to create it.
+    /// Not executed: the actor does not exist, and there is no capacity to create it.
     Full,
     /// Not executed: no member hosts the actor type.
     NotHosted,

@@ -170,12 +170,12 @@ impl StoredHistory {
         let span_ms = self.retention.of_segment().age_ms.unwrap_or(u64::MAX);
         let is_young = |page: &&HistoryPage| cx.now_ms.saturating_sub(first_ms(page)) < span_ms;
         let open = self.recent.last().filter(is_young);
-        let mut room = open.map_or(0, |page| cx.page_bytes.saturating_sub(page.bytes()));
+        let mut free = open.map_or(0, |page| cx.page_bytes.saturating_sub(page.bytes()));
         let (mut before, mut appended) = (self.end, Vec::with_capacity(events.len()));
         self.tag = self.shared_tag();
         for NewEvent { nonce, data } in events {
-            if room == 0 {
-                (self.end.page, room) = (self.end.page + 1, cx.page_bytes);
+            if free == 0 {
+                (self.end.page, free) = (self.end.page + 1, cx.page_bytes);
             }
             self.end.number += 1;
             self.end.nonce = match cx.planted.has(Defect::PositionReused) {
@@ -191,7 +191,7 @@ impl StoredHistory {
                 time_ms: cx.now_ms,
                 data,
             };
-            room = room.saturating_sub(event.bytes());
+            free = free.saturating_sub(event.bytes());
             appended.push(event);
         }
         for events in appended.chunk_by(|a, b| a.position.page == b.position.page) {

@@ -120,7 +120,7 @@ impl Facts {
     }
 
     /// Whether repair needs memory that only a newcomer can provide.
-    pub(super) fn needs_room(&self) -> bool {
+    pub(super) fn needs_headroom(&self) -> bool {
         let has_lasted = self.now - self.installed >= self.heartbeats(DEGRADED_HEARTBEATS);
         self.is_degraded && !self.synced && has_lasted
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::messages::Msg;
 use crate::durability::{self, Absence};
-use crate::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
+use crate::types::{ClusterId, Epoch, Member, Millis, NodeId, NodeName, ViewId};
 use crate::view::View;
 
 /// An input to the state machine.
@@ -251,7 +251,7 @@ pub enum StoreWait {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct MembershipRecord {
     /// The latest view that the node was in, or had learnt of.
-    pub latest: Option<Mark>,
+    pub latest: Option<ViewId>,
     /// The nodes to ask.
     pub known: Vec<Member>,
 }

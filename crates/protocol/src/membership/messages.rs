@@ -6,7 +6,7 @@ use crate::agreement;
 use crate::codec::{self, NotKnown};
 use crate::durability::{DiskProgress, StoreInfo};
 use crate::load::NodeLoad;
-use crate::types::{Epoch, Mark, Member, Millis, NodeId, NodeName};
+use crate::types::{Epoch, Member, Millis, NodeId, NodeName, ViewId};
 use crate::view::View;
 
 /// A membership message from one node to another.
@@ -133,7 +133,7 @@ pub struct Hello {
     /// The sender's view, if it is a member.
     pub view: Option<View>,
     /// The latest view that the sender knows of.
-    pub latest: Option<Mark>,
+    pub latest: Option<ViewId>,
     /// Whether the sender would bootstrap a cluster, or continue its own, if all known nodes
     /// followed it.
     pub leads: bool,

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
 
-use super::messages::{Collect, Delivery, MarkId, Receipt, ReceiptOutcome, SendBatch};
+use super::messages::{Collect, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch};
 use crate::types::{Epoch, Key};
 
 /// The longest backoff of a pair, in ticks.
@@ -16,7 +16,7 @@ pub(super) struct Backlog {
     pub(super) pairs: BTreeMap<Key, PairProgress>,
     /// The receipts for the next collection.
     pub(super) receipts: Vec<Receipt>,
-    /// Whether the next collection asks for the old marks.
+    /// Whether the next collection asks for the old high-water marks.
     pub(super) wants_marks: bool,
     /// How many queries about those marks are not answered, or not stable.
     pub(super) queries: usize,
@@ -24,7 +24,7 @@ pub(super) struct Backlog {
     pub(super) is_urgent: bool,
     due: CollectionDue,
     /// While a collection is in progress: each receiver whose send it settles, with its mark.
-    collecting: Option<Vec<(Key, MarkId)>>,
+    collecting: Option<Vec<(Key, HighWaterMarkId)>>,
 }
 
 /// When the next collection of an actor is due. The earlier variant is the smaller.
@@ -93,7 +93,7 @@ impl Backlog {
         self.due = CollectionDue::Never;
         let ends = |it: &&Receipt| !matches!(it.outcome, ReceiptOutcome::BelowFloor(_));
         let settled = self.receipts.iter().filter(ends).map(|it| {
-            let mark = MarkId {
+            let mark = HighWaterMarkId {
                 from: actor.clone(),
                 stream: it.stream,
                 number: it.number,
@@ -123,7 +123,7 @@ impl Backlog {
         &mut self,
         actor: &Key,
         queue: &mut VecDeque<Key>,
-    ) -> Vec<(Key, MarkId)> {
+    ) -> Vec<(Key, HighWaterMarkId)> {
         if self.due == CollectionDue::Now {
             queue.push_back(actor.clone());
         }

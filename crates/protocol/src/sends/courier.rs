@@ -1,5 +1,5 @@
 //! The courier of a node: delivers and settles the sends of the actors that are active there, and
-//! lets them forget their marks. `mod.rs` has the steps and the argument.
+//! lets them forget their high-water marks. `mod.rs` has the steps and the argument.
 //!
 //! Rule: **Courier** (casts, timers, sends and jobs).
 //!
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
 use super::backlog::{Backlog, PairProgress};
-use super::messages::{Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome};
+use super::messages::{Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendReply, SendRequest};
 use super::needless_marks::NeedlessMarks;
 use super::report::{CourierReport, SendCounts, WaitingPair};
 use super::window::SendWindow;
@@ -43,7 +43,7 @@ pub enum CourierInput {
     Answered {
         purpose: Purpose,
         since: Epoch,
-        reply: Result<MailReply, String>,
+        reply: Result<SendReply, String>,
     },
     /// The last [`CourierEffect::AwaitStable`] has ended, or has failed for this reason.
     Stable(Result<(), String>),
@@ -58,7 +58,7 @@ pub enum CourierEffect {
     /// Make a request, after all earlier ones, and answer it exactly once.
     Ask {
         to: Key,
-        request: MailRequest,
+        request: SendRequest,
         purpose: Purpose,
     },
     /// Wait until all replies so far are stable. The earliest request began in the epoch `since`.
@@ -78,7 +78,10 @@ pub enum Purpose {
     /// It delivers the send at this index of a batch.
     Deliver { from: Key, to: Key, index: usize },
     /// It asks a sender about a mark of `receiver`.
-    Query { receiver: Key, mark: MarkId },
+    Query {
+        receiver: Key,
+        mark: HighWaterMarkId,
+    },
     /// It lets this actor forget marks.
     Forget(Key),
 }
@@ -92,7 +95,7 @@ pub struct Courier {
     needless: NeedlessMarks,
     /// The limit of the lazy waits, which only models set.
     lazy_ticks_max: u8,
-    window: SendWindow<(MailRequest, Purpose)>,
+    window: SendWindow<(SendRequest, Purpose)>,
     /// The facts for the next wait, each with its actor, and the epoch of their earliest request.
     unstable: Vec<(Key, UnstableFact)>,
     since: Option<Epoch>,
@@ -112,7 +115,10 @@ enum UnstableFact {
     Decided(Key),
     /// The sender of this mark of the actor no longer has the send: it has just settled it, or it
     /// has answered a query.
-    Settled { mark: MarkId, is_query: bool },
+    Settled {
+        mark: HighWaterMarkId,
+        is_query: bool,
+    },
 }
 
 impl Courier {
@@ -239,20 +245,20 @@ impl Courier {
     fn collect(&mut self, actor: Key) {
         let backlog = self.actors.get_mut(&actor);
         if let Some(asked) = backlog.and_then(|it| it.begin_collection(&actor)) {
-            let request = (MailRequest::Collect(asked), Purpose::Collect(actor.clone()));
+            let request = (SendRequest::Collect(asked), Purpose::Collect(actor.clone()));
             self.window.push(actor, request);
         }
     }
 
     /// Takes the work of an actor.
-    fn collected(&mut self, actor: Key, reply: Result<MailReply, String>, since: Epoch) {
+    fn collected(&mut self, actor: Key, reply: Result<SendReply, String>, since: Epoch) {
         self.window.end(&actor);
         let Some(backlog) = self.actors.get_mut(&actor) else {
             return;
         };
         let settled = backlog.end_collection(&actor, &mut self.due);
         let collected = match reply {
-            Ok(MailReply::Collected(collected)) => collected,
+            Ok(SendReply::Collected(collected)) => collected,
             other => return backlog.retry_collection(&other.err().unwrap_or_default()),
         };
         let receivers = backlog.take_batches(collected.batches);
@@ -266,7 +272,7 @@ impl Courier {
         }
         for mark in collected.marks {
             let (from, receiver) = (mark.from.clone(), actor.clone());
-            let request = MailRequest::Query {
+            let request = SendRequest::Query {
                 receiver: receiver.clone(),
                 stream: mark.stream,
                 number: mark.number,
@@ -295,7 +301,7 @@ impl Courier {
                 to: to.clone(),
                 index: pair.begun,
             };
-            let request = MailRequest::Deliver(Delivery {
+            let request = SendRequest::Deliver(Delivery {
                 forgotten: self.needless.take(to),
                 ..delivery.clone()
             });
@@ -311,7 +317,7 @@ impl Courier {
         &mut self,
         (from, to): (Key, Key),
         index: usize,
-        mut reply: Result<MailReply, String>,
+        mut reply: Result<SendReply, String>,
         since: Epoch,
     ) {
         let Some(pair) = pair_of(&mut self.actors, &from, &to) else {
@@ -321,17 +327,17 @@ impl Courier {
         let since = pair.asked_in.map_or(since, |it| it.min(since));
         pair.asked_in = Some(since);
         let mut goes_on = false;
-        if reply == Ok(MailReply::AcceptedUrgently) {
-            (pair.is_crowded, reply) = (true, Ok(MailReply::Decided(ReceiptOutcome::Accepted)));
+        if reply == Ok(SendReply::AcceptedUrgently) {
+            (pair.is_crowded, reply) = (true, Ok(SendReply::Decided(ReceiptOutcome::Accepted)));
         }
         match reply {
-            Ok(MailReply::Decided(outcome)) => {
+            Ok(SendReply::Decided(outcome)) => {
                 goes_on = outcome == ReceiptOutcome::Accepted;
                 if pair.decided.as_ref().is_none_or(|(last, _)| *last < index) {
                     pair.decided = Some((index, outcome));
                 }
             }
-            Ok(MailReply::Announced) if pair.open == 0 => (pair.begun, goes_on) = (index, true),
+            Ok(SendReply::Announced) if pair.open == 0 => (pair.begun, goes_on) = (index, true),
             Err(reason) if index == 0 => {
                 let backoff = pair.failure.take().map_or(0, |(_, ticks)| ticks);
                 pair.failure = Some((reason, backoff));
@@ -354,17 +360,17 @@ impl Courier {
     fn queried(
         &mut self,
         receiver: Key,
-        mark: MarkId,
-        reply: Result<MailReply, String>,
+        mark: HighWaterMarkId,
+        reply: Result<SendReply, String>,
         since: Epoch,
     ) {
         self.window.end(&mark.from);
-        if reply == Ok(MailReply::NeverSent) && mark.predates_loss {
+        if reply == Ok(SendReply::NeverSent) && mark.predates_loss {
             self.counts.in_doubt += 1;
             let (from, to) = (mark.from.clone(), receiver.clone());
             self.logs.push_back(CourierEffect::InDoubt { from, to });
         }
-        if let Ok(MailReply::Settled | MailReply::NeverSent) = reply {
+        if let Ok(SendReply::Settled | SendReply::NeverSent) = reply {
             let is_query = true;
             self.learn(receiver, UnstableFact::Settled { mark, is_query }, since);
         } else {
@@ -477,7 +483,7 @@ impl Courier {
         }
         for (receiver, marks) in self.needless.tick() {
             let request = (
-                MailRequest::Forget(marks),
+                SendRequest::Forget(marks),
                 Purpose::Forget(receiver.clone()),
             );
             self.window.push(receiver, request);

@@ -12,14 +12,14 @@ const REPLIED: u8 = 0;
 
 /// A request about sends.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum MailRequest {
-    /// Tell the actor's node about its sends, marks and jobs.
+pub enum SendRequest {
+    /// Tell the actor's node about its sends, high-water marks and jobs.
     Wake,
     /// Settle the sends whose outcome is stable, and list what is left to do.
     Collect(Collect),
     /// Handle a send.
     Deliver(Delivery),
-    /// Report whether the outbox still has the send of a receiver's mark.
+    /// Report whether the outbox still has the send of a receiver's high-water mark.
     Query {
         /// The receiver.
         receiver: Key,
@@ -31,10 +31,10 @@ pub enum MailRequest {
     /// End the pause of an imported actor.
     Resume,
     /// Forget these marks, since their sends are settled. The reply is empty.
-    Forget(Vec<MarkId>),
+    Forget(Vec<HighWaterMarkId>),
 }
 
-/// See [`MailRequest::Collect`].
+/// See [`SendRequest::Collect`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Collect {
     /// The stable outcomes of sends.
@@ -42,7 +42,7 @@ pub struct Collect {
     /// The receivers for which the courier has a batch already, sorted by the hash of their key.
     /// Each comes with the number of the last send in that batch.
     pub busy: Vec<(u64, u64)>,
-    /// Whether the courier wants the marks.
+    /// Whether the courier wants the high-water marks.
     pub wants_marks: bool,
 }
 
@@ -70,9 +70,9 @@ pub enum ReceiptOutcome {
     BelowFloor(u64),
 }
 
-/// Identifies a mark.
+/// Identifies a high-water mark.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct MarkId {
+pub struct HighWaterMarkId {
     /// The sender.
     pub from: Key,
     /// Its stream.
@@ -103,12 +103,12 @@ pub struct Delivery {
     /// Whether the sender has had another owner since, whom this send may have crashed.
     pub is_on_probation: bool,
     /// Marks that the receiver may forget in the same version.
-    pub forgotten: Vec<MarkId>,
+    pub forgotten: Vec<HighWaterMarkId>,
 }
 
-/// The reply to a [`MailRequest`].
+/// The reply to a [`SendRequest`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum MailReply {
+pub enum SendReply {
     /// What is left to do for the actor.
     Collected(Collected),
     /// The outcome of a delivery.
@@ -127,13 +127,13 @@ pub enum MailReply {
     AcceptedUrgently,
 }
 
-/// See [`MailReply::Collected`].
+/// See [`SendReply::Collected`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Collected {
     /// The next sends to each receiver that is not busy.
     pub batches: Vec<SendBatch>,
-    /// The old marks, if they are wanted.
-    pub marks: Vec<MarkId>,
+    /// The old high-water marks, if they are wanted.
+    pub marks: Vec<HighWaterMarkId>,
     /// Whether receipts should not wait: sends queue behind a batch, or the outbox is large.
     pub is_urgent: bool,
 }
@@ -143,7 +143,7 @@ pub struct Collected {
 pub struct SendBatch {
     /// The receiver.
     pub to: Key,
-    /// In their order. Empty while the mailbox is paused.
+    /// In their order. Empty while the send state is paused.
     pub deliveries: Vec<Delivery>,
     /// How many sends the outbox has for this receiver.
     pub count: u64,
@@ -153,14 +153,14 @@ pub struct SendBatch {
     pub in_doubt: u64,
 }
 
-impl MailRequest {
+impl SendRequest {
     /// The serialized request, after this first byte.
     pub fn tagged(&self, tag: u8) -> Blob {
         tagged(tag, self)
     }
 }
 
-impl MailReply {
+impl SendReply {
     /// The outcome that carries this reply.
     pub fn outcome(&self) -> Blob {
         tagged(REPLIED, self)

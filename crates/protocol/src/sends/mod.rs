@@ -16,7 +16,7 @@
 //! actors a failover, a cold start or an export brings together:
 //!
 //! - *No effect lacks its cause.* A send is delivered only when its entry is stable.
-//! - *No send is lost.* The entry is removed only when the receiver's mark is stable.
+//! - *No send is lost.* The entry is removed only when the receiver's high-water mark is stable.
 //! - *No send is repeated.* The mark is removed only when the removal of the entry is stable.
 //!
 //! A courier has no state that matters. If it is lost, the home of the actor's key wakes another,
@@ -24,10 +24,10 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `mailbox.rs` | what an actor stores: its outbox and its marks |
+//! | `outbox.rs` | what an actor stores: its outbox and its high-water marks |
 //! | `courier.rs` | the three steps |
 //! | `backlog.rs` | the courier's batches and receipts for one actor |
-//! | `needless_marks.rs` | the marks that wait to be forgotten |
+//! | `needless_marks.rs` | the high-water marks that wait to be forgotten |
 //! | `window.rs` | limits the courier's requests in flight |
 //! | `messages.rs` | what a courier asks an actor, and the replies |
 //! | `pause.rs` | stops the couriers during an export |
@@ -35,9 +35,9 @@
 
 mod backlog;
 mod courier;
-mod mailbox;
 mod messages;
 mod needless_marks;
+mod outbox;
 pub mod pause;
 mod report;
 #[cfg(test)]
@@ -45,12 +45,12 @@ mod tests;
 mod window;
 
 pub use courier::{Courier, CourierEffect, CourierInput, Purpose};
-pub use mailbox::{
-    Committed, MailChange, Mailbox, MarkOutcome, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX,
-    Screening, SenderMark, Settlement,
-};
 pub use messages::{
-    Collect, Collected, Delivery, MailReply, MailRequest, MarkId, Receipt, ReceiptOutcome,
-    SendBatch,
+    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendReply,
+    SendRequest,
+};
+pub use outbox::{
+    Committed, HighWaterMark, NUMBERS_PER_MS, QueuedSend, RECEIVER_BYTES_MAX, Screening,
+    SendChange, SendOutcome, SendState, Settlement,
 };
 pub use report::{CourierReport, SendCounts, WaitingPair};

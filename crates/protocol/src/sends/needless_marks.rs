@@ -1,10 +1,10 @@
-//! The marks that their receivers may forget. They wait for the courier's next delivery to that
-//! receiver, so that forgetting needs no version of its own.
+//! The high-water marks that their receivers may forget. They wait for the courier's next delivery
+//! to that receiver, so that forgetting needs no version of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use super::messages::MarkId;
+use super::messages::HighWaterMarkId;
 use crate::types::Key;
 
 /// The needless marks that one courier knows of. Their wait bounds their number.
@@ -17,7 +17,7 @@ pub(super) struct NeedlessMarks {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct MarksOfReceiver {
     receiver: Key,
-    marks: BTreeSet<MarkId>,
+    marks: BTreeSet<HighWaterMarkId>,
     ticks_left: u8,
 }
 
@@ -27,7 +27,7 @@ impl NeedlessMarks {
     }
 
     /// Adds a mark that waits for at most that many ticks.
-    pub(super) fn add(&mut self, receiver: Key, mark: MarkId, ticks: u8) {
+    pub(super) fn add(&mut self, receiver: Key, mark: HighWaterMarkId, ticks: u8) {
         let waiting = self.receivers.entry(receiver.hash());
         let waiting = waiting.or_insert(MarksOfReceiver {
             receiver,
@@ -37,13 +37,13 @@ impl NeedlessMarks {
         waiting.marks.insert(mark);
     }
 
-    pub(super) fn take(&mut self, receiver: &Key) -> Vec<MarkId> {
+    pub(super) fn take(&mut self, receiver: &Key) -> Vec<HighWaterMarkId> {
         let waiting = self.receivers.remove(&receiver.hash());
         waiting.into_iter().flat_map(|it| it.marks).collect()
     }
 
     /// Counts a tick, and takes the marks whose wait is over.
-    pub(super) fn tick(&mut self) -> Vec<(Key, Vec<MarkId>)> {
+    pub(super) fn tick(&mut self) -> Vec<(Key, Vec<HighWaterMarkId>)> {
         let mut expired = Vec::new();
         self.receivers.retain(|_, it| {
             it.ticks_left -= 1;

@@ -1,4 +1,4 @@
-//! Tests the rules of the mailbox that the model leaves out: limits, poison messages, losses,
+//! Tests the rules of the send state that the model leaves out: limits, poison messages, losses,
 //! and the number of requests.
 
 use super::*;
@@ -23,9 +23,9 @@ fn send(to: &str, bytes: usize) -> QueuedSend {
     }
 }
 
-fn commit(mailbox: &mut Mailbox, mark: Option<SenderMark>, sends: Vec<QueuedSend>) {
+fn commit(send_state: &mut SendState, mark: Option<HighWaterMark>, sends: Vec<QueuedSend>) {
     let stream = 7;
-    mailbox.apply(MailChange::Commit(Box::new(Committed {
+    send_state.apply(SendChange::Commit(Box::new(Committed {
         mark,
         sends,
         stream,
@@ -33,14 +33,14 @@ fn commit(mailbox: &mut Mailbox, mark: Option<SenderMark>, sends: Vec<QueuedSend
     })));
 }
 
-fn outbox(sends: Vec<QueuedSend>) -> Mailbox {
-    let mut mailbox = Mailbox::default();
-    commit(&mut mailbox, None, sends);
-    mailbox
+fn outbox(sends: Vec<QueuedSend>) -> SendState {
+    let mut send_state = SendState::default();
+    commit(&mut send_state, None, sends);
+    send_state
 }
 
 /// The first batch of the sender, whose owner has that generation.
-fn batch(sender: &Mailbox, gen_: u64, conditions: &ClusterConditions) -> SendBatch {
+fn batch(sender: &SendState, gen_: u64, conditions: &ClusterConditions) -> SendBatch {
     let mut collected = sender.collect(
         (&key("a"), Epoch(gen_)),
         &Collect::default(),
@@ -66,16 +66,16 @@ fn view() -> View {
 #[test]
 fn a_full_outbox_takes_sends_to_others_and_those_of_a_sends_handler() {
     for full in [vec![send("b", 1); 1_000], vec![send("b", 512 * 1024)]] {
-        let mailbox = outbox(full.clone());
-        assert!(!mailbox.has_room(&[send("b", 1)], false));
-        assert!(mailbox.has_room(&[send("c", 1)], false));
-        assert!(mailbox.has_room(&full, true));
-        assert!(!mailbox.has_room(&[full, vec![send("b", 1)]].concat(), true));
+        let send_state = outbox(full.clone());
+        assert!(!send_state.has_capacity(&[send("b", 1)], false));
+        assert!(send_state.has_capacity(&[send("c", 1)], false));
+        assert!(send_state.has_capacity(&full, true));
+        assert!(!send_state.has_capacity(&[full, vec![send("b", 1)]].concat(), true));
     }
     for (count, bytes) in [(10_000, 1), (8, 256 * 1024)] {
         let all = Vec::from_iter((0..count).map(|to| send(&to.to_string(), bytes)));
-        assert!(Mailbox::default().has_room(&all, false));
-        assert!(!outbox(all).has_room(&[send("b", 1)], false));
+        assert!(SendState::default().has_capacity(&all, false));
+        assert!(!outbox(all).has_capacity(&[send("b", 1)], false));
     }
 }
 
@@ -90,11 +90,11 @@ fn a_send_is_on_probation_if_its_sender_has_had_another_owner() {
 fn a_send_that_release_0_2_17_has_announced_is_handled() {
     let (sender, calm) = (outbox(vec![send("b", 1)]), ClusterConditions::default());
     let delivery = &batch(&sender, 2, &calm).deliveries[0];
-    for outcome in [MarkOutcome::Announced, MarkOutcome::Postponed] {
-        let mut receiver = Mailbox::default();
+    for outcome in [SendOutcome::Announced, SendOutcome::Postponed] {
+        let mut receiver = SendState::default();
         commit(
             &mut receiver,
-            Some(SenderMark::of(delivery, outcome, Epoch(1))),
+            Some(HighWaterMark::of(delivery, outcome, Epoch(1))),
             Vec::new(),
         );
         assert_eq!(receiver.screen(delivery, Planted::NONE), Screening::Handle);
@@ -127,16 +127,16 @@ fn only_the_sends_from_before_a_loss_are_in_doubt() {
 /// A courier between the sender `a` and the receiver `b`, whose facts are stable at once.
 struct TwoActors {
     courier: Courier,
-    sender: Mailbox,
-    receiver: Mailbox,
+    sender: SendState,
+    receiver: SendState,
 }
 
 impl TwoActors {
     fn new() -> Self {
         Self {
             courier: Courier::new(Planted::NONE),
-            sender: Mailbox::default(),
-            receiver: Mailbox::default(),
+            sender: SendState::default(),
+            receiver: SendState::default(),
         }
     }
 
@@ -170,11 +170,11 @@ impl TwoActors {
         requests
     }
 
-    fn serve(&mut self, request: MailRequest) -> (&'static str, MailReply) {
+    fn serve(&mut self, request: SendRequest) -> (&'static str, SendReply) {
         let (actor, epoch) = (key("a"), Epoch(1));
         match request {
-            MailRequest::Collect(asked) => {
-                self.sender.apply(MailChange::Settle(Box::new(Settlement {
+            SendRequest::Collect(asked) => {
+                self.sender.apply(SendChange::Settle(Box::new(Settlement {
                     actor: actor.clone(),
                     receipts: asked.receipts.clone(),
                     epoch,
@@ -182,16 +182,16 @@ impl TwoActors {
                 })));
                 let calm = ClusterConditions::default();
                 let collected = self.sender.collect((&actor, epoch), &asked, 0..0, &calm);
-                ("collect", MailReply::Collected(collected))
+                ("collect", SendReply::Collected(collected))
             }
-            MailRequest::Deliver(delivery) => {
-                let arrived = Committed::of(&delivery, MarkOutcome::Accepted, epoch);
-                self.receiver.apply(MailChange::Commit(arrived.into()));
+            SendRequest::Deliver(delivery) => {
+                let arrived = Committed::of(&delivery, SendOutcome::Accepted, epoch);
+                self.receiver.apply(SendChange::Commit(arrived.into()));
                 ("deliver", self.receiver.acceptance())
             }
-            MailRequest::Forget(forgotten) => {
-                self.receiver.apply(MailChange::forget(forgotten));
-                ("forget", MailReply::Settled)
+            SendRequest::Forget(forgotten) => {
+                self.receiver.apply(SendChange::forget(forgotten));
+                ("forget", SendReply::Settled)
             }
             other => panic!("without faults, no courier asks {other:?}"),
         }
@@ -199,7 +199,7 @@ impl TwoActors {
 }
 
 #[test]
-fn under_load_a_send_takes_two_requests_and_an_idle_pair_ends_with_empty_mailboxes() {
+fn under_load_a_send_takes_two_requests_and_an_idle_pair_ends_with_empty_send_states() {
     let mut pair = TwoActors::new();
     for _ in 0..3 {
         assert_eq!(pair.send(1), ["collect", "deliver"]);
@@ -218,12 +218,12 @@ fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
     assert_eq!(requests.iter().filter(|it| **it == "deliver").count(), 200);
 
     let mut pair = TwoActors::new();
-    let marks = (0..300).map(|stream| SenderMark {
+    let marks = (0..300).map(|stream| HighWaterMark {
         from: key("c"),
         stream,
         number: 1,
         epoch: Epoch(1),
-        outcome: MarkOutcome::Accepted,
+        outcome: SendOutcome::Accepted,
     });
     pair.receiver.marks.extend(marks);
     assert_eq!(pair.send(1), ["collect", "deliver", "collect"]);

@@ -15,7 +15,7 @@ use super::super::engine::{Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{FrameAck, FrameMessage, KeptCopies, ShardFrame};
 use super::out::Out;
-use super::outbox::SentCopy;
+use super::peer_queue::SentCopy;
 
 /// Handles a frame from the shard's own cluster. Calls `on_ack` for each key of which the engine
 /// has counted a copy.
@@ -38,13 +38,16 @@ pub(super) fn receive_frame<'a, E>(
     } = frame;
     let same_epoch = head.epoch == engine.epoch();
     if let Some(FrameAck { number, copies }) = head.ack {
-        let sent = out.exchange.outbox(from).acked(number, engine.planted());
+        let sent = out
+            .exchange
+            .peer_queue(from)
+            .acked(number, engine.planted());
         if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
             sent.iter().for_each(|(key, _)| engine.not_kept(key, out));
         }
-        let (outbox, count) = (out.exchange.outbox(from), sent.len());
+        let (queue, count) = (out.exchange.peer_queue(from), sent.len());
         let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
-        outbox.keep(kept.as_deref().filter(|kept| kept.len() == count));
+        queue.keep(kept.as_deref().filter(|kept| kept.len() == count));
         if let Some(kept) = kept {
             engine.kept(leased, from, &kept, out);
             kept.iter().for_each(|(key, _)| on_ack(key, engine, out));
@@ -68,8 +71,8 @@ pub(super) fn receive_frame<'a, E>(
             false => KeptCopies::Void,
         };
         let number = head.number;
-        let outbox = out.exchange.outbox(from);
-        outbox.owe_ack(FrameAck { number, copies });
+        let queue = out.exchange.peer_queue(from);
+        queue.owe_ack(FrameAck { number, copies });
     }
     read
 }

@@ -1,4 +1,4 @@
-//! The backup of a running actor: its serialized state, its timers, its mailbox, its jobs, its
+//! The backup of a running actor: its serialized state, its timers, its send state, its jobs, its
 //! history and its dedup window. The shard replicates it to the keepers, and after a crash nothing
 //! else is left of the actor.
 //!
@@ -28,7 +28,7 @@ use super::super::defect::{Defect, Planted};
 use super::super::engine::Request;
 use super::super::history::StoredHistory;
 use super::super::jobs::{JobChange, JobTable};
-use super::super::sends::{MailChange, Mailbox};
+use super::super::sends::{SendChange, SendState};
 use super::super::snapshot::{
     self, BACKUP_BYTES_MAX, Snapshot, SnapshotContent, SnapshotRef, StoredTimer,
 };
@@ -47,7 +47,7 @@ pub struct Backup {
     /// Only an actor with a state has timers.
     timers: Schedule,
     /// None while all of it is empty, as for most actors.
-    rare: Option<Box<RareFields>>,
+    optional: Option<Box<OptionalFields>>,
     /// The outcome of the first timer, if the current request fires it.
     fired: Option<TimerOutcome>,
     /// The version, as the shard will count it.
@@ -61,9 +61,9 @@ pub struct Backup {
 
 /// The fields of a [`Backup`] that few actors use.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct RareFields {
+struct OptionalFields {
     /// None if the actor has never sent or received a send.
-    mailbox: Option<Box<Mailbox>>,
+    send_state: Option<Box<SendState>>,
     /// Only an actor with a state has jobs.
     jobs: JobTable,
     /// None if the actor has never emitted an event. Only an actor with a state has a history.
@@ -84,8 +84,8 @@ pub struct BackupChange {
     pub state: StateChange,
     /// The changes of the timers, in order.
     pub timers: Vec<TimerChange>,
-    /// The change of the mailbox.
-    pub mail: MailChange,
+    /// The change of the send state.
+    pub send_change: SendChange,
     /// The changes of the jobs, in order.
     pub jobs: Vec<JobChange>,
     /// The change of the history.
@@ -98,7 +98,7 @@ pub struct HistoryChange {
     /// The next history.
     pub next: StoredHistory,
     /// The sends.
-    pub mail: MailChange,
+    pub send_change: SendChange,
     /// By how many bytes the backup grows for new events.
     pub growth: usize,
 }
@@ -138,7 +138,7 @@ pub enum FailureKind {
     Transient,
     /// The cluster has no memory for the change. A client's retry is executed, and a timer stays
     /// due, however long that takes.
-    NoRoom,
+    NoHeadroom,
     /// The actor crashed, and stops now.
     Crash,
 }
@@ -160,8 +160,8 @@ impl Backup {
         let Snapshot {
             dedup,
             content,
-            named,
-            mailbox,
+            named_timers,
+            send_state,
             jobs,
             history,
             attempts,
@@ -175,8 +175,8 @@ impl Backup {
             SnapshotContent::State(state) => (None, Some(state)),
             SnapshotContent::Timed(timer, state) => (Some(timer), Some(state)),
         };
-        let rare = RareFields {
-            mailbox,
+        let optional = OptionalFields {
+            send_state,
             are_tasks_outdated: !jobs.0.is_empty(),
             jobs,
             history,
@@ -187,8 +187,8 @@ impl Backup {
         Ok(Self {
             dedup,
             state,
-            timers: Schedule::new(timer, named),
-            rare: (rare != RareFields::default()).then(|| Box::new(rare)),
+            timers: Schedule::new(timer, named_timers),
+            optional: (optional != OptionalFields::default()).then(|| Box::new(optional)),
             fired: None,
             ver,
             has_unversioned_requests: false,
@@ -213,7 +213,7 @@ impl Backup {
             StateChange::State(state) => state.len(),
             StateChange::Deleted => return 0,
         };
-        // A timer that has fired makes room for the state. The time does not affect the size.
+        // A timer that has fired frees memory for the state. The time does not affect the size.
         let counts = !timers.is_empty() || self.is_timer_firing() && after > before;
         let next = counts.then(|| self.timers.after(self.fired, timers.to_vec(), 0));
         let next = next.and_then(Result::ok);
@@ -260,40 +260,40 @@ impl Backup {
         self.timers.all()
     }
 
-    /// The mailbox. None if the actor has never sent or received a send.
-    pub fn mailbox(&self) -> Option<&Mailbox> {
-        self.rare.as_ref()?.mailbox.as_deref()
+    /// The send state. None if the actor has never sent or received a send.
+    pub fn send_state(&self) -> Option<&SendState> {
+        self.optional.as_ref()?.send_state.as_deref()
     }
 
     /// Whether an import has paused the actor: see `import_pause.rs`.
     pub fn is_paused(&self) -> bool {
-        self.mailbox().is_some_and(|it| it.is_paused)
+        self.send_state().is_some_and(|it| it.is_paused)
     }
 
     /// The jobs.
     pub fn jobs(&self) -> &JobTable {
         static NONE: JobTable = JobTable(Vec::new());
-        self.rare.as_ref().map_or(&NONE, |it| &it.jobs)
+        self.optional.as_ref().map_or(&NONE, |it| &it.jobs)
     }
 
     /// The history. None if the actor has never emitted an event.
     #[inline]
     pub fn history(&self) -> Option<&StoredHistory> {
-        self.rare.as_ref()?.history.as_deref()
+        self.optional.as_ref()?.history.as_deref()
     }
 
     /// The attempts that have not ended.
     #[inline]
     pub fn attempts(&self) -> &AttemptLog {
         static NONE: AttemptLog = AttemptLog(Vec::new());
-        self.rare.as_ref().map_or(&NONE, |it| &it.attempts)
+        self.optional.as_ref().map_or(&NONE, |it| &it.attempts)
     }
 
     /// Replaces the evidence against a message. The outcome of the current request makes a version.
     pub fn set_evidence(&mut self, id: &MessageId, evidence: Evidence, now_ms: u64) {
-        let rare = self.rare.get_or_insert_default();
-        rare.attempts.set(id, evidence, now_ms);
-        rare.has_unversioned_attempts = true;
+        let optional = self.optional.get_or_insert_default();
+        optional.attempts.set(id, evidence, now_ms);
+        optional.has_unversioned_attempts = true;
     }
 
     /// Makes a version with this evidence, which includes the attempt that is about to begin.
@@ -315,14 +315,14 @@ impl Backup {
     /// The jobs, if the node's tasks for them may be outdated. The caller updates those.
     #[inline]
     pub fn take_jobs_for_tasks(&mut self) -> Option<&JobTable> {
-        let rare = self.rare.as_mut()?;
-        std::mem::take(&mut rare.are_tasks_outdated).then_some(&rare.jobs)
+        let optional = self.optional.as_mut()?;
+        std::mem::take(&mut optional.are_tasks_outdated).then_some(&optional.jobs)
     }
 
     /// Lets the next [`take_jobs_for_tasks`](Self::take_jobs_for_tasks) return the jobs.
     pub fn set_tasks_outdated(&mut self) {
-        if let Some(rare) = &mut self.rare {
-            rare.are_tasks_outdated |= !rare.jobs.0.is_empty();
+        if let Some(optional) = &mut self.optional {
+            optional.are_tasks_outdated |= !optional.jobs.0.is_empty();
         }
     }
 
@@ -452,8 +452,8 @@ impl Backup {
     }
 
     /// Remembers that a request failed with this reply. Returns the new version of the backup, if
-    /// there is one. If the backup has no room for the reply, a duplicate of the request will be
-    /// executed.
+    /// there is one. If the backup has no capacity for the reply, a duplicate of the request will
+    /// be executed.
     pub fn fail(
         &mut self,
         request: &Request,
@@ -467,8 +467,8 @@ impl Backup {
             // The client may retry, but no duplicate of this attempt may be executed.
             request.once = false;
             self.fired = self.fired.map(|_| TimerOutcome::Unfinished);
-        } else if let FailureKind::NoRoom = failure {
-            // A keeper may have no room for a version, so none is made, unless an attempt must end.
+        } else if let FailureKind::NoHeadroom = failure {
+            // A keeper may have no headroom for a version, so make none unless an attempt must end.
             (request.once, self.fired) = (false, None);
         } else if self.planted.has(Defect::FailureEndsRepeats) {
             self.quarantine_timer();
@@ -516,7 +516,7 @@ impl Backup {
         BackupChange {
             state: change,
             timers,
-            mail,
+            send_change,
             jobs,
             history,
         }: BackupChange,
@@ -534,10 +534,10 @@ impl Backup {
         let jobs = (!jobs.is_empty()).then(|| self.jobs().after(&jobs));
         let jobs = jobs.filter(|it| it != self.jobs());
         let is_changed =
-            schedule.is_some() || !mail.is_none() || jobs.is_some() || history.is_some();
+            schedule.is_some() || !send_change.is_none() || jobs.is_some() || history.is_some();
         let is_read = matches!(change, StateChange::None) && !request.once && !is_changed;
         let ends_attempt = self
-            .rare
+            .optional
             .as_ref()
             .is_some_and(|it| it.has_unversioned_attempts);
         let is_changed = is_changed || ends_attempt;
@@ -556,15 +556,15 @@ impl Backup {
         let of_timers = schedule.as_ref().unwrap_or(&self.timers).weight();
         let of_reply = if is_remembered { reply.len() } else { 0 };
         let of_dedup = self.dedup.weight_with(of_reply);
-        let of_mail = self.mailbox().map_or(0, Mailbox::weight) + mail.growth();
+        let of_sends = self.send_state().map_or(0, SendState::weight) + send_change.growth();
         let of_rest = jobs.as_ref().unwrap_or(self.jobs()).weight()
             + self.attempts().weight()
             + self.later().len();
         let of_history = match &history {
-            Some(change) => change.next.weight() + change.mail.growth(),
+            Some(change) => change.next.weight() + change.send_change.growth(),
             None => self.history().map_or(0, StoredHistory::weight),
         };
-        let len = of_state + of_timers + of_mail + of_dedup + of_rest + of_history;
+        let len = of_state + of_timers + of_sends + of_dedup + of_rest + of_history;
         blob::check_length(len, BACKUP_BYTES_MAX)?;
         if self.dedup.has_expiring_ids() {
             self.dedup.advance_clock(now_ms());
@@ -576,8 +576,8 @@ impl Backup {
         self.fired = None;
         if state.is_none() {
             self.timers = Schedule::default();
-            if let Some(rare) = &mut self.rare {
-                (rare.jobs, rare.later, rare.are_tasks_outdated) =
+            if let Some(optional) = &mut self.optional {
+                (optional.jobs, optional.later, optional.are_tasks_outdated) =
                     (JobTable::default(), UnknownFields::default(), true);
             }
         } else {
@@ -585,28 +585,30 @@ impl Backup {
                 self.timers = schedule;
             }
             if let Some(jobs) = jobs {
-                let rare = self.rare.get_or_insert_default();
-                (rare.jobs, rare.are_tasks_outdated) = (jobs, true);
+                let optional = self.optional.get_or_insert_default();
+                (optional.jobs, optional.are_tasks_outdated) = (jobs, true);
             }
         }
-        self.change_mailbox(mail);
+        self.change_send_state(send_change);
         if let Some(change) = history {
-            let HistoryChange { next, mail, .. } = *change;
+            let HistoryChange {
+                next, send_change, ..
+            } = *change;
             let is_kept = state.is_some() && next.end.number() > 0;
-            self.rare.get_or_insert_default().history = is_kept.then(|| Box::new(next));
-            self.change_mailbox(mail);
+            self.optional.get_or_insert_default().history = is_kept.then(|| Box::new(next));
+            self.change_send_state(send_change);
         }
         // No import would resume a tombstone, since no key scan lists it.
-        if state.is_none() && self.mailbox().is_some_and(|it| !it.is_pending()) {
-            self.change_mailbox(MailChange::Resume);
+        if state.is_none() && self.send_state().is_some_and(|it| !it.is_pending()) {
+            self.change_send_state(SendChange::Resume);
         }
         self.state = state;
         self.has_unversioned_requests = !makes_version;
         if !makes_version {
             return Ok(None);
         }
-        if let Some(rare) = &mut self.rare {
-            rare.has_unversioned_attempts = false;
+        if let Some(optional) = &mut self.optional {
+            optional.has_unversioned_attempts = false;
         }
         self.ver += 1;
         let data = self.encode(&self.dedup)?;
@@ -615,20 +617,23 @@ impl Backup {
     }
 
     #[inline]
-    fn change_mailbox(&mut self, change: MailChange) {
+    fn change_send_state(&mut self, change: SendChange) {
         if !change.is_none() {
-            let rare = self.rare.get_or_insert_default();
-            let is_resume = matches!(change, MailChange::Resume);
-            rare.mailbox.get_or_insert_default().apply(change);
-            // A mailbox that has only held the pause would slow down each later write.
-            rare.mailbox
-                .take_if(|it| is_resume && **it == Mailbox::default());
+            let optional = self.optional.get_or_insert_default();
+            let is_resume = matches!(change, SendChange::Resume);
+            optional.send_state.get_or_insert_default().apply(change);
+            // A send state that has only held the pause would slow down each later write.
+            optional
+                .send_state
+                .take_if(|it| is_resume && **it == SendState::default());
         }
     }
 
     fn later(&self) -> &UnknownFields {
         static NONE: LazyLock<UnknownFields> = LazyLock::new(UnknownFields::default);
-        self.rare.as_ref().map_or_else(|| &*NONE, |it| &it.later)
+        self.optional
+            .as_ref()
+            .map_or_else(|| &*NONE, |it| &it.later)
     }
 
     /// Serializes the backup with this dedup window.
@@ -638,12 +643,12 @@ impl Backup {
             (Some(state), None) => SnapshotContent::State(Raw(state)),
             (Some(state), Some(timer)) => SnapshotContent::Timed(timer.clone(), Raw(state)),
         };
-        let named: Vec<&StoredTimer> = self.timers.named().collect();
+        let named_timers: Vec<&StoredTimer> = self.timers.named().collect();
         SnapshotRef {
             content,
             dedup,
-            named: &named,
-            mailbox: self.mailbox(),
+            named_timers: &named_timers,
+            send_state: self.send_state(),
             jobs: &self.jobs().0,
             history: self.history(),
             attempts: &self.attempts().0,
@@ -837,7 +842,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timer_that_ends_makes_room_for_the_state() {
+    fn a_timer_that_ends_frees_memory_for_the_state() {
         let mut backup = Backup::read(&[], 0).expect("it is new");
         let timers = vec![TimerChange::Set(StoredTimer::new(500, 500, Blob::EMPTY))];
         let state = StateChange::State(Blob::EMPTY);
@@ -851,7 +856,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_server_still_knows_what_clients_asked() {
+    fn a_deleted_actor_still_knows_what_clients_asked() {
         let (mut backup, first) = called_often();
         let request = without_id();
         let deleted = backup.write(&request, b"", StateChange::Deleted, Vec::new(), now_ms);

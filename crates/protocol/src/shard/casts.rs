@@ -5,7 +5,7 @@
 //!
 //! The casts of a handler wait until all keepers have the state that the handler produced, and the
 //! node has a lease. A handler that is about to call another actor waits in the same way for the
-//! state that it started with. If the node gives up the actor meanwhile, its casts are dropped,
+//! state that it started with. If the node releases the actor meanwhile, its casts are dropped,
 //! since it is unknown whether the change was backed up. This file only reads the engine.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_casts_of_a_server_that_has_moved_are_dropped() {
+    fn the_casts_of_an_actor_that_has_moved_are_dropped() {
         let mut pair = Pair::new();
         pair.change();
         let (cast, _) = cast(&mut pair, 2);

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_stay_do_not_keep_others_from_their_turn() {
+    fn actors_that_stay_do_not_keep_others_from_their_turn() {
         let mut pair = Pair::new();
         let keys = (0..).map(|n| Key::new(pair.key.kind(), format!("blank {n}")));
         let keys = keys.filter(|key| pair.owner.engine.has_authority(key));

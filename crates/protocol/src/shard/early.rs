@@ -51,7 +51,7 @@ enum OwnedMessage {
 }
 
 impl EarlyFrames {
-    /// Buffers a frame if there is room.
+    /// Buffers a frame if there is capacity.
     ///
     /// # Errors
     /// A message cannot be deserialized. The whole frame is dropped.
@@ -62,12 +62,12 @@ impl EarlyFrames {
         if self.0.len() == FRAMES_MAX {
             return Ok(());
         }
-        let room = BYTES_MAX - self.0.iter().map(|frame| frame.bytes).sum::<usize>();
+        let free = BYTES_MAX - self.0.iter().map(|frame| frame.bytes).sum::<usize>();
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for read in frame.messages {
             let message = OwnedMessage::of(read?);
             bytes += message.weight();
-            if bytes > room {
+            if bytes > free {
                 return Ok(());
             }
             messages.push(message);

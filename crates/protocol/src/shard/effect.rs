@@ -17,7 +17,7 @@ pub struct Cast {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deadline {
     /// The shard needs [`Input::Repair`](super::Input::Repair) as soon as no other input is
-    /// pending: a new view needs more copies, and the peers have room.
+    /// pending: a new view needs more copies, and the peers have capacity.
     Now,
     /// The shard needs nothing before the next [`Input::Tick`](super::Input::Tick).
     Tick,

@@ -4,7 +4,7 @@
 //!
 //! A frame with requests or copies *asks* for an acknowledgement: it has a number, and the next
 //! such frame waits until the receiver acknowledges it (stop-and-wait). So batches grow with the
-//! load, and a single update never waits. This file owns the outboxes, and only reads the engine.
+//! load, and a single update never waits. This file owns the queues, and only reads the engine.
 
 use std::collections::VecDeque;
 
@@ -13,14 +13,14 @@ use super::super::types::{Key, NodeId};
 use super::super::view::View;
 use super::effect::Effect;
 use super::frame::{FrameHead, FrameWriter};
-use super::outbox::Outbox;
+use super::peer_queue::PeerQueue;
 use super::repair_pacing;
 
 /// What a shard must know about the links to its peers. The shards of a node share these links, and
 /// their frames are sent in groups.
 pub trait FrameLinks {
     /// Whether the link can take one more frame.
-    fn has_room(&mut self, _peer: &NodeId) -> bool {
+    fn has_capacity(&mut self, _peer: &NodeId) -> bool {
         true
     }
 
@@ -41,37 +41,37 @@ pub struct OpenLinks;
 
 impl FrameLinks for OpenLinks {}
 
-/// The outboxes of a shard, one for each peer.
+/// The send queues of a shard, one for each peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Exchange {
     /// Sorted by peer. A list, since there are few peers.
-    outboxes: Vec<(NodeId, Outbox)>,
-    cursor: OutboxCursor,
+    queues: Vec<(NodeId, PeerQueue)>,
+    cursor: QueueCursor,
     /// Whether a tick has passed since all frames were sent. No frame waits longer than that for
     /// the frames of other shards.
     is_overdue: bool,
 }
 
-/// The outbox that filled the last frame. The search for the next frame begins there.
+/// The peer queue that filled the last frame. The search for the next frame begins there.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct OutboxCursor {
+struct QueueCursor {
     at: usize,
-    /// Whether the link let this outbox ask for an acknowledgement. That also holds for its next
-    /// frame, since answers may have filled the last one.
+    /// Whether the link let this peer queue ask for an acknowledgement. That also holds for its
+    /// next frame, since answers may have filled the last one.
     may_ask: bool,
 }
 
 impl Exchange {
-    /// The outbox of this peer, which is created if there is none.
-    pub(super) fn outbox(&mut self, peer: &NodeId) -> &mut Outbox {
-        self.cursor = OutboxCursor::default();
-        let at = self.outboxes.iter().position(|(id, _)| id == peer);
+    /// The queue of this peer, which is created if there is none.
+    pub(super) fn peer_queue(&mut self, peer: &NodeId) -> &mut PeerQueue {
+        self.cursor = QueueCursor::default();
+        let at = self.queues.iter().position(|(id, _)| id == peer);
         let at = at.unwrap_or_else(|| {
-            let at = self.outboxes.partition_point(|(id, _)| id < peer);
-            self.outboxes.insert(at, (peer.clone(), Outbox::default()));
+            let at = self.queues.partition_point(|(id, _)| id < peer);
+            self.queues.insert(at, (peer.clone(), PeerQueue::default()));
             at
         });
-        &mut self.outboxes[at].1
+        &mut self.queues[at].1
     }
 
     /// Fills a frame for the next peer that may get one.
@@ -82,15 +82,15 @@ impl Exchange {
         frame: &mut impl FrameWriter,
     ) -> Option<(&NodeId, FrameHead)> {
         let mut last = std::mem::take(&mut self.cursor);
-        for (at, (peer, outbox)) in self.outboxes.iter_mut().enumerate().skip(last.at) {
+        for (at, (peer, queue)) in self.queues.iter_mut().enumerate().skip(last.at) {
             let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
-            let may_ask = outbox.would_ask() && (is_free || links.may_ask(peer));
-            let was_expected = outbox.was_expected();
-            if outbox.is_ready(may_ask)
-                && links.has_room(peer)
-                && let Some(head) = outbox.fill(peer, engine, may_ask, frame)
+            let may_ask = queue.would_ask() && (is_free || links.may_ask(peer));
+            let was_expected = queue.was_expected();
+            if queue.is_ready(may_ask)
+                && links.has_capacity(peer)
+                && let Some(head) = queue.fill(peer, engine, may_ask, frame)
             {
-                self.cursor = OutboxCursor { at, may_ask };
+                self.cursor = QueueCursor { at, may_ask };
                 return Some((peer, head));
             }
             if was_expected {
@@ -103,73 +103,71 @@ impl Exchange {
 
     /// Counts a tick, and times out the frames that were not acknowledged in time.
     pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
-        (self.cursor, self.is_overdue) = (OutboxCursor::default(), true);
-        for (peer, outbox) in &mut self.outboxes {
-            if outbox.tick() {
+        (self.cursor, self.is_overdue) = (QueueCursor::default(), true);
+        for (peer, queue) in &mut self.queues {
+            if queue.tick() {
                 effects.push_back(Effect::FrameTimedOut(peer.clone()));
             }
         }
     }
 
-    /// Clears the outbox of a peer whose connection has ended. The frames in flight are lost, and
+    /// Clears the queue of a peer whose connection has ended. The frames in flight are lost, and
     /// the engine retransmits the messages that are still needed.
     pub(super) fn disconnected(&mut self, peer: &NodeId) {
-        let mut outboxes = self.outboxes.iter_mut();
-        if let Some((_, outbox)) = outboxes.find(|(id, _)| id == peer) {
-            outbox.disconnected();
+        let mut queues = self.queues.iter_mut();
+        if let Some((_, queue)) = queues.find(|(id, _)| id == peer) {
+            queue.disconnected();
         }
     }
 
     /// Drops the base versions of a key that were kept for patches, since this node no longer owns
     /// it.
     pub(super) fn forget_base(&mut self, key: &Key) {
-        for (_, outbox) in &mut self.outboxes {
-            outbox.forget_base(key);
+        for (_, queue) in &mut self.queues {
+            queue.forget_base(key);
         }
     }
 
-    /// Backpressure on repair: whether the outbox of every peer can take more repair copies.
-    pub(super) fn has_room_for_repair(&self) -> bool {
-        let has_room = |(_, outbox): &(NodeId, Outbox)| outbox.repairs() < repair_pacing::AHEAD_MAX;
-        self.outboxes.iter().all(has_room)
+    /// Backpressure on repair: whether the queue of every peer can take more repair copies.
+    pub(super) fn has_capacity_for_repair(&self) -> bool {
+        let has_capacity =
+            |(_, queue): &(NodeId, PeerQueue)| queue.repairs() < repair_pacing::AHEAD_MAX;
+        self.queues.iter().all(has_capacity)
     }
 
-    /// Clears all outboxes when a view is installed, since their messages belong to the previous
+    /// Clears all peer queues when a view is installed, since their messages belong to the previous
     /// view.
     pub(super) fn clear(&mut self) {
-        self.outboxes
-            .iter_mut()
-            .for_each(|(_, outbox)| outbox.clear());
+        self.queues.iter_mut().for_each(|(_, queue)| queue.clear());
     }
 
     /// Forgets the peers that are not in this view.
     pub(super) fn keep_members(&mut self, view: &View) {
-        self.cursor = OutboxCursor::default();
-        self.outboxes.retain(|(peer, _)| view.contains(peer));
+        self.cursor = QueueCursor::default();
+        self.queues.retain(|(peer, _)| view.contains(peer));
     }
 
     pub(super) fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
-        let outboxes = self.outboxes.iter();
-        outboxes.filter_map(|(peer, outbox)| outbox.is_ready(true).then_some(peer))
+        let queues = self.queues.iter();
+        queues.filter_map(|(peer, queue)| queue.is_ready(true).then_some(peer))
     }
 
     pub(super) fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
-        let outboxes = self.outboxes.iter();
-        outboxes.flat_map(|(peer, outbox)| outbox.answers().map(move |msg| (peer, msg)))
+        let queues = self.queues.iter();
+        queues.flat_map(|(peer, queue)| queue.answers().map(move |msg| (peer, msg)))
     }
 
     pub(super) fn next_message(&mut self) -> Option<(NodeId, Msg)> {
-        let mut outboxes = self.outboxes.iter_mut();
-        outboxes.find_map(|(peer, outbox)| outbox.next_message().map(|msg| (peer.clone(), msg)))
+        let mut queues = self.queues.iter_mut();
+        queues.find_map(|(peer, queue)| queue.next_message().map(|msg| (peer.clone(), msg)))
     }
 
-    /// For models: applies `forget` to each outbox, and drops the outboxes that then equal a new
-    /// one.
-    pub(super) fn tidy(&mut self, forget: impl Fn(&mut Outbox)) {
-        self.cursor = OutboxCursor::default();
-        self.outboxes.retain_mut(|(_, outbox)| {
-            forget(outbox);
-            *outbox != Outbox::default()
+    /// For models: applies `forget` to each peer queue, and drops those that then equal a new one.
+    pub(super) fn tidy(&mut self, forget: impl Fn(&mut PeerQueue)) {
+        self.cursor = QueueCursor::default();
+        self.queues.retain_mut(|(_, queue)| {
+            forget(queue);
+            *queue != PeerQueue::default()
         });
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use super::super::engine::Engine;
-use super::super::sends::MailRequest;
+use super::super::sends::SendRequest;
 use super::super::types::Key;
 use super::effect::{Cast, Effect};
 use super::out::{OWN_TOKENS, Out};
@@ -34,7 +34,7 @@ impl TimerDispatcher {
             return;
         }
         for key in engine.due_wake_ups() {
-            let request = requests::mail(&MailRequest::Wake);
+            let request = requests::send_request(&SendRequest::Wake);
             out.effects.push_back(Effect::Cast(Cast { key, request }));
         }
         for due in engine.due_timers(now_ms) {
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_loss_the_shard_itself_waits_for_the_call_and_gives_it_up_in_time() {
+    fn after_a_loss_the_shard_itself_waits_for_the_call_and_times_it_out() {
         let mut pair = timed();
         pair.owner.settings.timeout_ticks = 3;
         let (lost, mut again) = (member("b@h").id, member("b@h"));

@@ -8,7 +8,7 @@
 //!
 //! Rule: **Import pause** (casts, timers, sends and jobs).
 //!
-//! - *The pause is in the backup*, as the flag of the mailbox. So it holds across passivations,
+//! - *The pause is in the backup*, as the flag of the send state. So it holds across passivations,
 //!   failovers and cold starts, and it outlives the importing node. Each imported job has the flag
 //!   too, since release 0.2.17 looks for it there.
 //! - *Nothing runs.* No home fires the timers of a paused actor, and the actor ignores a firing
@@ -21,7 +21,7 @@
 //! A member of release 0.2.17 would fire paused timers, so no timer is imported beside one. This
 //! file only reads a backup.
 
-use super::super::sends::MailChange;
+use super::super::sends::SendChange;
 use super::backup::{Backup, BackupChange};
 use super::schedule::TimerChange;
 
@@ -32,7 +32,7 @@ pub fn resumption(backup: &Backup) -> Option<BackupChange> {
         ..BackupChange::default()
     };
     if backup.is_paused() {
-        change.mail = MailChange::Resume;
+        change.send_change = SendChange::Resume;
         // Overdue timers become due now, so the pause uses up none of their time for retries.
         let timers = backup.timers().iter().cloned();
         change.timers = timers.map(TimerChange::Set).collect();
@@ -44,7 +44,7 @@ pub fn resumption(backup: &Backup) -> Option<BackupChange> {
 mod tests {
     use super::super::super::blob::Blob;
     use super::super::super::defect::Planted;
-    use super::super::super::sends::Mailbox;
+    use super::super::super::sends::SendState;
     use super::super::super::snapshot::{self, StoredTimer};
     use super::super::tests::Pair;
     use super::super::{Cast, Effect, Input, StateChange, requests};
@@ -66,9 +66,9 @@ mod tests {
         let change = BackupChange {
             state: StateChange::State(Blob::EMPTY),
             timers: dues.iter().map(timer).collect(),
-            mail: MailChange::Import(Box::new(Mailbox {
+            send_change: SendChange::Import(Box::new(SendState {
                 is_paused: true,
-                ..Mailbox::default()
+                ..SendState::default()
             })),
             ..BackupChange::default()
         };
@@ -128,7 +128,7 @@ mod tests {
     fn the_end_of_a_pause_and_a_deletion_leave_nothing_of_it() {
         let (mut backup, data) = imported(&[]);
         assert!(snapshot::is_paused(&data));
-        assert!(snapshot::is_plain(&resume(&mut backup, 0)));
+        assert!(snapshot::has_only_state(&resume(&mut backup, 0)));
         assert!(resumption(&backup).is_none());
 
         let deletion = BackupChange {

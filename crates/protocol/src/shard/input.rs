@@ -6,7 +6,7 @@
 //! shard answers only if it has installed that view.
 
 use super::super::blob::Blob;
-use super::super::engine::{Ran, RecoveredRecords, Request, Room, Selection};
+use super::super::engine::{Headroom, Ran, RecoveredRecords, Request, Selection};
 use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId};
 use super::super::view::View;
 use super::backup::FinalSnapshot;
@@ -57,12 +57,12 @@ pub enum Input {
         from: u64,
         selection: Box<Selection>,
     },
-    /// A client gave up. The shard drops its request, unless an actor already has it.
+    /// A client stopped waiting. The shard drops its request, unless an actor already has it.
     Cancel { token: u64, key: Key },
 
     /// An actor has handled the oldest request that the shard gave it, or a `direct` one from a
     /// client of this node, with the client's token. A direct outcome counts only from now on: if
-    /// the shard has given up the actor, the call starts over.
+    /// the shard has released the actor, the call starts over.
     Ran {
         key: Key,
         gen_: Epoch,
@@ -114,7 +114,7 @@ pub enum Input {
     Move { key: Key, gen_: Epoch, to: NodeId },
 
     /// The memory limits that follow from the members' latest reports.
-    Room(Box<Room>),
+    Headroom(Box<Headroom>),
     /// The node needs the memory of its surplus records. All disks have what the members held at
     /// the previous such input.
     DropSurplus,

@@ -19,7 +19,7 @@
 //! | subject | files |
 //! | --- | --- |
 //! | the interface to the driver | `input.rs`, `effect.rs`, `settings.rs` |
-//! | sending frames | `out.rs`, `exchange.rs`, `outbox.rs`, `repair_pacing.rs` |
+//! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
 //! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs` |
@@ -47,7 +47,7 @@ pub mod import_pause;
 mod input;
 mod keys;
 mod out;
-mod outbox;
+mod peer_queue;
 mod repair_pacing;
 pub mod requests;
 mod schedule;
@@ -207,7 +207,7 @@ impl Shard {
             Input::Move { key, gen_, to } => {
                 self.step(leased, engine::Input::Move { key, gen_, to })
             }
-            Input::Room(room) => self.step(leased, engine::Input::Room(room)),
+            Input::Headroom(headroom) => self.step(leased, engine::Input::Headroom(headroom)),
             Input::DropSurplus => self.step(leased, engine::Input::DropSurplus),
 
             Input::LinkUp => self.step(leased, engine::Input::Linked),
@@ -293,7 +293,7 @@ impl Shard {
 
     /// When the shard needs its next input, even if nothing happens.
     pub fn next_deadline(&self) -> Deadline {
-        match self.engine.is_repairing() && self.out.exchange.has_room_for_repair() {
+        match self.engine.is_repairing() && self.out.exchange.has_capacity_for_repair() {
             true => Deadline::Now,
             false => Deadline::Tick,
         }
@@ -502,7 +502,7 @@ impl Shard {
         let effect = match effect {
             Of::Send { to, msg } => return self.out.send(&to, msg),
             Of::Copy { to, key, awaited } => {
-                return self.out.exchange.outbox(&to).copy(&key, awaited);
+                return self.out.exchange.peer_queue(&to).copy(&key, awaited);
             }
             Of::Answer { token, .. } if self.timers.answered(token) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },
@@ -584,14 +584,14 @@ impl Shard {
 
     /// Times out the frame in flight to a peer, while no time passes for the other rules. Returns
     /// whether there was such a frame.
-    pub fn give_up_frame(&mut self, peer: &NodeId) -> bool {
-        self.out.exchange.outbox(peer).give_up()
+    pub fn time_out_frame(&mut self, peer: &NodeId) -> bool {
+        self.out.exchange.peer_queue(peer).time_out()
     }
 
     /// Forgets the frames that were sent. For a model that delivers their messages one by one, and
     /// acknowledges no frame.
     pub fn forget_frames(&mut self) {
-        self.out.exchange.tidy(outbox::Outbox::forget_frames);
+        self.out.exchange.tidy(peer_queue::PeerQueue::forget_frames);
     }
 
     /// Clears the state that no later step depends on, in a model that has only this key and one
@@ -599,7 +599,7 @@ impl Shard {
     /// afterwards behave alike in that model.
     pub fn forget_history(&mut self, key: &Key, may_lack_memory: bool) {
         self.engine.forget_history(key, may_lack_memory);
-        self.out.exchange.tidy(|outbox| _ = outbox.was_expected());
+        self.out.exchange.tidy(|queue| _ = queue.was_expected());
         self.set_hint(key, None);
         self.stateless = Stateless::default();
         self.probation_turn = None;

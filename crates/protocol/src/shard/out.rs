@@ -48,7 +48,7 @@ impl Out {
         {
             self.hints.learn(key, to);
         }
-        self.exchange.outbox(to).push(msg, self.bytes_max);
+        self.exchange.peer_queue(to).push(msg, self.bytes_max);
     }
 
     /// The next effect for the driver. Answers come last.
@@ -83,7 +83,7 @@ impl Effects for Out {
     }
 
     fn copy(&mut self, to: &NodeId, key: &Key, awaited: bool) {
-        self.exchange.outbox(to).copy(key, awaited);
+        self.exchange.peer_queue(to).copy(key, awaited);
     }
 }
 

@@ -19,7 +19,7 @@ const IDLE_COPIES: usize = 32;
 /// copies and may have only seconds, and on a busy machine each frame waits for its turn.
 const LEAVE_FACTOR: usize = 8;
 
-/// Every frame has room for this many bytes of repair copies.
+/// Every frame has space for this many bytes of repair copies.
 const BYTES_MIN: usize = 32 * 1024;
 
 /// Backpressure: when this many repair copies (one frame) are queued for one peer, the shard looks

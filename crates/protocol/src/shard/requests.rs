@@ -4,7 +4,7 @@
 use super::super::blob::Blob;
 use super::super::codec;
 use super::super::engine::Request;
-use super::super::sends::MailRequest;
+use super::super::sends::SendRequest;
 use super::super::types::NodeName;
 
 /// Tag: fire the actor's timer. Its due time follows.
@@ -14,8 +14,8 @@ const TIMER: u8 = 3;
 /// follows.
 pub const WATCH: u8 = 4;
 
-/// Tag: a [`MailRequest`] follows.
-pub const MAIL: u8 = 9;
+/// Tag: a [`SendRequest`] follows.
+pub const SENDS: u8 = 9;
 
 /// A request that has no id, and was never sent.
 pub fn plain(payload: Blob) -> Request {
@@ -54,11 +54,11 @@ pub fn watcher(request: &Request) -> Option<NodeName> {
 }
 
 /// The request that carries one about sends.
-pub fn mail(request: &MailRequest) -> Request {
-    plain(request.tagged(MAIL))
+pub fn send_request(request: &SendRequest) -> Request {
+    plain(request.tagged(SENDS))
 }
 
-/// Parses a call that [`mail`] has made. None for any other call.
-pub fn mail_of(call: &[u8]) -> Option<MailRequest> {
-    codec::read(call.strip_prefix(&[MAIL])?).ok()
+/// Parses a call that [`send_request`] has made. None for any other call.
+pub fn send_request_of(call: &[u8]) -> Option<SendRequest> {
+    codec::read(call.strip_prefix(&[SENDS])?).ok()
 }

@@ -22,7 +22,7 @@ pub struct Settings {
     /// refused.
     pub bytes_max: usize,
     /// How many actors the shard may hold, owned or copied, before it refuses new ones.
-    pub servers_max: usize,
+    pub actors_max: usize,
     /// The minimum retention time of a tombstone.
     pub tombstone_ticks: u64,
     /// The timeout of the shard's own calls.
@@ -44,7 +44,7 @@ impl Default for Settings {
             backups: 1,
             waiting_max: usize::MAX,
             bytes_max: usize::MAX,
-            servers_max: usize::MAX,
+            actors_max: usize::MAX,
             tombstone_ticks: 0,
             timeout_ticks: u32::MAX,
             has_disk: false,
@@ -60,7 +60,7 @@ impl Settings {
     pub(super) fn engine(&self, me: NodeId, view: View) -> Engine {
         let mut engine = Engine::new(me, view, self.backups, self.waiting_max, self.index)
             .with_bytes_max(self.bytes_max)
-            .with_servers_max(self.servers_max)
+            .with_actors_max(self.actors_max)
             .with_tombstone_ticks(self.tombstone_ticks);
         if self.has_disk {
             engine = engine.with_disk();

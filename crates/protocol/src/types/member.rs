@@ -100,9 +100,9 @@ pub struct Member {
     /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_jobs: bool,
-    /// The last incarnation of its previous process, if that has stopped in order.
+    /// The last incarnation of its previous process, if that has stopped gracefully.
     #[serde(default, skip_serializing_if = "codec::is_default")]
-    pub stopped_in_order: Option<u64>,
+    pub stopped_gracefully: Option<u64>,
     /// A release flag.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_delegation: bool,
@@ -137,7 +137,7 @@ impl Member {
             reports_load: true,
             knows_sends: true,
             knows_jobs: true,
-            stopped_in_order: None,
+            stopped_gracefully: None,
             knows_delegation: true,
             joins_in_groups: true,
             level: 0,

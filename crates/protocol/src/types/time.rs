@@ -55,10 +55,10 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// Identifies one view of one cluster. The greater mark is the later one.
+/// Identifies one view of one cluster. The greater id is the later one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Mark {
-    /// The epoch of the view. This must be the first field, since marks are ordered by it first.
+pub struct ViewId {
+    /// The epoch of the view. This must be the first field, since ids are ordered by it first.
     pub epoch: Epoch,
     /// The view's cluster.
     pub cluster: ClusterId,

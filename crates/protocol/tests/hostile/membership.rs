@@ -338,7 +338,7 @@ fn some_store(rng: &mut Rng, view: &View, ids: &[NodeId]) -> StoreInfo {
         manifest,
         generation,
         has_records: rng.percent(50),
-        has_refused: rng.percent(20),
+        has_failed_checkpoint: rng.percent(20),
         is_damaged: rng.percent(20),
         previous: rng.percent(30).then(|| Epoch(number(rng, view.epoch.0))),
     };
@@ -365,7 +365,7 @@ fn some_progress(rng: &mut Rng, epoch: Epoch) -> DiskProgress {
         urgent: near(1),
         answers: near(1),
         drain_phase: near(1) as u8,
-        is_given_up: rng.percent(30),
+        is_failed: rng.percent(30),
         is_stopping: rng.percent(30),
         is_full_shutdown: false,
     }
@@ -380,7 +380,7 @@ fn some_hello(rng: &mut Rng, view: &View, ids: &[NodeId]) -> Hello {
         serial: number(rng, 1),
         role: role.expect("there are some"),
         view: rng.percent(50).then(|| some_view(rng, view, ids)),
-        latest: Some(some_view(rng, view, ids).mark()),
+        latest: Some(some_view(rng, view, ids).id()),
         leads: rng.percent(50),
         invites: number(rng, 1),
         seen: vec![(id, number(rng, 1))],

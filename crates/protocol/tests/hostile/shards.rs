@@ -59,7 +59,7 @@ struct Node {
     shard: Shard,
     leased: bool,
     /// The mailbox of each actor, oldest request first. An actor that is down has none.
-    servers: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
+    actors: BTreeMap<Key, (Epoch, VecDeque<Request>)>,
     /// Requests without an answer.
     open: BTreeMap<u64, Key>,
 }
@@ -107,7 +107,7 @@ impl World {
             id: id(n, 1),
             shard: shard(&id(n, 1), first.clone()),
             leased: true,
-            servers: BTreeMap::new(),
+            actors: BTreeMap::new(),
             open: BTreeMap::new(),
         };
         Self {
@@ -133,7 +133,7 @@ impl World {
             25..60 => self.deliver(),
             60..80 => self.run(n),
             80..84 => self.step(n, TICK),
-            84..87 => self.give_up(n),
+            84..87 => self.cancel(n),
             87..89 => {
                 self.tokens += 1;
                 let (token, key) = (self.tokens, self.key());
@@ -268,7 +268,7 @@ impl World {
         );
     }
 
-    fn give_up(&mut self, n: usize) {
+    fn cancel(&mut self, n: usize) {
         let open: Vec<u64> = self.nodes[n].open.keys().copied().collect();
         let Some(token) = self.rng.pick(&open) else {
             return;
@@ -307,7 +307,7 @@ impl World {
     /// An actor handles its oldest request.
     fn run(&mut self, n: usize) {
         let busy: Vec<Key> = self.nodes[n]
-            .servers
+            .actors
             .iter()
             .filter(|(_, (_, given))| !given.is_empty())
             .map(|(key, _)| key.clone())
@@ -315,7 +315,7 @@ impl World {
         let Some(key) = self.rng.pick(&busy) else {
             return;
         };
-        let (gen_, given) = self.nodes[n].servers.get_mut(&key).expect("it is there");
+        let (gen_, given) = self.nodes[n].actors.get_mut(&key).expect("it is there");
         let gen_ = *gen_;
         given.pop_front();
         let ran = match self.rng.between(0, 10) {
@@ -341,11 +341,11 @@ impl World {
     }
 
     fn crash(&mut self, n: usize) {
-        let up: Vec<Key> = self.nodes[n].servers.keys().cloned().collect();
+        let up: Vec<Key> = self.nodes[n].actors.keys().cloned().collect();
         let Some(key) = self.rng.pick(&up) else {
             return;
         };
-        let Some((gen_, _)) = self.nodes[n].servers.remove(&key) else {
+        let Some((gen_, _)) = self.nodes[n].actors.remove(&key) else {
             return;
         };
         let again = self.rng.percent(50);
@@ -383,7 +383,7 @@ impl World {
                     shard: shard(&me, alone),
                     id: me,
                     leased: true,
-                    servers: BTreeMap::new(),
+                    actors: BTreeMap::new(),
                     open: BTreeMap::new(),
                 };
                 self.nodes[n] = node;
@@ -457,17 +457,17 @@ impl World {
         let node = &mut self.nodes[n];
         match effect {
             Effect::Start { key, gen_, .. } => {
-                node.servers.insert(key, (gen_, VecDeque::new()));
+                node.actors.insert(key, (gen_, VecDeque::new()));
             }
             Effect::Run { key, gen_, request } => {
-                if let Some((of, given)) = node.servers.get_mut(&key)
+                if let Some((of, given)) = node.actors.get_mut(&key)
                     && *of == gen_
                 {
                     given.push_back(request);
                 }
             }
             Effect::Stop { key, .. } => {
-                node.servers.remove(&key);
+                node.actors.remove(&key);
             }
             Effect::Answer { token, answer } => {
                 let kind = match answer {
@@ -523,7 +523,7 @@ impl World {
                 self.install(n);
                 self.step(n, TICK);
                 while self.nodes[n]
-                    .servers
+                    .actors
                     .values()
                     .any(|(_, given)| !given.is_empty())
                 {

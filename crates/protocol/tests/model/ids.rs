@@ -32,7 +32,7 @@ struct Config {
     resends: u8,
     crashes: u8,
     /// The total number of requests that are abandoned.
-    given_up: u8,
+    timeouts: u8,
     /// The size of the dedup window.
     dedup_len: usize,
     planted: Planted,
@@ -40,12 +40,12 @@ struct Config {
 
 /// An actor: its dedup window, and how often it applied each request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Server {
+struct Actor {
     dedup: DedupWindow,
     applied: BTreeMap<RequestId, u8>,
 }
 
-impl Server {
+impl Actor {
     /// The actor as its backup stores it.
     fn serialized(&self) -> Self {
         let (dedup, applied) = (serialized(&self.dedup), self.applied.clone());
@@ -73,11 +73,11 @@ struct State {
     issuers: Vec<Issuer>,
     issued: Vec<usize>,
     net: BTreeSet<Sent>,
-    server: Server,
-    backup: Server,
+    actor: Actor,
+    backup: Actor,
     resends: u8,
     crashes: u8,
-    given_up: u8,
+    timeouts: u8,
     /// A request that may still be retried was refused, since its outcome is unknown.
     refused: bool,
 }
@@ -90,7 +90,7 @@ enum Action {
     Backup,
     Crash,
     ReceiveReply(usize, RequestId),
-    GiveUp(usize, RequestId),
+    TimeOut(usize, RequestId),
 }
 
 impl State {
@@ -118,11 +118,11 @@ impl Model for Config {
             issuers: (0..self.issuers).map(issuer).collect(),
             issued: vec![0; self.issuers],
             net: BTreeSet::new(),
-            server: Server::default(),
-            backup: Server::default(),
+            actor: Actor::default(),
+            backup: Actor::default(),
             resends: 0,
             crashes: 0,
-            given_up: 0,
+            timeouts: 0,
             refused: false,
         }]
     }
@@ -131,7 +131,7 @@ impl Model for Config {
         let may_issue = (0..self.issuers).filter(|at| s.issued[*at] < self.requests);
         actions.extend(may_issue.map(Action::Issue));
         actions.extend(s.net.iter().copied().map(Action::Arrive));
-        if s.backup != s.server {
+        if s.backup != s.actor {
             actions.push(Action::Backup);
             if s.crashes < self.crashes {
                 actions.push(Action::Crash);
@@ -141,8 +141,8 @@ impl Model for Config {
             if s.resends < self.resends {
                 actions.push(Action::Resend(at, id));
             }
-            if s.given_up < self.given_up {
-                actions.push(Action::GiveUp(at, id));
+            if s.timeouts < self.timeouts {
+                actions.push(Action::TimeOut(at, id));
             }
             if s.backup.applied.contains_key(&id) {
                 actions.push(Action::ReceiveReply(at, id));
@@ -170,15 +170,15 @@ impl Model for Config {
                     again,
                     ..Ids::default()
                 };
-                match s.server.dedup.lookup(ids, self.planted) {
+                match s.actor.dedup.lookup(ids, self.planted) {
                     DedupResult::New => {
-                        s.server.dedup.remember(ids, b"reply", self.dedup_len);
-                        *s.server.applied.entry(id).or_default() += 1;
+                        s.actor.dedup.remember(ids, b"reply", self.dedup_len);
+                        *s.actor.applied.entry(id).or_default() += 1;
                     }
                     DedupResult::Replied(_) => {}
                     DedupResult::Forgotten => {
                         let of_node = |other: &&RequestId| other.0 >> 100 == id.0 >> 100;
-                        let mut applied = s.server.applied.keys().filter(of_node);
+                        let mut applied = s.actor.applied.keys().filter(of_node);
                         let counts =
                             |other: &RequestId| *other == id || s.crashes > 0 && *other > id;
                         let may_refuse = self.forgets() && applied.any(counts);
@@ -186,14 +186,14 @@ impl Model for Config {
                     }
                 }
             }
-            Action::Backup => s.backup = s.server.serialized(),
+            Action::Backup => s.backup = s.actor.serialized(),
             Action::Crash => {
                 s.crashes += 1;
-                s.server = s.backup.clone();
+                s.actor = s.backup.clone();
             }
             Action::ReceiveReply(at, id) => s.issuers[at].close(id),
-            Action::GiveUp(at, id) => {
-                s.given_up += 1;
+            Action::TimeOut(at, id) => {
+                s.timeouts += 1;
                 s.issuers[at].close(id);
             }
         }
@@ -203,16 +203,16 @@ impl Model for Config {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(ONCE, |_, s: &State| {
-                s.server.applied.values().all(|times| *times <= 1)
+                s.actor.applied.values().all(|times| *times <= 1)
             }),
             Property::always(KNOWN, |config: &Self, s: &State| {
-                let applied = |id: &RequestId| s.server.applied.contains_key(id);
+                let applied = |id: &RequestId| s.actor.applied.contains_key(id);
                 let mut open = s.open().map(|(_, id)| id).filter(applied);
-                let known = |id| s.server.dedup.iter().any(|(known, _)| known == id);
+                let known = |id| s.actor.dedup.iter().any(|(known, _)| known == id);
                 !s.refused && (config.forgets() || open.all(known))
             }),
             Property::sometimes(FORGETS, |_, s: &State| {
-                s.server.dedup.len() < s.server.applied.len()
+                s.actor.dedup.len() < s.actor.applied.len()
             }),
         ]
     }
@@ -230,7 +230,7 @@ const ONE: Config = Config {
     requests: 4,
     resends: 2,
     crashes: 1,
-    given_up: 1,
+    timeouts: 1,
     dedup_len: DEDUP_WINDOW_LEN,
     planted: Planted::NONE,
 };
@@ -292,7 +292,7 @@ mod clients {
 
     /// An actor: its dedup window, and when it applied each request.
     #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-    struct Server {
+    struct Actor {
         dedup: DedupWindow,
         applied: BTreeMap<RequestId, u64>,
     }
@@ -300,8 +300,8 @@ mod clients {
     #[derive(Clone, PartialEq, Eq, Hash, Debug)]
     pub(super) struct State {
         node: Issuer,
-        server: Server,
-        backup: Server,
+        actor: Actor,
+        backup: Actor,
         tries: u8,
         crashes: u8,
         /// How many pauses have passed.
@@ -330,8 +330,8 @@ mod clients {
         fn init_states(&self) -> Vec<State> {
             vec![State {
                 node: Issuer::new(&NodeId::new("a@h", 1), 0),
-                server: Server::default(),
-                backup: Server::default(),
+                actor: Actor::default(),
+                backup: Actor::default(),
                 tries: 0,
                 crashes: 0,
                 now: 0,
@@ -346,7 +346,7 @@ mod clients {
                 actions
                     .extend(tries.map(|(once, is_forwarded)| Action::Try { once, is_forwarded }));
             }
-            if s.backup != s.server {
+            if s.backup != s.actor {
                 actions.push(Action::Backup);
                 if s.crashes < self.crashes {
                     actions.push(Action::Crash);
@@ -370,23 +370,23 @@ mod clients {
                         again: false,
                         ..Ids::default()
                     };
-                    if s.server.dedup.lookup(ids, self.planted) == DedupResult::New {
-                        s.server.dedup.advance_clock(1 + s.now * PAUSE);
-                        // There is room for one reply, so the next attempt evicts it.
-                        s.server.dedup.remember(ids, b"reply", 1);
+                    if s.actor.dedup.lookup(ids, self.planted) == DedupResult::New {
+                        s.actor.dedup.advance_clock(1 + s.now * PAUSE);
+                        // There is capacity for one reply, so the next attempt evicts it.
+                        s.actor.dedup.remember(ids, b"reply", 1);
                         // No node retransmits here, so the anti-replay window only adds states.
-                        s.server.dedup = serialized(&s.server.dedup);
-                        if let Some(at) = s.server.applied.insert(once, s.now) {
+                        s.actor.dedup = serialized(&s.actor.dedup);
+                        if let Some(at) = s.actor.applied.insert(once, s.now) {
                             let after = s.now - at;
                             s.again_after = Some(s.again_after.map_or(after, |it| it.min(after)));
                         }
                     }
                     id.inspect(|id| s.node.close(*id));
                 }
-                Action::Backup => s.backup = s.server.clone(),
+                Action::Backup => s.backup = s.actor.clone(),
                 Action::Crash => {
                     s.crashes += 1;
-                    s.server = s.backup.clone();
+                    s.actor = s.backup.clone();
                 }
                 Action::Pause => s.now += 1,
             }

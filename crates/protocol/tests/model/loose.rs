@@ -10,7 +10,7 @@ use statekeeper_protocol::engine::Msg;
 use statekeeper_protocol::shard::{FrameHead, FrameLinks, FrameMessage, Leased, Shard, ShardFrame};
 use statekeeper_protocol::types::{ClusterId, Epoch, NodeId};
 
-/// Takes all frames for which the links have room. Returns their messages, each with its receiver.
+/// Takes all frames for which the links have capacity. Returns each message with its receiver.
 pub(crate) fn take_out(shard: &mut Shard, links: &mut impl FrameLinks) -> Vec<(NodeId, Msg)> {
     let (mut all, mut frame) = (Vec::new(), Vec::<Msg>::new());
     while let Some((to, _)) = shard.next_frame(links, &mut frame) {

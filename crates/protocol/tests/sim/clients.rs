@@ -210,7 +210,7 @@ impl Cluster {
             hint: self.hint(process, &key(call.key)),
         };
         self.clients.tries.insert(token, of);
-        self.after(TIMEOUT_MS, Event::GiveUp { client, token });
+        self.after(TIMEOUT_MS, Event::TimeOut { client, token });
         self.count("tries");
         self.ask(process, token, &call, id);
     }
@@ -238,7 +238,7 @@ impl Cluster {
     fn hint(&mut self, p: u64, key: &Key) -> Option<NodeId> {
         let shard = shard_of(key);
         let hint = self.processes[&p].shards[shard].shard.hint(key)?.clone();
-        if self.plan.has_quick_servers() && hints::is_owed(self.now, self.quiescent_since) {
+        if self.plan.has_quick_actors() && hints::is_owed(self.now, self.quiescent_since) {
             let named = self.processes.values().find(|it| *it.id() == hint);
             self.count(match named.map(|it| it.shards[shard].engine().owns(key)) {
                 Some(Some(_)) => "hints at the owner",
@@ -250,12 +250,12 @@ impl Cluster {
     }
 
     /// The attempt with this token has timed out.
-    pub fn give_up(&mut self, client: usize, token: u64) {
+    pub fn time_out(&mut self, client: usize, token: u64) {
         let Some(of) = self.clients.tries.remove(&token) else {
             return;
         };
-        if self.plan.has_quick_servers() {
-            let verdict = hints::gives_up(
+        if self.plan.has_quick_actors() {
+            let verdict = hints::times_out(
                 of.call.op,
                 of.hint.as_ref(),
                 self.now - TIMEOUT_MS,
@@ -265,7 +265,7 @@ impl Cluster {
         }
         let key = key(of.call.key);
         self.shard(of.process, shard_of(&key), Input::Cancel { key, token });
-        self.retry_or_give_up(client, true);
+        self.retry_or_abandon(client, true);
     }
 
     /// The handler has failed: the operation is not applied, and no attempt of it will be.
@@ -277,7 +277,7 @@ impl Cluster {
             // There is no retry.
             current.id = None;
         }
-        self.retry_or_give_up(client, false);
+        self.retry_or_abandon(client, false);
     }
 
     /// The actor has evicted its reply, and knows only whether the operation failed.
@@ -291,7 +291,7 @@ impl Cluster {
     }
 
     /// Handles an attempt without a reply. `maybe`: it may have been executed anyway.
-    fn retry_or_give_up(&mut self, client: usize, maybe: bool) {
+    fn retry_or_abandon(&mut self, client: usize, maybe: bool) {
         let (enough, pause) = (self.rng.percent(10), self.rng.between(20, 300));
         let stopped = self.clients.stopped;
         let Some(current) = &mut self.clients.current[client] else {
@@ -371,16 +371,16 @@ impl Cluster {
             | CallAnswer::Unavailable
             | CallAnswer::NotHosted => {
                 self.log(|| format!("client {client}: operation {}: {answer:?}", call.op));
-                self.retry_or_give_up(client, false);
+                self.retry_or_abandon(client, false);
             }
-            CallAnswer::Unknown => self.retry_or_give_up(client, true),
+            CallAnswer::Unknown => self.retry_or_abandon(client, true),
             CallAnswer::Quarantined(_) => {
                 self.count("quarantined by the last node");
                 if let Some(current) = &mut self.clients.current[client] {
                     // No attempt was executed, and there is no retry.
                     (current.maybe, current.id) = (false, None);
                 }
-                self.retry_or_give_up(client, false);
+                self.retry_or_abandon(client, false);
             }
             CallAnswer::Elsewhere(_) => self.checker.violate("a client is sent elsewhere"),
         }

@@ -72,7 +72,7 @@ pub enum Event {
         key: Key,
         instance: u64,
     },
-    /// The connections have room.
+    /// The connections have capacity.
     Flush {
         process: u64,
         shard: usize,
@@ -88,7 +88,7 @@ pub enum Event {
         event: NodeEvent,
     },
     Client(usize),
-    GiveUp {
+    TimeOut {
         client: usize,
         token: u64,
     },
@@ -141,13 +141,13 @@ pub struct Cluster {
     /// The last incarnation at each place.
     pub incarnations: BTreeMap<Place, u64>,
     /// The places whose last process has stopped gracefully.
-    pub stopped_in_order: BTreeSet<Place>,
+    pub stopped_gracefully: BTreeSet<Place>,
     /// The membership record at each place.
     pub files: BTreeMap<Place, MembershipRecord>,
     /// The store at each place.
     pub disks: BTreeMap<Place, Disk>,
     /// Whether a store was lost, swapped or full, or an operator or an operator's option may have
-    /// given up data.
+    /// abandoned data.
     pub is_harmed: bool,
     /// Whether a node has started with a store that is marked as late. It has lost more than its
     /// last second, so a loss report is correct.
@@ -212,7 +212,7 @@ impl Cluster {
             processes: BTreeMap::new(),
             next_process: 1,
             incarnations: BTreeMap::new(),
-            stopped_in_order: BTreeSet::new(),
+            stopped_gracefully: BTreeSet::new(),
             files: BTreeMap::new(),
             disks: BTreeMap::new(),
             is_harmed: false,
@@ -342,7 +342,7 @@ impl Cluster {
                 process,
                 key,
                 instance,
-            } => self.run_server(process, key, instance),
+            } => self.run_actor(process, key, instance),
             Event::Flush { process, shard } => self.flush(process, shard),
             Event::DeathNotice { process, of } => {
                 self.log_fault(|| format!("process {process} hears that {of} is dead"));
@@ -350,7 +350,7 @@ impl Cluster {
             }
             Event::Node { process, event } => self.happen_on(process, event),
             Event::Client(client) => self.client(client),
-            Event::GiveUp { client, token } => self.give_up(client, token),
+            Event::TimeOut { client, token } => self.time_out(client, token),
             Event::Fault => self.fault(),
             Event::FaultEnd(fault) => self.end_fault(fault),
             Event::Depart(p) => {
@@ -404,7 +404,7 @@ fn process_of(event: &Event) -> Option<u64> {
         | Event::DeathNotice { process, .. } => Some(*process),
         Event::Arrive(_)
         | Event::Client(_)
-        | Event::GiveUp { .. }
+        | Event::TimeOut { .. }
         | Event::Export
         | Event::CheckQuiescence
         | Event::Fault

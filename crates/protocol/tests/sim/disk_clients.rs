@@ -224,7 +224,7 @@ impl Run {
             let disk = cluster.disks.entry(place);
             disk.and_modify(|disk| (disk.is_full, disk.lag) = (false, 5));
         }
-        if let Some(limit) = cluster.plan.give_up_after.filter(|_| !cluster.is_harmed) {
+        if let Some(limit) = cluster.plan.abandon_after.filter(|_| !cluster.is_harmed) {
             if is_whole(cluster) {
                 self.whole_at = cluster.now;
             }
@@ -390,7 +390,7 @@ impl Run {
 }
 
 impl Unwritten {
-    /// Whether all disks have the state, except those that the other nodes have given up. An old
+    /// Whether all disks have the state, except those that the others have marked failed. An old
     /// copy of a store is recognised only once the others have recorded that it had more changes.
     fn is_written(&mut self, disks: &BTreeMap<Place, Disk>, swaps_stores: bool) -> bool {
         let members = &self.members;
@@ -407,7 +407,7 @@ impl Unwritten {
         let has_it = |(place, id): &(Place, NodeId)| {
             let (incarnation, began) = disks[place].complete;
             incarnation == id.incarnation && began > self.answered_at
-                || disks[place].is_full && others_say(id, &|entry| entry.was_given_up)
+                || disks[place].is_full && others_say(id, &|entry| entry.was_marked_failed)
         };
         if !members.iter().all(has_it) {
             return false;

@@ -42,7 +42,7 @@ pub struct Disk {
     /// so those are dropped here.
     previous: Vec<Vec<Entry>>,
     pub is_full: bool,
-    has_refused: bool,
+    has_failed_checkpoint: bool,
     /// The longest duration of a step of the writer.
     pub lag: u64,
     /// The incarnation whose checkpoint was fsynced last, and when that checkpoint began.
@@ -57,7 +57,7 @@ impl Disk {
             synced: 0,
             previous: Vec::new(),
             is_full: false,
-            has_refused: false,
+            has_failed_checkpoint: false,
             lag: 5,
             complete: (0, 0),
         }
@@ -88,14 +88,14 @@ impl Disk {
             self.previous.push(old);
         }
         self.previous.retain(|_| !sets_aside);
-        (self.synced, self.has_refused) = (1, false);
+        (self.synced, self.has_failed_checkpoint) = (1, false);
     }
 
     fn found(&self) -> StoreSummary {
         let purged =
             |log: &Vec<Entry>| last_manifest(log).map_or(Epoch(0), |manifest| manifest.purged);
         let mut found = StoreSummary {
-            has_refused: self.has_refused,
+            has_failed_checkpoint: self.has_failed_checkpoint,
             previous: self.previous.iter().map(purged).min(),
             ..StoreSummary::default()
         };
@@ -243,7 +243,7 @@ impl Cluster {
             Effect::Durable(is_on_disk) => process.is_durable = Some(is_on_disk),
             Effect::Stalled => {
                 let disk = self.disks.entry(process.place);
-                disk.and_modify(|disk| disk.has_refused = true);
+                disk.and_modify(|disk| disk.has_failed_checkpoint = true);
                 self.count("stalled disks");
             }
             Effect::AwaitDrained if self.plan.has_workflows => {
@@ -288,7 +288,7 @@ impl Cluster {
         self.after(delay, Event::Disk(p));
     }
 
-    /// Checks that a member has given its disk up, if that has hung for long enough.
+    /// Checks that a member has marked its disk failed, if that has hung for long enough.
     pub(super) fn check_hung_disk(&mut self, p: u64) {
         let is_due = self.checker.hung_disks.is_due(p, self.now);
         let Some(process) = self.processes.get(&p).filter(|_| is_due) else {
@@ -297,8 +297,8 @@ impl Cluster {
         let mut statuses = process.members.standings(process.clock(self.now));
         statuses.retain(|it| it.node == process.id().name && it.behind.is_some());
         if let Some(own) = statuses.pop() {
-            self.count("ticks with a disk that is given up");
-            self.checker.judge(HungDisks::reports(p, own.is_given_up));
+            self.count("ticks with a failed disk");
+            self.checker.judge(HungDisks::reports(p, own.is_failed));
         }
     }
 
@@ -370,7 +370,7 @@ impl Cluster {
             let mut read = disk.clone();
             if let Some((manifest, _)) = writer.to_clear.clone() {
                 read.replace(manifest, false);
-                read.has_refused = true;
+                read.has_failed_checkpoint = true;
             }
             writer.recovered = recovered(&read.log);
             writer.previous = read.previous.iter().map(|log| recovered(log)).collect();
@@ -381,7 +381,7 @@ impl Cluster {
         };
         writer.last_checkpoint = Some((*checkpoint).clone());
         if disk.is_full {
-            disk.has_refused = true;
+            disk.has_failed_checkpoint = true;
             return Some(Input::NotWritten);
         }
         if writer.compaction.is_none() && disk.log.len() >= COMPACT_AT {
@@ -402,7 +402,7 @@ impl Cluster {
         let writer = &mut process.writer;
         let mut in_progress = writer.in_progress.take()?;
         if disk.is_full {
-            disk.has_refused = true;
+            disk.has_failed_checkpoint = true;
             return Some(Input::NotWritten);
         }
         let RunningCheckpoint {
@@ -433,7 +433,7 @@ impl Cluster {
             writer.in_progress = Some(in_progress);
             return None;
         }
-        disk.has_refused = false;
+        disk.has_failed_checkpoint = false;
         disk.previous
             .retain(|_| !written.manifest.supersedes_previous());
         let has_ended = |(compaction, _): &mut (Compaction, usize)| {

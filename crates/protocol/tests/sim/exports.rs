@@ -6,9 +6,9 @@ use statekeeper_protocol::engine::{Page, Selection};
 use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::ActorKind;
 
+use super::actor::log_in;
 use super::calls::{key, shard_of};
 use super::cluster::{Cluster, Event};
-use super::server::log_in;
 
 /// The interval between two exports.
 const EVERY_MS: u64 = 150;

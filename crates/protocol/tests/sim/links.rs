@@ -25,7 +25,7 @@ impl Cluster {
         }
         if self.plan.has_workflows {
             me.level = PROTOCOL_LEVEL;
-            me.stopped_in_order = before.filter(|_| self.stopped_in_order.remove(&place));
+            me.stopped_gracefully = before.filter(|_| self.stopped_gracefully.remove(&place));
         }
         me.site = Some(Site {
             machine: self.plan.machine(place) as u64,
@@ -52,11 +52,11 @@ impl Cluster {
         if self.plan.has_disks {
             let disk = self.disks.entry(place);
             let store = disk.or_insert_with(|| Disk::new(StoreId(seed))).open();
-            self.has_stalled |= store.summary.has_refused;
+            self.has_stalled |= store.summary.has_failed_checkpoint;
             let mut members = process.members.with_store(store);
             members = members.with_store_timeout(self.plan.store_timeout);
-            if let Some(limit) = self.plan.give_up_after {
-                members = members.with_give_up_after(limit);
+            if let Some(limit) = self.plan.abandon_after {
+                members = members.with_abandon_after(limit);
             }
             process.members = members;
         }

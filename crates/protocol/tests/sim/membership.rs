@@ -183,7 +183,7 @@ impl Cluster {
                     }
                     self.count("clusters lost");
                     self.checker.bootstrapped(line);
-                    self.checker.losses.given_up();
+                    self.checker.losses.accept_loss();
                     // The node reports that it starts empty.
                     self.checker.losses.is_reported = true;
                 }

@@ -3,7 +3,7 @@
 //! the nodes learn of each other's memory late.
 
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::engine::Room;
+use statekeeper_protocol::engine::Headroom;
 use statekeeper_protocol::membership::{self, OnPossibleLoss};
 use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::{Epoch, NodeId};
@@ -155,7 +155,7 @@ fn simulate_with_disks(run: &mut Run) -> Result<(), String> {
 
 impl Process {
     fn records(&self) -> usize {
-        self.shards.iter().map(|it| it.engine().servers()).sum()
+        self.shards.iter().map(|it| it.engine().actors()).sum()
     }
 }
 
@@ -235,8 +235,8 @@ impl Cluster {
         };
         let refusing = self.processes.values().filter(refuses);
         let refusing = Vec::from_iter(refusing.map(|it| it.id().clone()));
-        let (epoch, needs_room) = (me.members.view().epoch, is_full(me) && !me.is_whole());
-        let room = Room {
+        let (epoch, needs_headroom) = (me.members.view().epoch, is_full(me) && !me.is_whole());
+        let headroom = Headroom {
             short: refusing.clone(),
             full: refusing.clone(),
             refusing: refusing.clone(),
@@ -244,14 +244,15 @@ impl Cluster {
             for_copies: self.budgets.get(&me.place).map(|_| 1),
             for_updates: None,
         };
-        (0..SHARDS).for_each(|shard| self.shard(p, shard, Input::Room(Box::new(room.clone()))));
+        (0..SHARDS)
+            .for_each(|shard| self.shard(p, shard, Input::Headroom(Box::new(headroom.clone()))));
         if !refusing.is_empty() {
             self.members(p, membership::Input::OutOfMemory(epoch));
         }
         if let Some(process) = self.processes.get_mut(&p) {
             process.pressure.refusing = refusing;
         }
-        if needs_room {
+        if needs_headroom {
             self.drop_surplus(p, epoch);
         }
     }

@@ -13,7 +13,7 @@
 //!
 //! - [`runner`] executes many runs, and [`run`] one, according to its [`plan`].
 //! - [`cluster`] is the event loop, and [`process`] the state of one node. [`membership`],
-//!   [`shards`] and [`servers`] are the node's driver, [`server`] the handlers, and [`network`] and
+//!   [`shards`] and [`actors`] are the node's driver, [`actor`] the handlers, and [`network`] and
 //!   [`links`] the connections.
 //! - [`clients`] and [`watchers`] are the workload, and [`calls`] its messages. [`faults`] is the
 //!   adversary, and [`operators`] the humans.
@@ -21,12 +21,14 @@
 //!   reports what happened.
 //! - [`power`] and [`outages`] simulate the runs in which nodes have [`disks`], and
 //!   [`disk_clients`] has their clients.
-//! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no room for
-//!   the copies of a lost one.
+//! - In the runs of [`moves`] actors move, and in those of [`memory`] the members have no headroom
+//!   for the copies of a lost one.
 //! - The runs of [`workflows`] have other actors and clients, with sends, jobs, timers and events.
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
+pub mod actor;
+pub mod actors;
 pub mod calls;
 pub mod clients;
 pub mod cluster;
@@ -49,8 +51,6 @@ pub mod quiescence;
 pub mod run;
 pub mod runner;
 mod scenarios;
-pub mod server;
-pub mod servers;
 pub mod shards;
 pub mod trace;
 pub mod watchers;

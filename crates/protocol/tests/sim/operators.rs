@@ -13,7 +13,7 @@ use super::network::Conditions;
 use super::process::{ALL, Leaving, Process};
 
 impl Cluster {
-    /// The id of the current cluster. Every other node gives up its own cluster for it.
+    /// The id of the current cluster. Every other node abandons its own cluster for it.
     pub fn line(&self) -> Option<ClusterId> {
         self.checker.line
     }

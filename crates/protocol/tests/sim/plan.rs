@@ -46,8 +46,8 @@ pub struct Plan {
     pub witnessed: u64,
     /// The longest delay of an actor, in milliseconds, and how often an actor is killed, in
     /// percent.
-    pub server_delay_max: u64,
-    pub server_ends: u64,
+    pub actor_delay_max: u64,
+    pub actor_ends: u64,
     /// How many slots a shard sweeps at once after an install, and the longest delay until it
     /// continues.
     pub swept_at_once: usize,
@@ -90,8 +90,8 @@ pub struct Plan {
     pub has_disks: bool,
     /// For how long the nodes wait for one missing store if they have all data.
     pub store_timeout: Millis,
-    /// After how long the nodes give up stores that are needed.
-    pub give_up_after: Option<Millis>,
+    /// After how long the nodes abandon stores that are needed.
+    pub abandon_after: Option<Millis>,
     /// Whether the actors and clients are those of [`workflows`](super::workflows), and the nodes
     /// have all rules and limits of this release.
     pub has_workflows: bool,
@@ -139,8 +139,8 @@ impl Plan {
             gentle: rng.percent(60),
             conditions,
             witnessed: rng.pick(&[0, 50, 90]).unwrap_or_default(),
-            server_delay_max: rng.pick(&[1, 3, 20, 200]).unwrap_or_default(),
-            server_ends: rng.pick(&[0, 0, 1, 5]).unwrap_or_default(),
+            actor_delay_max: rng.pick(&[1, 3, 20, 200]).unwrap_or_default(),
+            actor_ends: rng.pick(&[0, 0, 1, 5]).unwrap_or_default(),
             swept_at_once: rng.pick(&[1, 3, 1_000]).unwrap_or_default(),
             repair_delay_max: rng.pick(&[1, 5, 30]).unwrap_or_default(),
             passivations: 0,
@@ -162,7 +162,7 @@ impl Plan {
             shares_machines: false,
             has_disks: false,
             store_timeout: Millis(60_000),
-            give_up_after: None,
+            abandon_after: None,
             has_workflows: false,
             calls_with_ids: 0,
             events_kept: None,
@@ -186,8 +186,8 @@ impl Plan {
     }
 
     /// Whether an actor handles the requests of all clients long before one of them times out.
-    pub fn has_quick_servers(&self) -> bool {
-        self.server_delay_max <= 20
+    pub fn has_quick_actors(&self) -> bool {
+        self.actor_delay_max <= 20
     }
 
     /// The machine of the node at that place.

@@ -10,12 +10,12 @@ use statekeeper_protocol::shard::{Leased, Settings, Shard, TICK_MS};
 use statekeeper_protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
 use statekeeper_protocol::view::View;
 
+use super::actor::Actor;
 use super::clients::TIMEOUT_MS;
 use super::disks::Writer;
 use super::memory::Pressure;
 use super::network::{LinkId, Place};
 use super::plan::Plan;
-use super::server::Server;
 use super::watchers::Watcher;
 use super::workflows::{CALL_TIMEOUT_MS, Node};
 
@@ -127,7 +127,7 @@ pub struct Process {
     pub unleased_since: Option<u64>,
     pub links: BTreeMap<NodeId, LinkId>,
     pub dialling: BTreeSet<Place>,
-    pub servers: BTreeMap<Key, Server>,
+    pub actors: BTreeMap<Key, Actor>,
     pub instances: u64,
     /// The handlers that wait for a backup, by token: the key and the activation of their actor.
     pub handlers: BTreeMap<u64, (Key, u64)>,
@@ -191,7 +191,7 @@ impl Process {
             unleased_since: None,
             links: BTreeMap::new(),
             dialling: BTreeSet::new(),
-            servers: BTreeMap::new(),
+            actors: BTreeMap::new(),
             instances: 0,
             handlers: BTreeMap::new(),
             // Two nodes watch the same key.
@@ -230,10 +230,10 @@ impl Process {
     }
 
     /// Whether the actor may answer by itself from its state.
-    pub fn server_may_answer(&self, now: u64, server: &Server) -> bool {
+    pub fn actor_may_answer(&self, now: u64, actor: &Actor) -> bool {
         let mine = self.members.view();
         self.is_leased(now)
-            && server.readable == Some((mine.cluster, mine.epoch, server.backup.ver()))
+            && actor.readable == Some((mine.cluster, mine.epoch, actor.backup.ver()))
     }
 
     pub fn id(&self) -> &NodeId {
@@ -244,7 +244,7 @@ impl Process {
     pub fn is_idle(&self, now: u64) -> bool {
         self.passed < now
             && self.handlers.is_empty()
-            && self.servers.values().all(|server| server.queue.is_empty())
+            && self.actors.values().all(|actor| actor.queue.is_empty())
             && self.shards.iter().all(|driven| driven.shard.is_quiet())
     }
 

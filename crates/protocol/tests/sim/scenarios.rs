@@ -17,7 +17,7 @@ use super::network::Page;
 /// The only other member begins to leave while a handler runs. The owner has a lease, but no keeper
 /// for the change.
 #[test]
-fn a_cast_waits_while_its_server_has_no_keeper() {
+fn a_cast_waits_while_its_actor_has_no_keeper() {
     let [owner, leaver] = ["a@h", "b@h"].map(member);
     let mut both = View::alone(ClusterId(1), owner.clone());
     both.members.push(leaver.clone());
@@ -59,9 +59,9 @@ fn a_cast_waits_while_its_server_has_no_keeper() {
 }
 
 /// The owner of an actor with a timer dies with a call. The home retries that call at another node,
-/// and its client gives up meanwhile.
+/// and its client times out meanwhile.
 #[test]
-fn a_timer_fires_after_a_request_on_probation_at_its_actor_was_given_up() {
+fn a_timer_fires_after_a_request_on_probation_at_its_actor_was_abandoned() {
     let [a, b, c] = ["a@h", "b@h", "c@h"].map(member);
     let mut all = View::alone(ClusterId(1), a.clone());
     all.members.extend([b.clone(), c.clone()]);
@@ -85,7 +85,7 @@ fn a_timer_fires_after_a_request_on_probation_at_its_actor_was_given_up() {
     );
     let ran = Ran::Done {
         reply: Blob::EMPTY,
-        data: data.expect("it has room"),
+        data: data.expect("it fits"),
     };
     owner.0.handle(
         Leased::NO,

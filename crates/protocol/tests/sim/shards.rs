@@ -78,7 +78,7 @@ impl Cluster {
                 process.node.reset(shard);
                 ended.extend(
                     process
-                        .servers
+                        .actors
                         .keys()
                         .filter(|key| shard_of(key) == shard)
                         .cloned(),
@@ -92,7 +92,7 @@ impl Cluster {
                 self.checker.owns(driven.engine().view(), &key, &driven.me);
             }
         }
-        ended.iter().for_each(|key| self.stop_server(p, key));
+        ended.iter().for_each(|key| self.stop_actor(p, key));
         self.finish_step(p, shard, judged, &[]);
     }
 
@@ -261,7 +261,7 @@ impl Cluster {
             return;
         };
         let driven = &mut process.shards[shard];
-        let runs = |key, gen_| process.servers.get(key).is_some_and(|it| it.gen_ == gen_);
+        let runs = |key, gen_| process.actors.get(key).is_some_and(|it| it.gen_ == gen_);
         match effect {
             Effect::Answer { token, answer } => {
                 if !relayed.contains(&answer) {
@@ -282,7 +282,7 @@ impl Cluster {
                 gen_,
                 ver,
                 data,
-            } => self.start_server(p, key, gen_, ver, &data),
+            } => self.start_actor(p, key, gen_, ver, &data),
             Effect::Run { key, gen_, request } => match runs(&key, gen_) {
                 true => self.queue(p, key, None, request),
                 false => self
@@ -291,13 +291,13 @@ impl Cluster {
             },
             Effect::Stop { key, gen_ } => {
                 if runs(&key, gen_) {
-                    self.stop_server(p, &key);
+                    self.stop_actor(p, &key);
                 }
             }
             Effect::Readable { key, gen_, ver } => {
                 let view = driven.engine().view();
-                if let Some(server) = process.servers.get_mut(&key).filter(|it| it.gen_ == gen_) {
-                    server.readable = Some((view.cluster, view.epoch, ver));
+                if let Some(actor) = process.actors.get_mut(&key).filter(|it| it.gen_ == gen_) {
+                    actor.readable = Some((view.cluster, view.epoch, ver));
                 }
             }
             Effect::Stateless { key, gen_ } => driven.stateless.push((key, gen_)),
@@ -307,7 +307,7 @@ impl Cluster {
             Effect::BackedUp { token } => self.end_wait(p, token, true),
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
-            Effect::FrameTimedOut(_) => self.count("frames given up"),
+            Effect::FrameTimedOut(_) => self.count("frames timed out"),
             Effect::ShowView(peer) => {
                 let (view, asked) = (driven.engine().view().clone(), Epoch(0));
                 let msg = membership::Msg::ViewIs { view, asked };

@@ -50,12 +50,12 @@ impl Cluster {
         let Some(watcher) = process.watcher.as_mut().filter(is_due) else {
             return;
         };
-        let (at, given_up) = (watcher.key, watcher.token);
+        let (at, abandoned) = (watcher.key, watcher.token);
         let token = (!self.clients.stopped).then(|| self.clients.token());
         (watcher.token, watcher.until, watcher.is_notified) = (token, self.now + TIMEOUT_MS, false);
         let (key, request) = (key(at), requests::watch(&process.id().name));
         let shard = shard_of(&key);
-        if let Some(token) = given_up {
+        if let Some(token) = abandoned {
             let key = key.clone();
             self.shard(p, shard, Input::Cancel { token, key });
         }

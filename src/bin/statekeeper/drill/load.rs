@@ -25,7 +25,7 @@ const RETRIES: Duration = Duration::from_secs(60);
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct DrillCounts {
     /// How many players ran on the victim.
-    pub(super) moved: usize,
+    pub(super) on_victim: usize,
     pub(super) rewards: u64,
     /// The points missing from replies.
     pub(super) lost: u64,
@@ -49,7 +49,7 @@ impl DrillCounts {
 pub(super) struct DrillLoad {
     node: Node,
     names: Vec<String>,
-    moved: usize,
+    on_victim: usize,
     is_over: watch::Sender<bool>,
     clients: Vec<JoinHandle<Result<DrillCounts, String>>>,
 }
@@ -67,12 +67,12 @@ impl DrillLoad {
                 .map_err(|why| why.to_string())?;
             Ok::<_, String>(at.and_then(|at| at.node).as_ref() == Some(victim.name()))
         };
-        let created: Result<Vec<bool>, _> = join_all(names.iter().map(create))
+        let are_on_victim: Result<Vec<bool>, _> = join_all(names.iter().map(create))
             .await
             .into_iter()
             .collect();
-        let moved = match created {
-            Ok(created) => created.into_iter().filter(|is_there| *is_there).count(),
+        let on_victim = match are_on_victim {
+            Ok(answers) => answers.into_iter().filter(|it| *it).count(),
             Err(why) => {
                 delete(node, &names).await;
                 return Err(why);
@@ -86,7 +86,7 @@ impl DrillLoad {
         Ok(Self {
             node: node.clone(),
             names,
-            moved,
+            on_victim,
             is_over,
             clients,
         })
@@ -99,7 +99,7 @@ impl DrillLoad {
         let ended = try_join_all(self.clients).await;
         delete(&self.node, &self.names).await;
         let mut all = DrillCounts {
-            moved: self.moved,
+            on_victim: self.on_victim,
             ..DrillCounts::default()
         };
         for counts in ended.map_err(|error| error.to_string())? {

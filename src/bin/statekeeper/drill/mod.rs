@@ -178,11 +178,11 @@ fn report(victim: &NodeName, counts: &DrillCounts, repaired: String, again: Stri
         lost,
         twice,
         longest,
-        moved,
+        on_victim,
     } = counts;
     vec![
         format!(
-            "killed {victim}, which had {moved} of the drill's {} players",
+            "killed {victim}, which had {on_victim} of the drill's {} players",
             load::PLAYERS
         ),
         format!("longest wait for an answer: {} ms", ms(*longest)),

@@ -23,7 +23,7 @@ pub(crate) fn report(
 
 fn crash(kind: &str, key: &str, nodes: &str, asked: &[u8]) -> Crash {
     let call = match Operation::read(asked) {
-        Some(Operation::Mail) => "the call of a send".to_owned(),
+        Some(Operation::Sends) => "the call of a send".to_owned(),
         Some(Operation::Job(_)) => "the call of a job".to_owned(),
         Some(Operation::Call { call, .. }) => match encoding::variant_name(call) {
             Some(name) => format!("the call '{name}'"),

@@ -34,7 +34,7 @@ use crate::util::panics::caught;
 
 use self::turns::{Left, Turns};
 use super::activation::Instance;
-use super::active::{ActiveServer, Served, ServerHealth};
+use super::active::{ActiveActor, ActorHealth, Served};
 use super::contain::discard;
 use crate::runtime::client::pending_replies::{CallReply, ClientInfo, ReplyReceiver, ReplySender};
 use crate::runtime::inbox::local_message;
@@ -48,13 +48,13 @@ use crate::runtime::shard::residents::{NotIdle, Resident};
 const AT_ONCE_MAX: usize = 16;
 
 /// The slot of one actor.
-pub(super) struct ServerSlot<G: GenServer> {
+pub(super) struct ActorSlot<G: GenServer> {
     instance: Arc<Instance>,
     shard: Arc<ShardHandle>,
-    actor: Option<ActorRef<Crashed>>,
+    ractor_actor: Option<ActorRef<Crashed>>,
     /// The queue holds the calls from the shard. The shard matches outcomes to these calls by their
     /// order.
-    turns: Turns<ActiveServer<G>, Request, SuspendedHandler>,
+    turns: Turns<ActiveActor<G>, Request, SuspendedHandler>,
 }
 
 /// A handler that is suspended at an `await`.
@@ -75,46 +75,46 @@ struct DirectCaller {
 }
 
 /// A running handler. It owns the actor, and returns it at the end.
-type Running<G> = Pin<Box<dyn Future<Output = (ActiveServer<G>, Served)> + Send>>;
+type Running<G> = Pin<Box<dyn Future<Output = (ActiveActor<G>, Served)> + Send>>;
 
-impl<G: GenServer> ServerSlot<G> {
+impl<G: GenServer> ActorSlot<G> {
     /// Starts an actor. If a supervisor is given, the actor gets a ractor actor of its own.
     pub(super) fn start(
         instance: Arc<Instance>,
         shard: Arc<ShardHandle>,
-        server: ActiveServer<G>,
+        actor: ActiveActor<G>,
         supervisor: Option<ActorCell>,
     ) -> Arc<dyn Resident> {
-        let actor = supervisor.map(|supervisor| {
-            let actor =
-                ractor::ActorRuntime::spawn_linked_instant(None, ServerActor, (), supervisor);
-            actor
+        let ractor_actor = supervisor.map(|supervisor| {
+            let ractor_actor =
+                ractor::ActorRuntime::spawn_linked_instant(None, SlotActor, (), supervisor);
+            ractor_actor
                 .expect("a ractor actor without a name has an id of its own")
                 .0
         });
         Arc::new(Self {
             instance,
             shard,
-            actor,
-            turns: Turns::new(server),
+            ractor_actor,
+            turns: Turns::new(actor),
         })
     }
 
     /// Runs the handler until it completes or first suspends.
     fn begin(
         self: &Arc<Self>,
-        mut server: ActiveServer<G>,
+        mut actor: ActiveActor<G>,
         request: Request,
-    ) -> Result<(ActiveServer<G>, Served), Running<G>> {
+    ) -> Result<(ActiveActor<G>, Served), Running<G>> {
         let slot = Arc::clone(self);
         let mut running: Running<G> = Box::pin(async move {
             let announce = |data| {
-                let server = Arc::clone(&slot.instance);
-                slot.shard.inbox.push(ToShard::Announce { server, data });
+                let actor = Arc::clone(&slot.instance);
+                slot.shard.inbox.push(ToShard::Announce { actor, data });
             };
-            let served = server.serve(&slot.instance, &slot.shard.this_node, &request, &announce);
+            let served = actor.serve(&slot.instance, &slot.shard.this_node, &request, &announce);
             let served = served.await;
-            (server, served)
+            (actor, served)
         });
         running.as_mut().now_or_never().ok_or(running)
     }
@@ -136,13 +136,13 @@ impl<G: GenServer> ServerSlot<G> {
 
     /// Waits for a handler to complete, and then runs the queue.
     async fn end_of(self: Arc<Self>, running: Running<G>) {
-        let (server, served) = running.await;
+        let (actor, served) = running.await;
         // None if the actor was ended meanwhile.
         if let Some(SuspendedHandler { caller, .. }) = self.turns.end_wait() {
             let report = || self.report(served.ran, served.ver, caller);
             self.with_casts(served.ver, served.casts, report);
             self.shard.inbox.wake();
-            if self.release(server, served.health) {
+            if self.release(actor, served.health) {
                 Arc::clone(&self).run();
             }
             self.shard.inbox.wake();
@@ -155,12 +155,12 @@ impl<G: GenServer> ServerSlot<G> {
         self.instance.set_used(self.shard.now());
         let Some(caller) = caller else {
             self.shard.load.add_outcome(ran.weight());
-            let server = Arc::clone(&self.instance);
-            self.shard.inbox.put(ToShard::Ran { server, ran });
+            let actor = Arc::clone(&self.instance);
+            self.shard.inbox.put(ToShard::Ran { actor, ran });
             return;
         };
         match self.answer_to_read(ran, ver) {
-            // The client may have given up.
+            // The client may have stopped waiting.
             Ok(answer) => drop(caught(|| caller.reply_tx.send(answer))),
             Err(ran) => self.report_served(caller, ran),
         }
@@ -182,9 +182,9 @@ impl<G: GenServer> ServerSlot<G> {
         let reported = report();
         if let Some(queued) = queued {
             self.instance.add_unseen();
-            let server = Arc::clone(&self.instance);
+            let actor = Arc::clone(&self.instance);
             self.shard.inbox.push(ToShard::Casts {
-                server,
+                actor,
                 ver,
                 casts,
                 queued,
@@ -197,7 +197,7 @@ impl<G: GenServer> ServerSlot<G> {
         self.shard.load.add_outcome(ran.weight());
         self.instance.add_unseen();
         self.shard.inbox.put(ToShard::Served {
-            server: Arc::clone(&self.instance),
+            actor: Arc::clone(&self.instance),
             reply_tx: ReplySender::Call(caller.reply_tx, caller.client),
             request: caller.request,
             queued: caller.queued,
@@ -240,25 +240,25 @@ impl<G: GenServer> ServerSlot<G> {
     /// Makes the actor idle, or ends it if it has crashed. Returns whether its queue must be run.
     /// The outcome of its call must already be in the shard's inbox: the shard counts versions in
     /// inbox order, and another task may take the actor at once.
-    fn release(&self, server: ActiveServer<G>, health: ServerHealth) -> bool {
-        if health == ServerHealth::FailedToStart {
+    fn release(&self, actor: ActiveActor<G>, health: ActorHealth) -> bool {
+        if health == ActorHealth::FailedToStart {
             self.instance.set_failed_to_start();
         }
-        if health != ServerHealth::Healthy {
-            drop(server);
+        if health != ActorHealth::Healthy {
+            drop(actor);
             self.kill();
             return false;
         }
-        self.turns.release(server)
+        self.turns.release(actor)
     }
 
-    /// Runs the queue in a task of its own, as soon as the shard has room for outcomes.
+    /// Runs the queue in a task of its own, as soon as the shard has capacity for outcomes.
     fn run_later(self: Arc<Self>) {
         let shard = Arc::clone(&self.shard);
         let runtime = shard.runtime.clone();
         runtime.spawn(async move {
             shard.inbox.wake();
-            shard.load.room().await;
+            shard.load.wait_for_capacity().await;
             self.run();
             shard.inbox.wake();
         });
@@ -266,10 +266,10 @@ impl<G: GenServer> ServerSlot<G> {
 
     /// Ends the actor, whatever it is doing. Returns false if it had already ended.
     fn end(&self) -> bool {
-        let Some(Left { server, waiting }) = self.turns.end() else {
+        let Some(Left { actor, waiting }) = self.turns.end() else {
             return false;
         };
-        drop(server);
+        drop(actor);
         if let Some(SuspendedHandler { task, caller }) = waiting {
             task.abort();
             self.give_back(caller);
@@ -280,9 +280,9 @@ impl<G: GenServer> ServerSlot<G> {
     /// Answers a deadlock probe, first aborting the queued call if the probe requests that.
     fn answer_deadlock_probe(&self, request: Request, probe: DeadlockProbe) {
         let answer = |request, reply| {
-            let server = Arc::clone(&self.instance);
+            let actor = Arc::clone(&self.instance);
             self.shard.inbox.put(ToShard::AnsweredEarly {
-                server,
+                actor,
                 request,
                 reply,
             });
@@ -314,7 +314,7 @@ impl<G: GenServer> ServerSlot<G> {
     }
 }
 
-impl<G: GenServer> Resident for ServerSlot<G> {
+impl<G: GenServer> Resident for ActorSlot<G> {
     fn instance(&self) -> &Arc<Instance> {
         &self.instance
     }
@@ -325,16 +325,16 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         queued: Queued,
         client: ClientInfo,
     ) -> Result<CallReply, (Request, Queued)> {
-        let Some(server) = self.turns.take_idle() else {
+        let Some(actor) = self.turns.take_idle() else {
             return Err((request, queued));
         };
         if !self.instance.is_open() {
-            if self.turns.release(server) {
+            if self.turns.release(actor) {
                 self.run_later();
             }
             return Err((request, queued));
         }
-        let (server, served) = match self.begin(server, request.clone()) {
+        let (actor, served) = match self.begin(actor, request.clone()) {
             Ok(served) => served,
             Err(running) => {
                 let (caller, wait) = self.caller(request, queued, client);
@@ -357,7 +357,7 @@ impl<G: GenServer> Resident for ServerSlot<G> {
                 CallReply::Later(wait)
             }
         });
-        if self.release(server, health) {
+        if self.release(actor, health) {
             Arc::clone(&self).run_later();
         }
         if let CallReply::Later(_) = reply {
@@ -378,17 +378,17 @@ impl<G: GenServer> Resident for ServerSlot<G> {
 
     fn run(self: Arc<Self>) {
         for _ in 0..AT_ONCE_MAX {
-            if !self.shard.load.has_room() {
+            if !self.shard.load.has_capacity() {
                 break;
             }
-            let Some((server, request)) = self.turns.next() else {
+            let Some((actor, request)) = self.turns.next() else {
                 return;
             };
-            match self.begin(server, request) {
-                Ok((server, served)) => {
+            match self.begin(actor, request) {
+                Ok((actor, served)) => {
                     let report = || self.report(served.ran, served.ver, None);
                     self.with_casts(served.ver, served.casts, report);
-                    self.release(server, served.health);
+                    self.release(actor, served.health);
                 }
                 Err(running) => return self.continue_in_task(running, None),
             }
@@ -401,18 +401,18 @@ impl<G: GenServer> Resident for ServerSlot<G> {
     }
 
     fn final_snapshot(&self) -> Result<Option<FinalSnapshot>, NotIdle> {
-        let server = self.turns.take_idle().ok_or(NotIdle)?;
-        let snapshot = server.final_snapshot(&self.shard.this_node);
+        let actor = self.turns.take_idle().ok_or(NotIdle)?;
+        let snapshot = actor.final_snapshot(&self.shard.this_node);
         // Only the driver queues calls, and the driver is executing this. A client that arrived
         // meanwhile has gone to the driver's inbox.
-        self.turns.release(server);
+        self.turns.release(actor);
         Ok(snapshot)
     }
 
     fn stop(&self) {
         self.end();
-        if let Some(actor) = &self.actor {
-            actor.stop(None);
+        if let Some(ractor_actor) = &self.ractor_actor {
+            ractor_actor.stop(None);
         }
     }
 
@@ -420,10 +420,10 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         if !self.end() {
             return;
         }
-        match &self.actor {
+        match &self.ractor_actor {
             // This fails if the ractor actor itself was killed. Its supervisor has then been
             // notified.
-            Some(actor) => drop(actor.cast(Crashed)),
+            Some(ractor_actor) => drop(ractor_actor.cast(Crashed)),
             None => {
                 let ended = ToShard::Ended(Arc::clone(&self.instance));
                 self.shard.inbox.push(ended);
@@ -431,13 +431,13 @@ impl<G: GenServer> Resident for ServerSlot<G> {
         }
     }
 
-    fn actor(&self) -> Option<ActorId> {
-        self.actor.as_ref().map(|actor| actor.get_id())
+    fn ractor_actor(&self) -> Option<ActorId> {
+        self.ractor_actor.as_ref().map(|it| it.get_id())
     }
 }
 
 /// Represents one actor in ractor's supervision tree.
-struct ServerActor;
+struct SlotActor;
 
 /// Notifies the ractor actor that its actor has crashed, or was killed.
 #[derive(Debug)]
@@ -445,7 +445,7 @@ struct Crashed;
 
 local_message!(Crashed);
 
-impl Actor for ServerActor {
+impl Actor for SlotActor {
     type Msg = Crashed;
     type State = ();
     type Arguments = ();

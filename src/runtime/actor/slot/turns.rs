@@ -10,7 +10,7 @@ pub(crate) struct Turns<P, C, W>(Mutex<TurnsState<P, C, W>>);
 
 struct TurnsState<P, C, W> {
     /// None while a task holds the actor, and after the actor has ended.
-    server: Option<P>,
+    actor: Option<P>,
     queue: Queue<C>,
     waiting: Option<W>,
     has_ended: bool,
@@ -19,14 +19,14 @@ struct TurnsState<P, C, W> {
 /// What [`Turns::end`] takes out: the actor if it was idle, or its handler if that was suspended.
 /// Both are None if a task was running the actor: that task still holds it, and drops it.
 pub(crate) struct Left<P, W> {
-    pub(crate) server: Option<P>,
+    pub(crate) actor: Option<P>,
     pub(crate) waiting: Option<W>,
 }
 
 impl<P, C, W> Turns<P, C, W> {
-    pub(crate) fn new(server: P) -> Self {
+    pub(crate) fn new(actor: P) -> Self {
         Self(Mutex::new(TurnsState {
-            server: Some(server),
+            actor: Some(actor),
             queue: Queue::default(),
             waiting: None,
             has_ended: false,
@@ -41,7 +41,7 @@ impl<P, C, W> Turns<P, C, W> {
     pub(crate) fn take_idle(&self) -> Option<P> {
         let mut state = self.state();
         let is_idle = state.queue.is_empty();
-        state.server.take_if(|_| is_idle)
+        state.actor.take_if(|_| is_idle)
     }
 
     /// Queues a call. Returns whether the caller must have the queue run, which is the case if the
@@ -53,7 +53,7 @@ impl<P, C, W> Turns<P, C, W> {
             return false;
         }
         state.queue.push_back(call);
-        state.server.is_some() && state.queue.len() == 1
+        state.actor.is_some() && state.queue.len() == 1
     }
 
     /// Whether a matching call is in the queue.
@@ -74,25 +74,25 @@ impl<P, C, W> Turns<P, C, W> {
     /// Takes the actor and its next queued call, if the actor is idle and has one.
     pub(crate) fn next(&self) -> Option<(P, C)> {
         let mut state = self.state();
-        let server = state.server.take()?;
+        let actor = state.actor.take()?;
         match state.queue.pop_front() {
-            Some(call) => Some((server, call)),
+            Some(call) => Some((actor, call)),
             None => {
-                state.server = Some(server);
+                state.actor = Some(actor);
                 None
             }
         }
     }
 
     /// Puts the actor back. Returns whether the caller must have the queue run.
-    pub(crate) fn release(&self, server: P) -> bool {
+    pub(crate) fn release(&self, actor: P) -> bool {
         let mut state = self.state();
         if state.has_ended {
             // The lock is released before the actor is dropped.
             drop(state);
             return false;
         }
-        state.server = Some(server);
+        state.actor = Some(actor);
         !state.queue.is_empty()
     }
 
@@ -115,7 +115,7 @@ impl<P, C, W> Turns<P, C, W> {
     /// Whether the actor is running a handler or has queued calls.
     pub(crate) fn has_work(&self) -> bool {
         let state = self.state();
-        state.server.is_none() || !state.queue.is_empty()
+        state.actor.is_none() || !state.queue.is_empty()
     }
 
     /// Ends the actor, and drops its queue. None if it had already ended.
@@ -125,7 +125,7 @@ impl<P, C, W> Turns<P, C, W> {
             return None;
         }
         state.queue = Queue::default();
-        let (server, waiting) = (state.server.take(), state.waiting.take());
-        Some(Left { server, waiting })
+        let (actor, waiting) = (state.actor.take(), state.waiting.take());
+        Some(Left { actor, waiting })
     }
 }

@@ -35,12 +35,12 @@ use crate::util::clock;
 use crate::util::sync::lock;
 use crate::wire::{self, FrameBuffer};
 
+use super::actors::ActiveActors;
 use super::backpressure::Queued;
 use super::handle::{ActorCounts, ShardHandle};
 use super::listing::LocalListing;
 use super::mover::Mover;
 use super::residents::Resident;
-use super::servers::Servers;
 use super::sizes::Sizes;
 use super::{casts, links};
 use crate::runtime::actor::activation::Instance;
@@ -59,7 +59,7 @@ pub(super) struct Driver {
     shard: Shard,
     /// The lease, as of the beginning of the round.
     lease: Leased,
-    servers: Servers,
+    actors: ActiveActors,
     pending: PendingReplies,
     /// The handlers that wait for replication, by token. The shard bounds their number, and answers
     /// each of them.
@@ -105,7 +105,7 @@ impl Driver {
         Self {
             shard: Shard::new(shared.me(), view, settings(&shared, &handle)),
             lease: Leased::NO,
-            servers: Servers::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
+            actors: ActiveActors::new(Arc::clone(&shared), Arc::clone(&handle), supervisor),
             pending: PendingReplies::default(),
             handlers: Slab::new(),
             drain_waiters: Vec::new(),
@@ -150,13 +150,13 @@ impl Driver {
 
     /// Takes the actors whose queues a task must run now.
     pub(super) fn take_runnable(&mut self) -> Vec<Arc<dyn Resident>> {
-        self.servers.take_runnable()
+        self.actors.take_runnable()
     }
 
     /// Handles the exit of a ractor actor. If it represented an actor, that actor has ended too.
-    pub(super) fn actor_ended(&mut self, actor: ActorId, abnormal: bool) {
-        if let Some(server) = self.servers.actor_ended(actor) {
-            self.ended(&server, abnormal);
+    pub(super) fn ractor_actor_ended(&mut self, ractor_actor: ActorId, abnormal: bool) {
+        if let Some(actor) = self.actors.ractor_actor_ended(ractor_actor) {
+            self.ended(&actor, abnormal);
             self.flush();
         }
     }
@@ -239,33 +239,33 @@ impl Driver {
                     selection,
                 });
             }
-            ToShard::Ran { server, ran } => self.ran(&server, ran, None),
+            ToShard::Ran { actor, ran } => self.ran(&actor, ran, None),
             ToShard::Served {
-                server,
+                actor,
                 reply_tx,
                 request,
                 ran,
                 queued,
             } => {
                 self.round.seen.push(queued);
-                server.record_seen();
-                self.ran(&server, ran, Some((reply_tx, request)));
+                actor.record_seen();
+                self.ran(&actor, ran, Some((reply_tx, request)));
             }
-            ToShard::AnsweredEarly { server, .. }
-            | ToShard::Announce { server, .. }
-            | ToShard::Casts { server, .. }
-            | ToShard::AwaitBackup { server, .. }
-                if server.has_ended() => {}
-            ToShard::Announce { server, data } => {
-                let (key, gen_) = server.name();
+            ToShard::AnsweredEarly { actor, .. }
+            | ToShard::Announce { actor, .. }
+            | ToShard::Casts { actor, .. }
+            | ToShard::AwaitBackup { actor, .. }
+                if actor.has_ended() => {}
+            ToShard::Announce { actor, data } => {
+                let (key, gen_) = actor.name();
                 self.step(Input::Announce { key, gen_, data });
             }
             ToShard::AnsweredEarly {
-                server,
+                actor,
                 request,
                 reply,
             } => {
-                let (key, gen_) = server.name();
+                let (key, gen_) = actor.name();
                 self.step(Input::AnsweredEarly {
                     key,
                     gen_,
@@ -274,14 +274,14 @@ impl Driver {
                 });
             }
             ToShard::Casts {
-                server,
+                actor,
                 ver,
                 casts,
                 queued,
             } => {
                 self.round.seen.push(queued);
-                server.record_seen();
-                let (key, gen_) = server.name();
+                actor.record_seen();
+                let (key, gen_) = actor.name();
                 self.step(Input::Casts {
                     key,
                     gen_,
@@ -290,11 +290,11 @@ impl Driver {
                 });
             }
             ToShard::AwaitBackup {
-                server,
+                actor,
                 ver,
                 reply_tx,
             } => {
-                let (key, gen_) = server.name();
+                let (key, gen_) = actor.name();
                 let token = self.handlers.insert(reply_tx) as u64;
                 self.step(Input::AwaitBackup {
                     token,
@@ -312,7 +312,7 @@ impl Driver {
                 self.step(Input::DropSurplus);
                 let _ = reply_tx.send(());
             }
-            ToShard::Ended(server) => self.ended(&server, true),
+            ToShard::Ended(actor) => self.ended(&actor, true),
             ToShard::Restart { key, gen_ } => self.step(Input::Restart { key, gen_ }),
             ToShard::Frame { from, bytes } => self.frame(&from, &bytes),
             // Nothing to do here: the end of the round sends the frames.
@@ -337,12 +337,12 @@ impl Driver {
                 self.step(Input::StopTimers);
             }
             ToShard::Refuse => self.step(Input::Refuse),
-            ToShard::LocalServers { kind, reply_tx } => {
+            ToShard::LocalActors { kind, reply_tx } => {
                 self.listing = Some(LocalListing::begin(self.shard.engine(), kind, reply_tx))
             }
             ToShard::Kill { key, reply_tx } => self.kill(&key, reply_tx),
             ToShard::Reset { me, view } => {
-                self.servers.clear();
+                self.actors.clear();
                 self.is_evacuating = false;
                 self.handle.residents.set_open(true);
                 self.step(Input::Reset { me, view });
@@ -363,12 +363,12 @@ impl Driver {
 
     /// Passes the outcome of a request to the shard. `direct` holds the reply sender and the
     /// request if the client called the actor directly, bypassing the shard.
-    fn ran(&mut self, server: &Instance, ran: Ran, direct: Option<(ReplySender, Request)>) {
+    fn ran(&mut self, actor: &Instance, ran: Ran, direct: Option<(ReplySender, Request)>) {
         self.round.outcomes += ran.weight();
-        let (key, gen_) = server.name();
-        if !server.has_ended() {
-            if let Some(data) = ran.data().filter(|it| it.len() != server.bytes()) {
-                self.servers.resize(server, data.len());
+        let (key, gen_) = actor.name();
+        if !actor.has_ended() {
+            if let Some(data) = ran.data().filter(|it| it.len() != actor.bytes()) {
+                self.actors.resize(actor, data.len());
                 self.sizes.record(key.kind(), data);
             }
             let direct =
@@ -404,7 +404,7 @@ impl Driver {
     fn install(&mut self, view: View, left: Vec<NodeId>) {
         self.lease = self.lease_in(&view);
         if view.leaving.contains(&self.shared.me()) && self.is_drained() {
-            self.servers.retire();
+            self.actors.retire();
         }
         self.step(Input::Install { view, left });
     }
@@ -414,9 +414,9 @@ impl Driver {
             self.step(Input::Cancel { token, key });
         }
         if let Some(limits) = self.shared.memory().limits() {
-            self.servers.set_bytes_max(limits.active);
-            self.handle.load.set_room(limits.waiting);
-            self.step(Input::Room(Box::new(limits.room)));
+            self.actors.set_bytes_max(limits.active);
+            self.handle.load.set_capacity(limits.waiting);
+            self.step(Input::Headroom(Box::new(limits.headroom)));
         }
         let now_ms = clock::now_ms();
         self.step(Input::Tick { now_ms });
@@ -426,7 +426,7 @@ impl Driver {
             .tick(self.shard.engine(), |kind| types.contains_key(&kind));
         *lock(&self.handle.holdings) = self.shard.engine().holdings();
         *lock(&self.handle.actors) = ActorCounts {
-            busy: self.servers.busy().collect(),
+            busy: self.actors.busy().collect(),
             largest: self.sizes.largest().collect(),
             moves: self.mover.moves,
             scans: self.mover.scans,
@@ -435,17 +435,17 @@ impl Driver {
     }
 
     fn kill(&mut self, key: &Key, reply_tx: oneshot::Sender<bool>) {
-        let server = self.handle.residents.get(key.borrowed());
-        let _ = reply_tx.send(server.is_some());
-        if let Some(server) = server {
-            self.take_final_snapshot(&*server);
-            server.kill();
+        let actor = self.handle.residents.get(key.borrowed());
+        let _ = reply_tx.send(actor.is_some());
+        if let Some(actor) = actor {
+            self.take_final_snapshot(&*actor);
+            actor.kill();
         }
     }
 
-    fn take_final_snapshot(&mut self, server: &dyn Resident) {
-        if let Ok(Some(snapshot)) = server.final_snapshot() {
-            let (key, gen_) = server.instance().name();
+    fn take_final_snapshot(&mut self, actor: &dyn Resident) {
+        if let Ok(Some(snapshot)) = actor.final_snapshot() {
+            let (key, gen_) = actor.instance().name();
             self.step(Input::FinalSnapshot {
                 key,
                 gen_,
@@ -455,12 +455,12 @@ impl Driver {
     }
 
     /// Handles the exit of an actor. The restart policy of its type decides when it starts again.
-    fn ended(&mut self, server: &Arc<Instance>, abnormal: bool) {
-        let (key, gen_) = server.name();
-        if let Some(server) = self.servers.get(&key, gen_) {
-            self.take_final_snapshot(&*server);
+    fn ended(&mut self, actor: &Arc<Instance>, abnormal: bool) {
+        let (key, gen_) = actor.name();
+        if let Some(actor) = self.actors.get(&key, gen_) {
+            self.take_final_snapshot(&*actor);
         }
-        let Some(verdict) = self.servers.ended(server, abnormal) else {
+        let Some(verdict) = self.actors.ended(actor, abnormal) else {
             return;
         };
         info!(node = %self.shared.name, key = key.name(), "server.exit {verdict:?}");
@@ -495,7 +495,7 @@ impl Driver {
         }
     }
 
-    /// Executes one effect. A client may have given up, so sending an answer may fail.
+    /// Executes one effect. A client may have stopped waiting, so sending an answer may fail.
     fn effect(&mut self, effect: Effect) {
         let (shared, shard) = (&self.shared, self.handle.index);
         match effect {
@@ -517,16 +517,16 @@ impl Driver {
                 gen_,
                 ver,
                 data,
-            } => self.servers.start(key, gen_, data, ver),
+            } => self.actors.start(key, gen_, data, ver),
             Effect::Run { key, gen_, request } => {
                 let engine = self.shard.engine();
                 let lacks_copy = !engine.done_sent() && engine.lacks_copy(&key);
-                self.servers.queue(&key, gen_, request, lacks_copy);
+                self.actors.queue(&key, gen_, request, lacks_copy);
             }
-            Effect::Stop { key, gen_ } => self.servers.give_up(&key, gen_),
+            Effect::Stop { key, gen_ } => self.actors.release(&key, gen_),
             Effect::Readable { key, gen_, ver } => {
-                if let Some(server) = self.servers.get(&key, gen_) {
-                    server
+                if let Some(actor) = self.actors.get(&key, gen_) {
+                    actor
                         .instance()
                         .set_backed_up(self.shard.engine().view(), ver);
                 }
@@ -540,7 +540,7 @@ impl Driver {
             }
             Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
 
-            Effect::FrameTimedOut(peer) => shared.network.give_up(&peer, shard),
+            Effect::FrameTimedOut(peer) => shared.network.time_out_frame(&peer, shard),
             Effect::ShowView(peer) => shared.network.show_view(&peer, self.shard.engine().view()),
             Effect::WantView(peer) => shared.network.want_view(&peer),
             Effect::Progress(epoch, progress) => {
@@ -575,7 +575,7 @@ impl Driver {
         handle
             .stored_bytes
             .store(self.shard.engine().stored_bytes(), Relaxed);
-        handle.active_bytes.store(self.servers.bytes(), Relaxed);
+        handle.active_bytes.store(self.actors.bytes(), Relaxed);
         round.seen.clear();
         handle.load.take_outcomes(take(&mut round.outcomes));
         self.pending
@@ -602,7 +602,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
         backups: config.backups,
         waiting_max: (config.waiting_max / SHARDS).max(1),
         bytes_max: handle.load.bytes_max(),
-        servers_max: (config.actors_max / SHARDS).max(1),
+        actors_max: (config.actors_max / SHARDS).max(1),
         tombstone_ticks: REMEMBERED_MS / TICK_MS,
         timeout_ticks: in_ticks(config.call_timeout),
         has_disk: shared.disk.writer().is_some(),
@@ -615,7 +615,7 @@ fn settings(shared: &Shared, handle: &ShardHandle) -> Settings {
 fn key_of(item: &ToShard) -> Option<KeyRef<'_>> {
     match item {
         ToShard::Call { key, .. } => Some(key.borrowed()),
-        ToShard::Ran { server, .. } | ToShard::Served { server, .. } => Some(server.key.borrowed()),
+        ToShard::Ran { actor, .. } | ToShard::Served { actor, .. } => Some(actor.key.borrowed()),
         _ => None,
     }
 }

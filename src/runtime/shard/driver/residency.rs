@@ -14,7 +14,7 @@ use crate::protocol::types::{Epoch, Key};
 
 use super::Driver;
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::shard::servers::PassivationCandidate;
+use crate::runtime::shard::actors::PassivationCandidate;
 
 /// Limits for eviction under memory pressure: the most actors that one round passivates, and how
 /// many it takes from the timing wheel at once.
@@ -24,13 +24,13 @@ const EVICTED_AT_ONCE: usize = 8;
 impl Driver {
     /// Passivates the actors whose idle timeout has expired, and begins the next moves.
     pub(super) fn tick_actors(&mut self) {
-        for candidate in self.servers.tick() {
+        for candidate in self.actors.tick() {
             self.offer(candidate, false);
         }
         for (key, gen_) in take(&mut self.stateless) {
             self.try_passivate(&key, gen_);
         }
-        while let Some(key) = self.servers.next_idle_page() {
+        while let Some(key) = self.actors.next_idle_page() {
             if let Some(gen_) = self.shard.engine().owns(&key) {
                 self.try_passivate(&key, gen_);
             }
@@ -41,7 +41,7 @@ impl Driver {
         }
         for (instance, to) in self
             .mover
-            .tick(&self.shared, self.handle.index, &mut self.servers)
+            .tick(&self.shared, self.handle.index, &mut self.actors)
         {
             let (key, gen_) = instance.name();
             if self.shard.engine().may_move(&key, gen_, &to) && !self.shard.engine().is_moving(&key)
@@ -67,7 +67,7 @@ impl Driver {
                 self.while_closed(&key, gen_, Self::evacuate);
             }
         }
-        if self.servers.exceed_memory_limit() {
+        if self.actors.exceed_memory_limit() {
             self.evict();
         }
     }
@@ -85,13 +85,13 @@ impl Driver {
     fn evict(&mut self) {
         let count = self.handle.residents.len().min(EVICTED_MAX);
         for _ in 0..count.div_ceil(EVICTED_AT_ONCE) {
-            for candidate in self.servers.oldest(EVICTED_AT_ONCE) {
-                match self.servers.exceed_memory_limit() {
+            for candidate in self.actors.oldest(EVICTED_AT_ONCE) {
+                match self.actors.exceed_memory_limit() {
                     true => self.offer(candidate, true),
-                    false => self.servers.record_passivation(candidate, false),
+                    false => self.actors.record_passivation(candidate, false),
                 }
             }
-            if !self.servers.exceed_memory_limit() {
+            if !self.actors.exceed_memory_limit() {
                 return;
             }
         }
@@ -109,7 +109,7 @@ impl Driver {
         }
         let is_passivated = self.shard.engine().owns(key).is_none()
             && self.handle.residents.get(key.borrowed()).is_none();
-        self.servers.record_passivation(candidate, is_passivated);
+        self.actors.record_passivation(candidate, is_passivated);
     }
 
     /// Completes a move if its actor is idle. Returns whether the move has ended, with or without
@@ -147,22 +147,22 @@ impl Driver {
     /// Calls `end` if the actor is idle. The actor is closed to direct calls meanwhile, so it stays
     /// idle.
     fn while_closed(&mut self, key: &Key, gen_: Epoch, end: fn(&mut Self, &Key, Epoch)) {
-        let Some(server) = self.servers.get(key, gen_) else {
+        let Some(actor) = self.actors.get(key, gen_) else {
             return end(self, key, gen_);
         };
-        let was_open = server.instance().set_open(false);
-        if !server.has_work() && !server.instance().has_unseen() {
+        let was_open = actor.instance().set_open(false);
+        if !actor.has_work() && !actor.instance().has_unseen() {
             end(self, key, gen_);
         }
-        server.instance().set_open(was_open);
+        actor.instance().set_open(was_open);
     }
 
     fn passivate(&mut self, key: &Key, gen_: Epoch) {
-        let server = self.servers.get(key, gen_);
+        let actor = self.actors.get(key, gen_);
         // The final snapshot copies the whole state, so do the cheap checks first.
         if !self.shard.keeps_active(key)
             && self.shard.engine().may_passivate(key, gen_)
-            && let Ok(snapshot) = server.map_or(Ok(None), |server| server.final_snapshot())
+            && let Ok(snapshot) = actor.map_or(Ok(None), |actor| actor.final_snapshot())
         {
             let key = key.clone();
             self.step(Input::Passivate {
@@ -176,9 +176,9 @@ impl Driver {
     /// Ends an actor that cannot be passivated. This node keeps its serialized state, and starts it
     /// again for the next request.
     fn unload(&mut self, key: &Key, gen_: Epoch) {
-        if let Some(server) = self.servers.get(key, gen_) {
-            self.take_final_snapshot(&*server);
-            self.servers.stop(server.instance());
+        if let Some(actor) = self.actors.get(key, gen_) {
+            self.take_final_snapshot(&*actor);
+            self.actors.stop(actor.instance());
             let (key, again) = (key.clone(), false);
             self.step(Input::Exited { key, gen_, again });
         }

@@ -10,11 +10,11 @@ use crate::protocol::types::{Epoch, NodeId};
 
 use super::super::clients::{SimClient, SimRequest};
 use super::super::faults::FaultPoint;
-use super::super::port::ServerOnNode;
+use super::super::port::ActorOnNode;
 use super::{DriverEvent, SimDriver};
 
 impl SimDriver {
-    pub(in super::super) fn wake_courier(&mut self, (node, actor): ServerOnNode, has_marks: bool) {
+    pub(in super::super) fn wake_courier(&mut self, (node, actor): ActorOnNode, has_marks: bool) {
         let input = CourierInput::Wake { actor, has_marks };
         self.events
             .add(self.port.later(0..5), DriverEvent::Courier(node, input));
@@ -40,7 +40,7 @@ impl SimDriver {
         let input = CourierInput::Answered {
             purpose,
             since: Epoch(0),
-            reply: call::mail_reply(outcome),
+            reply: call::read_send_reply(outcome),
         };
         self.schedule_now(DriverEvent::Courier(node, input));
     }
@@ -60,7 +60,7 @@ impl SimDriver {
                     purpose,
                 } => {
                     let open = SimRequest::plain(node.clone(), to, SimClient::Courier(purpose));
-                    self.ask(open, requests::mail(&request));
+                    self.ask(open, requests::send_request(&request));
                 }
                 CourierEffect::AwaitStable { .. } => {
                     let event = DriverEvent::Courier(node.clone(), CourierInput::Stable(Ok(())));

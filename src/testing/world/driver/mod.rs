@@ -20,14 +20,14 @@ use crate::protocol::jobs::JobRequest;
 use crate::protocol::sends::{Courier, CourierInput};
 use crate::protocol::shard::{Cast, Effect, Input, TICK_MS, WATCH_POLL_MS, requests};
 use crate::protocol::types::{Epoch, Key, NodeId};
-use crate::runtime::actor::active::{Served, ServerHealth};
+use crate::runtime::actor::active::{ActorHealth, Served};
 
+use super::actors::{SimActors, SimHandled, SimTypes, needs_runtime};
 use super::clients::{Followers, SimClient, SimClients, SimRequest, outcome_of};
 use super::event_queue::EventQueue;
 use super::faults::{Fault, FaultPoint, Faults};
 use super::nodes::{NodeNotice, Nodes};
-use super::port::{ServerOnNode, SimReplySender, WorldPort};
-use super::servers::{SimHandled, SimServers, SimTypes, needs_runtime};
+use super::port::{ActorOnNode, SimReplySender, WorldPort};
 use super::timers::SimTimers;
 use super::trace::{RunTrace, shown};
 
@@ -45,21 +45,21 @@ pub(super) enum RunAbort {
 
 enum DriverEvent {
     /// An actor checks its queue.
-    Serve(ServerOnNode),
-    Restart(ServerOnNode, Epoch),
-    Passivate(ServerOnNode, Epoch),
+    Serve(ActorOnNode),
+    Restart(ActorOnNode, Epoch),
+    Passivate(ActorOnNode, Epoch),
     Cast(NodeId, Cast),
     Answer(u64, Result<Blob, CallError>),
     Courier(NodeId, CourierInput),
     AskVersion(Key),
-    Strike(Fault, ServerOnNode),
+    Strike(Fault, ActorOnNode),
 }
 
 /// The cluster of one run.
 pub(super) struct SimDriver {
     port: Arc<WorldPort>,
     /// Whether casts are dropped, and timers do not fire.
-    is_single_server: bool,
+    is_single_actor: bool,
     nodes: Nodes,
     clients: SimClients,
     timers: SimTimers,
@@ -69,7 +69,7 @@ pub(super) struct SimDriver {
     ticks: u64,
     /// When the most recently lost node restarted.
     returned_ms: u64,
-    pub(super) servers: SimServers,
+    pub(super) actors: SimActors,
     pub(super) followers: Followers,
     pub(super) faults: Faults,
     pub(super) trace: RunTrace,
@@ -80,12 +80,12 @@ impl SimDriver {
     pub(super) fn new(
         port: &Arc<WorldPort>,
         types: SimTypes,
-        is_single_server: bool,
+        is_single_actor: bool,
         planted: Planted,
     ) -> Self {
         Self {
             port: Arc::clone(port),
-            is_single_server,
+            is_single_actor,
             nodes: Nodes::new(port, planted),
             clients: SimClients::new(),
             timers: SimTimers::default(),
@@ -94,7 +94,7 @@ impl SimDriver {
             events: EventQueue::new(),
             ticks: 0,
             returned_ms: 0,
-            servers: SimServers::new(port, types.clone(), is_single_server),
+            actors: SimActors::new(port, types.clone(), is_single_actor),
             followers: Followers::default(),
             faults: Faults::new(port),
             trace: RunTrace::new(port, types),
@@ -104,7 +104,7 @@ impl SimDriver {
 
     /// Whether nothing is in flight.
     pub(super) fn is_idle(&self) -> bool {
-        self.next_ms().is_none() && self.servers.handlers.is_empty() && self.nodes.are_idle()
+        self.next_ms().is_none() && self.actors.handlers.is_empty() && self.nodes.are_idle()
     }
 
     /// Whether nothing is in flight, no timer is due, and no send or job is under way.
@@ -120,11 +120,12 @@ impl SimDriver {
         self.timers.next_ms(&self.nodes)
     }
 
-    /// Whether sends, marks or jobs without a task need the ticks of the shards or of a courier.
+    /// Whether sends, high-water marks or jobs without a task need ticks of the shards or a
+    /// courier.
     pub(super) fn needs_ticks(&self) -> bool {
-        let tasks: usize = self.servers.jobs.values().map(|it| it.len()).sum();
+        let tasks: usize = self.actors.jobs.values().map(|it| it.len()).sum();
         self.timers.jobs(&self.nodes) > tasks as u64
-            || self.timers.have_mail(&self.nodes)
+            || self.timers.have_sends_or_marks(&self.nodes)
             || self.couriers.values().any(|it| !it.is_idle())
     }
 
@@ -157,7 +158,7 @@ impl SimDriver {
     }
 
     pub(super) fn tick(&mut self) {
-        self.nodes.tick(if self.is_single_server {
+        self.nodes.tick(if self.is_single_actor {
             0
         } else {
             self.port.now_ms()
@@ -173,7 +174,7 @@ impl SimDriver {
     /// Begins a call of the handler at `from`, or a call or a cast of the test.
     pub(super) fn call(
         &mut self,
-        from: Option<ServerOnNode>,
+        from: Option<ActorOnNode>,
         key: Key,
         request: Request,
         timeout_ms: u64,
@@ -223,7 +224,7 @@ impl SimDriver {
 
     pub(super) fn await_backup(
         &mut self,
-        (node, key): ServerOnNode,
+        (node, key): ActorOnNode,
         version: Version,
         timeout_ms: u64,
         reply: SimReplySender,
@@ -247,7 +248,7 @@ impl SimDriver {
         );
     }
 
-    pub(super) fn announce(&mut self, (node, key): ServerOnNode, gen_: Epoch, data: Blob) {
+    pub(super) fn announce(&mut self, (node, key): ActorOnNode, gen_: Epoch, data: Blob) {
         self.step(&node, Input::Announce { key, gen_, data });
     }
 
@@ -277,9 +278,9 @@ impl SimDriver {
         let (node, key) = &place;
         if let Ran::Done { reply, data } = &ran {
             self.trace.ended(&place, reply, data.as_deref());
-            if !self.is_single_server {
+            if !self.is_single_actor {
                 self.timers.track(key, data.as_deref().unwrap_or_default());
-                if health != ServerHealth::Healthy && needs_runtime(&shown(reply)) {
+                if health != ActorHealth::Healthy && needs_runtime(&shown(reply)) {
                     self.stop = Some(RunAbort::Waits(key.clone()));
                 }
             }
@@ -293,7 +294,7 @@ impl SimDriver {
                 direct: None,
             },
         );
-        if !casts.is_empty() && !self.is_single_server {
+        if !casts.is_empty() && !self.is_single_actor {
             for cast in &casts {
                 self.trace
                     .sent(Some(&place), "casts to", &cast.key, &cast.request);
@@ -308,9 +309,9 @@ impl SimDriver {
                 },
             );
         }
-        if health != ServerHealth::Healthy {
+        if health != ActorHealth::Healthy {
             self.crash(&place);
-        } else if self.servers.is_busy(&place) {
+        } else if self.actors.is_busy(&place) {
             self.events
                 .add(self.port.later(0..5), DriverEvent::Serve(place.clone()));
         }
@@ -331,10 +332,10 @@ impl SimDriver {
     fn process(&mut self, event: DriverEvent) {
         match event {
             DriverEvent::Serve(place) => {
-                for answer in self.servers.answer_probes(&place) {
+                for answer in self.actors.answer_probes(&place) {
                     self.step(&place.0, answer);
                 }
-                if let Some(request) = self.servers.begin(&place)
+                if let Some(request) = self.actors.begin(&place)
                     && let Some(backup) = self.nodes.backup_at(&place)
                 {
                     self.trace.begun(&place, &request, backup);
@@ -360,9 +361,9 @@ impl SimDriver {
     fn ask(&mut self, open: SimRequest, request: Request) {
         let (node, key) = (open.node.clone(), open.key.clone());
         let call = request.call();
-        let is_own = requests::time_of(call).is_some() || requests::mail_of(call).is_some();
+        let is_own = requests::time_of(call).is_some() || requests::send_request_of(call).is_some();
         let is_cast = matches!(open.client, SimClient::Cast | SimClient::CastOfTest) && !is_own;
-        if self.servers.types.name_of(&key).is_none() {
+        if self.actors.types.name_of(&key).is_none() {
             self.stop = Some(RunAbort::NotRegistered(key));
         } else if is_cast && self.faults.at(FaultPoint::Cast).is_some() {
             self.trace
@@ -453,7 +454,7 @@ impl SimDriver {
                     self.trace.record(format!("{} starts again", node.name));
                 }
                 NodeNotice::Ended => {
-                    self.servers.stop_all_of(&node);
+                    self.actors.stop_all_of(&node);
                     self.couriers.remove(&node);
                     for open in self.clients.take_all_of(&node) {
                         self.deliver(open, Err(CallError::Lost));
@@ -470,14 +471,14 @@ impl SimDriver {
                 gen_,
                 ver,
                 data,
-            } => self.servers.start((node, key), gen_, data, ver),
+            } => self.actors.start((node, key), gen_, data, ver),
             Effect::Run { key, request, .. } => {
                 let place = (node, key);
-                self.servers.queue(&place, request);
+                self.actors.queue(&place, request);
                 self.events
                     .add(self.port.later(1..5), DriverEvent::Serve(place));
             }
-            Effect::Stop { key, .. } => self.servers.give_up(&(node, key)),
+            Effect::Stop { key, .. } => self.actors.release(&(node, key)),
             Effect::Stateless { key, gen_ } => {
                 self.schedule_now(DriverEvent::Passivate((node, key), gen_))
             }
@@ -490,7 +491,7 @@ impl SimDriver {
             Effect::NotBackedUp { token } => {
                 self.schedule_now(DriverEvent::Answer(token, Err(CallError::Lost)))
             }
-            Effect::Cast(cast) if !self.is_single_server => {
+            Effect::Cast(cast) if !self.is_single_actor => {
                 self.schedule_now(DriverEvent::Cast(node, cast))
             }
             Effect::Changed(key) => self.schedule_now(DriverEvent::AskVersion(key)),
@@ -498,9 +499,9 @@ impl SimDriver {
                 self.stop = Some(RunAbort::Broken(reason))
             }
             Effect::CastsDropped(key) => {
-                let server = self.trace.name(&key);
+                let actor = self.trace.name(&key);
                 self.trace
-                    .mark(format!("casts of {server} are dropped: too many wait"));
+                    .mark(format!("casts of {actor} are dropped: too many wait"));
             }
             Effect::Cast(_) => {}
             // In a simulation every read goes through its shard, and nothing locates or lists

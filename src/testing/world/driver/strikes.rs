@@ -4,12 +4,12 @@ use crate::protocol::shard::Input;
 use crate::protocol::types::{Epoch, NodeId};
 
 use super::super::faults::Fault;
-use super::super::port::ServerOnNode;
+use super::super::port::ActorOnNode;
 use super::{DriverEvent, SimDriver};
 
 impl SimDriver {
-    pub(super) fn strike(&mut self, fault: Fault, place: &ServerOnNode) {
-        let (server, gen_) = (self.trace.name(&place.1), self.servers.generation(place));
+    pub(super) fn strike(&mut self, fault: Fault, place: &ActorOnNode) {
+        let (actor, gen_) = (self.trace.name(&place.1), self.actors.generation(place));
         let node = if fault == Fault::LoseAnyNode {
             self.nodes.any()
         } else {
@@ -34,14 +34,14 @@ impl SimDriver {
             (_, None) => {}
             (Fault::Passivate, Some(gen_)) => {
                 self.passivate(place, gen_);
-                if self.servers.generation(place).is_none() {
-                    self.trace.mark(format!("{server} is passivated"));
+                if self.actors.generation(place).is_none() {
+                    self.trace.mark(format!("{actor} is passivated"));
                 }
             }
             // This also replaces a node loss that the cluster could not tolerate now.
             (_, Some(_)) => {
                 self.trace.mark(format!(
-                    "{server} on {} is killed, and restarts",
+                    "{actor} on {} is killed, and restarts",
                     place.0.name
                 ));
                 self.crash(place);
@@ -59,11 +59,11 @@ impl SimDriver {
             && is_new(self.next_timer_ms())
     }
 
-    pub(super) fn crash(&mut self, place @ (node, key): &ServerOnNode) {
-        let Some(gen_) = self.servers.generation(place) else {
+    pub(super) fn crash(&mut self, place @ (node, key): &ActorOnNode) {
+        let Some(gen_) = self.actors.generation(place) else {
             return;
         };
-        if let Some(snapshot) = self.servers.final_snapshot(place) {
+        if let Some(snapshot) = self.actors.final_snapshot(place) {
             let key = key.clone();
             self.step(
                 node,
@@ -74,7 +74,7 @@ impl SimDriver {
                 },
             );
         }
-        self.servers.stop(place);
+        self.actors.stop(place);
         let (key, again) = (key.clone(), true);
         self.step(node, Input::Exited { key, gen_, again });
         self.events.add(
@@ -83,9 +83,9 @@ impl SimDriver {
         );
     }
 
-    pub(super) fn passivate(&mut self, place: &ServerOnNode, gen_: Epoch) {
-        if !self.servers.is_busy(place) {
-            let (key, snapshot) = (place.1.clone(), self.servers.final_snapshot(place));
+    pub(super) fn passivate(&mut self, place: &ActorOnNode, gen_: Epoch) {
+        if !self.actors.is_busy(place) {
+            let (key, snapshot) = (place.1.clone(), self.actors.final_snapshot(place));
             self.step(
                 &place.0,
                 Input::Passivate {

@@ -223,8 +223,8 @@ fn drive(deaths: usize) {
 }
 
 async fn add(node: &Node, key: &str, number: u64) -> Result<u64, CallError> {
-    let server = node.server::<Sum>(key);
-    server.call(|to| Call::Add(number, to)).await
+    let actor = node.server::<Sum>(key);
+    actor.call(|to| Call::Add(number, to)).await
 }
 
 /// Keeps calling all other actors until `deadly` completes, and then checks all states.
@@ -277,8 +277,8 @@ fn check(outcome: Result<u64, CallError>, call: &str) {
 fn endless_recursion_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
-            let server = node.server::<Sum>("deadly");
-            check(server.call(Call::Recurse).await, "'Recurse'");
+            let actor = node.server::<Sum>("deadly");
+            check(actor.call(Call::Recurse).await, "'Recurse'");
         };
         meanwhile(node, "deadly", deadly).await;
     });
@@ -288,8 +288,8 @@ fn endless_recursion_ends_three_nodes_and_no_fourth() {
 fn a_handler_that_aborts_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let deadly = async {
-            let server = node.server::<Sum>("deadly");
-            check(server.call(Call::Abort).await, "'Abort'");
+            let actor = node.server::<Sum>("deadly");
+            check(actor.call(Call::Abort).await, "'Abort'");
         };
         meanwhile(node, "deadly", deadly).await;
     });
@@ -301,8 +301,8 @@ fn a_timer_whose_call_ends_its_node_ends_three_nodes_and_no_fourth() {
     run_scenario(DEATHS, async |node| {
         let key = with_its_home(node).await;
         let deadly = async {
-            let server = node.server::<Sum>(&key);
-            assert_eq!(server.call(Call::SetTimer).await, Ok(5));
+            let actor = node.server::<Sum>(&key);
+            assert_eq!(actor.call(Call::SetTimer).await, Ok(5));
             let left = ALL.len() - DEATHS;
             node.wait_for(|view| view.members.len() <= left).await;
         };
@@ -370,11 +370,11 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
         reexec::run(async {
             let builder = Node::builder(Config::new("solo")).register(Sum).disk();
             let node = builder.solo().start().await.expect("the node starts");
-            let server = node.server::<Sum>("deadly").sure();
-            if server.state().await == Ok(None) {
-                assert_eq!(server.call(Call::SetLateTimer).await, Ok(0));
+            let actor = node.server::<Sum>("deadly").sure();
+            if actor.state().await == Ok(None) {
+                assert_eq!(actor.call(Call::SetLateTimer).await, Ok(0));
             }
-            let is_dropped = async || server.timers().await.is_ok_and(|it| it.is_empty());
+            let is_dropped = async || actor.timers().await.is_ok_and(|it| it.is_empty());
             until("the timer is dropped", is_dropped).await;
             is_saved_with_an_alarm(&node).await;
         });
@@ -394,23 +394,23 @@ fn a_poison_timer_crashes_a_solo_node_four_times() {
 fn calls_at_a_killed_node_are_answered_elsewhere_though_some_take_for_ever() {
     run_scenario(1, async |node| {
         let pid = async |number: u64| {
-            let server = node.server::<Sum>(&format!("server{number}"));
-            let pid = server.call(Call::Pid).await.expect("it answers");
-            (pid, server)
+            let actor = node.server::<Sum>(&format!("server{number}"));
+            let pid = actor.call(Call::Pid).await.expect("it answers");
+            (pid, actor)
         };
-        let servers = join_all((0..at_depth(1_000, 5_000, 5_000)).map(pid)).await;
-        let victim = servers[0].0;
+        let actors = join_all((0..at_depth(1_000, 5_000, 5_000)).map(pid)).await;
+        let victim = actors[0].0;
         let (there, elsewhere): (Vec<_>, Vec<_>) =
-            servers.into_iter().partition(|(pid, _)| *pid == victim);
+            actors.into_iter().partition(|(pid, _)| *pid == victim);
         let signal = |signal| kill(Pid::from_raw(victim), signal).expect("it is there");
         signal(Signal::SIGSTOP);
         let (slow, quick) = there.split_at(100);
-        let hanging = join_all(slow.iter().map(|(_, server)| server.call(Call::Hang)));
+        let hanging = join_all(slow.iter().map(|(_, actor)| actor.call(Call::Hang)));
         let answers = join_all(quick.iter().map(|(_, s)| s.call(|to| Call::Add(1, to))));
         let killing = async {
             // The shards of this node handle these calls after those above.
             let later = elsewhere.iter().take(50);
-            join_all(later.map(|(_, server)| server.call(Call::Pid))).await;
+            join_all(later.map(|(_, actor)| actor.call(Call::Pid))).await;
             signal(Signal::SIGKILL);
         };
         let answers = async {
@@ -443,13 +443,13 @@ async fn with_its_home(node: &Node) -> String {
 #[test]
 fn a_job_that_aborts_ends_three_nodes_and_its_actor_is_told() {
     run_scenario(DEATHS, async |node| {
-        let server = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
+        let actor = node.server::<Sum>("deadly").retry_for(WAIT_TIMEOUT);
         // The job may end the node before the reply has left it.
-        let _ = server.call(Call::StartAbort).await;
+        let _ = actor.call(Call::StartAbort).await;
         node.wait_for(|view| view.members.len() == ALL.len() - DEATHS)
             .await;
         until("the actor is told", async || {
-            server.state().await == Ok(Some(100))
+            actor.state().await == Ok(Some(100))
         })
         .await;
     });

@@ -90,7 +90,7 @@ fn a_node_leaves_its_store_alone_once_a_node_of_another_machine_has_taken_it() {
 }
 
 #[test]
-fn a_data_directory_that_others_can_write_to_is_not_given_up_for_a_new_one() {
+fn a_data_directory_that_others_can_write_to_is_not_abandoned_for_a_new_one() {
     let sandbox = Sandbox::lenient();
     let data = sandbox.path("run");
     let open = |mode| fs::set_permissions(&data, Permissions::from_mode(mode)).expect("its mode");
@@ -108,7 +108,7 @@ fn a_data_directory_that_others_can_write_to_is_not_given_up_for_a_new_one() {
 }
 
 #[test]
-fn a_data_directory_of_another_user_is_not_given_up_for_a_new_one() {
+fn a_data_directory_of_another_user_is_not_abandoned_for_a_new_one() {
     let sandbox = Sandbox::lenient();
     assert_eq!(reward(&sandbox).as_deref(), Ok("5"));
     if let Err(error) = chown(sandbox.path("run"), Some(4_711), None) {

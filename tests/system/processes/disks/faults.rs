@@ -40,7 +40,7 @@ fn answers_go_on_while_a_disk_is_full_and_its_old_records_do_not_count_after_a_p
 }
 
 #[test]
-fn a_disk_that_was_given_up_counts_again_when_it_has_caught_up() {
+fn a_failed_disk_counts_again_when_it_has_caught_up() {
     let stage = Stage::new();
     stage.break_disk("a", "slow");
     stage.wait_logged("b", "has accepted no writes for 10 s");
@@ -160,7 +160,7 @@ fn a_slow_disk_gets_the_final_checkpoint_of_a_node_that_was_evicted_and_has_rejo
 
 #[test]
 #[ignore = "slow"]
-fn a_disk_that_hangs_across_an_eviction_is_given_up_and_keeps_no_node_from_joining() {
+fn a_disk_that_hangs_across_an_eviction_is_marked_failed_and_blocks_no_newcomer() {
     let stage = Stage::with(&ABC, with_short_lease);
     stage.wait_safe("a");
     evict_a_while_its_disk_hangs(&stage);

@@ -90,8 +90,8 @@ fn players_that_have_moved_to_a_new_node_stay_on_the_old_disks_until_its_disk_ha
     stage.lose_power_now();
     stage.fix_disk("d");
 
-    // On a slow machine the disk of d may have been given up. Then d is the one node that may be
-    // missing.
+    // On a slow machine the disk of d may have been marked failed. Then d is the one node that may
+    // be missing.
     if ABC
         .iter()
         .any(|name| stage.log(name).contains("has accepted no writes for"))

@@ -201,9 +201,9 @@ fn restarts_on_full_disks_leave_the_old_records_for_the_next_cold_start() {
         ABC.iter().for_each(|name| stage.break_disk(name, "full"));
         for name in ABC {
             wait_until("the disks are given up", || {
-                let is_given_up =
+                let is_failed =
                     |of: &&str| disk_line(&stage.cluster.node(name), of).contains("given up");
-                ABC.iter().all(is_given_up)
+                ABC.iter().all(is_failed)
             });
             stage.kill(&[name]);
             stage.start_serving(&[name]);
@@ -263,7 +263,7 @@ fn two_nodes_that_have_everything_need_no_operator_for_one_that_died_before() {
 }
 
 #[test]
-fn nodes_that_begin_by_number_do_not_give_up_the_disks_of_replaced_ones() {
+fn nodes_that_begin_by_number_do_not_abandon_the_disks_of_replaced_ones() {
     let options =
         |spec: crate::support::node::Spec| spec.option("--begin-with", "3").env(POWER_CUTS, "1");
     with_players(Stage::with(&ABC, options), |stage| {

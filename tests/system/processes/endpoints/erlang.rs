@@ -180,15 +180,15 @@ fn a_node_that_stops_carries_out_the_casts_that_it_has_read_or_says_how_many_it_
     a.end_input();
     a.wait_for_end();
     let log = cluster.sandbox.log("a");
-    let given_up = log
+    let abandoned = log
         .split_once("has closed before ")
         .map(|(_, tail)| tail.split(' ').next());
-    let given_up: i64 = given_up
+    let abandoned: i64 = abandoned
         .flatten()
         .map_or(0, |it| it.parse().expect("a count"));
     // The first of the abandoned casts may have been in flight.
-    let total = cluster.node("b").points("ann") + given_up;
-    assert!(total == 500 || (total == 501 && given_up > 0), "{total}");
+    let total = cluster.node("b").points("ann") + abandoned;
+    assert!(total == 500 || (total == 501 && abandoned > 0), "{total}");
 }
 
 #[test]

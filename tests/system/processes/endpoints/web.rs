@@ -272,7 +272,7 @@ fn alarms_begin_and_end_in_the_shell_and_in_a_log_of_json() {
                 .filter_map(|line| Some(line.split_once(" since ")?.0.to_owned())),
         )
     };
-    // A newcomer is admitted only when the disks have all copies, or are given up.
+    // A newcomer is admitted only when the disks have all copies, or are marked failed.
     assert_eq!(a.ask("wait_safe"), "ok");
     let fault = sandbox.path("run/a.disk/fault");
     fs::write(&fault, "full").expect("a file");

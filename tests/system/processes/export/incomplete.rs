@@ -7,7 +7,7 @@ use statekeeper::door::Question;
 use statekeeper::transfer::{self, TransferReply, TransferRequest};
 use statekeeper::{BoxError, Node};
 
-use super::{RECORDED, Safe, eval, import, player, program, servers};
+use super::{RECORDED, Safe, actors, eval, import, player, program};
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::Sandbox;
 
@@ -117,7 +117,7 @@ async fn an_export_without_some_nodes_is_written_and_fails_and_so_does_its_impor
         );
     }
     let lines = fs::read_to_string(sandbox.path("all.jsonl"))?;
-    assert_eq!(servers(&lines), servers(RECORDED));
+    assert_eq!(actors(&lines), actors(RECORDED));
     let error = import(&sandbox, "a", &lines, "").expect_err("it is incomplete");
     assert!(
         error.contains("exported without app@h2, app@h3;"),

@@ -61,15 +61,15 @@ pub(super) fn player(key: &str, points: usize) -> String {
 }
 
 /// The actors of an export by key, without their versions. Asserts that no key occurs twice.
-pub(super) fn servers(lines: &str) -> BTreeMap<String, Value> {
-    let mut servers = BTreeMap::new();
+pub(super) fn actors(lines: &str) -> BTreeMap<String, Value> {
+    let mut actors = BTreeMap::new();
     for line in lines.lines() {
-        let mut server: Value = serde_json::from_str(line).expect("it is JSON");
-        assert!(server["version"].take()["number"].as_u64() > Some(0));
-        let key = server["key"].as_str().expect("a key").to_owned();
-        assert_eq!(servers.insert(key, server), None);
+        let mut actor: Value = serde_json::from_str(line).expect("it is JSON");
+        assert!(actor["version"].take()["number"].as_u64() > Some(0));
+        let key = actor["key"].as_str().expect("a key").to_owned();
+        assert_eq!(actors.insert(key, actor), None);
     }
-    servers
+    actors
 }
 
 #[test]
@@ -138,9 +138,9 @@ fn an_export_has_each_player_once_while_clients_work_and_a_node_is_killed() -> R
         assert!(shell.0.wait().expect("it ends").success());
     });
 
-    let servers = servers(&lines);
+    let actors = actors(&lines);
     let points = |key: &String| {
-        servers
+        actors
             .get(key)
             .and_then(|it| it["state"]["points"].as_i64())
     };
@@ -343,18 +343,12 @@ async fn what_json_has_no_form_for_comes_back_as_it_was_and_so_do_timers() -> Re
     let safe = nodes[1].server::<Safe>("ann's \"safe\" ü");
     assert_eq!(import(&sandbox, "a", RECORDED, "")?, "imported 1 server");
     assert_eq!(safe.call(Call::Show).await?, contents);
-    assert_eq!(
-        servers(&eval(&sandbox, "b", "export -")?),
-        servers(RECORDED)
-    );
+    assert_eq!(actors(&eval(&sandbox, "b", "export -")?), actors(RECORDED));
 
     // A state that the handler wrote exports as the same line.
     safe.call(|to| Call::Put(Contents::default(), to)).await?;
     safe.call(|to| Call::Put(contents, to)).await?;
-    assert_eq!(
-        servers(&eval(&sandbox, "b", "export -")?),
-        servers(RECORDED)
-    );
+    assert_eq!(actors(&eval(&sandbox, "b", "export -")?), actors(RECORDED));
 
     // An import with `--replace` cancels the other timers, and an overdue timer fires.
     let mut overdue: Value = serde_json::from_str(RECORDED)?;

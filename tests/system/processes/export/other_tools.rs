@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 
 use serde_json::Value;
 
-use super::{eval, import, player, servers};
+use super::{actors, eval, import, player};
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::PROGRAM;
 
@@ -38,7 +38,7 @@ fn an_export_that_another_tool_has_saved_gives_the_same_actors() {
         fs::write(sandbox.path("other.json"), &file).expect("a file");
         let done = eval(sandbox, "b", "import other.json --replace");
         assert_eq!(done.as_deref(), Ok("imported 0 servers, and replaced 2"));
-        assert_eq!(servers(&export()), servers(&lines));
+        assert_eq!(actors(&export()), actors(&lines));
     }
     let truncated = import(sandbox, "a", &format!("[{},", player("new", 1)), "");
     assert!(truncated.is_err_and(|it| it.contains("nothing was imported")));

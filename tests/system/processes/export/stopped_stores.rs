@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use statekeeper::BoxError;
 
-use super::{eval, import, player, servers};
+use super::{actors, eval, import, player};
 use crate::api::disks::files_in;
 use crate::support::cluster::Cluster;
 use crate::support::sandbox::{Ended, PROGRAM, Sandbox};
@@ -48,7 +48,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
     import(&old.sandbox, "a", &lines, "")?;
     old.node("b").reward("p1", 50);
     old.node("c").ask("delete_player p2");
-    let live = servers(&eval(&old.sandbox, "a", "export -")?);
+    let live = actors(&eval(&old.sandbox, "a", "export -")?);
     let data = old.sandbox.path("run");
     assert_refused(&[&data], "a running node uses");
     eval(&old.sandbox, "a", "wait_safe")?;
@@ -62,7 +62,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
 
     let all = export_stores(&[&data]);
     assert_eq!(
-        (all.code, &servers(&all.stdout)),
+        (all.code, &actors(&all.stdout)),
         (Some(0), &live),
         "{all:?}"
     );
@@ -77,11 +77,11 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
     );
 
     let two = export_stores(&[&data.join("a.disk"), &data.join("b.disk/aside-1")]);
-    assert_eq!(servers(&two.stdout), live);
+    assert_eq!(actors(&two.stdout), live);
     assert!(two.stderr.contains("members was given: c@"), "{two:?}");
 
     let one = export_stores(&[&data.join("a.disk")]);
-    let some = servers(&one.stdout);
+    let some = actors(&one.stdout);
     one.assert_stderr(0, "may lack actors");
     // A single store may have outdated records of the two players that have changed.
     let mut unchanged = some.iter().filter(|(key, _)| *key != "p1" && *key != "p2");
@@ -95,7 +95,7 @@ fn the_stores_of_a_stopped_cluster_give_what_its_live_export_gave() -> Res {
         import(&new.sandbox, "a", &two.stdout, "")?,
         "imported 199 servers"
     );
-    assert_eq!(servers(&eval(&new.sandbox, "b", "export -")?), live);
+    assert_eq!(actors(&eval(&new.sandbox, "b", "export -")?), live);
     Ok(())
 }
 
@@ -107,7 +107,7 @@ fn the_recorded_stores_are_exported_without_their_deleted_actor() {
             ended.code == Some(0) && !ended.stderr.contains("warning"),
             "{ended:?}"
         );
-        let actors = servers(&ended.stdout);
+        let actors = actors(&ended.stdout);
         assert_eq!((actors.len(), actors.get("player5")), (12, None), "{set}");
         assert_eq!(actors["player4"]["type"], "player");
         assert_eq!(actors["player4"]["state"]["points"], 104);

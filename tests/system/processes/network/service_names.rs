@@ -150,7 +150,7 @@ fn replicas_begin_by_number_however_slowly_their_names_appear_and_wait_for_none_
     }
 
     // Replace two at once. The last replica continues with their successors, since
-    // `--give-up-after` gives up on their disks.
+    // `--give-up-after` abandons their disks.
     replicas.truncate(1);
     for number in 0..2 {
         replicas.push(Replica::new(&format!("e{number}")));

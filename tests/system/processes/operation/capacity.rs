@@ -66,7 +66,7 @@ fn each_node_of_a_cluster_shows_the_budget_that_it_was_given_and_what_it_uses() 
 }
 
 #[test]
-fn one_node_makes_the_cluster_refuse_growth_that_a_failover_would_have_no_room_for() {
+fn one_node_makes_the_cluster_refuse_growth_that_leaves_no_headroom_for_a_failover() {
     let cluster = Cluster::start_with(Sandbox::lenient(), 3, |spec| {
         let spec = spec.option("--memory-max", "64M").flag("--no-disk");
         match spec.short() {

@@ -106,20 +106,20 @@ async fn serve(name: String) -> Result<(), BoxError> {
     for line in stdin().lock().lines() {
         let line = line?;
         let (key, later) = line.split_once(' ').unwrap_or((&line, ""));
-        let server = node.server::<Sum>(key);
+        let actor = node.server::<Sum>(key);
         if key == "tls" {
             writeln!(answers, "{}", own_tls::hello())?;
             continue;
         }
         if let Some(ms) = later.strip_suffix(" block") {
             let ms = ms.parse()?;
-            tokio::spawn(async move { server.call(|to| Call::Block(ms, to)).await });
+            tokio::spawn(async move { actor.call(|to| Call::Block(ms, to)).await });
             writeln!(answers, "it blocks")?;
             continue;
         }
         let sum = match later.parse() {
-            Ok(ms) => server.call(|to| Call::Later(ms, to)).await,
-            Err(_) => server.call(|to| Call::Add(1, to)).await,
+            Ok(ms) => actor.call(|to| Call::Later(ms, to)).await,
+            Err(_) => actor.call(|to| Call::Add(1, to)).await,
         };
         writeln!(answers, "{sum:?}")?;
     }

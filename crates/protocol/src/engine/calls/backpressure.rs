@@ -14,8 +14,8 @@ use crate::engine::messages::Msg;
 use crate::engine::queues::moves::Moves;
 use crate::engine::queues::pending::{Origin, PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
+use crate::engine::replication::actor;
 use crate::engine::replication::leave::LeaveState;
-use crate::engine::replication::server;
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Slots, Swept};
 
@@ -86,7 +86,7 @@ impl RequestIntake<'_> {
         let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
         // A committed read does not stay in the actor's queue.
         let is_queued = own.is_none() || !request.is_committed_read();
-        if !self.pending_requests.has_room_for(&request)
+        if !self.pending_requests.has_capacity_for(&request)
             || is_queued && of_key >= key_max(self.pending_requests.pending_max())
         {
             origin.answer(CallAnswer::Overloaded, out);
@@ -97,7 +97,7 @@ impl RequestIntake<'_> {
         let Some(mut own) = own.filter(|_| !(is_queued && is_deferred)) else {
             return Some(pending);
         };
-        server::run(&mut own, pending, self.planted, out);
+        actor::run(&mut own, pending, self.planted, out);
         None
     }
 }
@@ -120,7 +120,7 @@ mod tests {
             answers(&shard.ask(99, request(99))),
             [(99, CallAnswer::Overloaded)]
         );
-        // Each request that ends makes room for another one.
+        // Each request that ends frees capacity for another one.
         shard.cancel(0);
         assert_eq!(answers(&shard.ask(100, request(100))), []);
     }

@@ -218,7 +218,8 @@ impl TrialRunner<'_> {
         request: Request,
         out: &mut dyn Effects,
     ) {
-        if self.router.leave.is_quiescing() || !self.router.pending_requests.has_room_for(&request)
+        if self.router.leave.is_quiescing()
+            || !self.router.pending_requests.has_capacity_for(&request)
         {
             // The home fires the timer again a moment later.
             return out.answer(token, CallAnswer::Overloaded);
@@ -241,7 +242,7 @@ impl TrialRunner<'_> {
             let key = self.router.slots.touch(self.router.cx, &request.key, out);
             // A member that is short of memory yields to the first host, and would redirect to this
             // node for ever.
-            let gives_way = !self.router.cx.room.short.is_empty();
+            let gives_way = !self.router.cx.headroom.short.is_empty();
             if request.dead.is_empty() || gives_way || self.router.slots.is_owned(key) {
                 self.router.retry(&key, request.pending, None, out);
                 self.end_trial(token, out);
@@ -403,7 +404,7 @@ mod tests {
     use crate::defect::Planted;
     use crate::engine::tests::*;
     use crate::engine::{
-        BarrierProgress, CallAnswer, Effect, Engine, Input, Msg, Report, Request, Room,
+        BarrierProgress, CallAnswer, Effect, Engine, Headroom, Input, Msg, Report, Request,
     };
     use crate::types::{Epoch, NodeName, RequestId};
 
@@ -517,9 +518,9 @@ mod tests {
     fn a_request_on_probation_runs_locally_if_the_other_node_is_short_of_memory() {
         let mut shard = Fixture::of("a@h");
         let short = vec![id("c@h")];
-        shard.step(Input::Room(Box::new(Room {
+        shard.step(Input::Headroom(Box::new(Headroom {
             short,
-            ..Room::default()
+            ..Headroom::default()
         })));
         shard.ask_with(Some("b@h"), 7, request(7));
         install(&mut shard, 2, &["a@h", "c@h"]);
@@ -531,7 +532,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_second_death_the_server_answers_and_its_handler_never_gets_the_request() {
+    fn after_the_second_death_the_actor_answers_and_its_handler_never_gets_the_request() {
         let mut shard = with_requests_at_b(&[7]);
         install(&mut shard, 2, &["a@h", "c@h", "d@h", "e@h"]);
         let effects = sync(&mut shard, &["a@h", "c@h", "d@h"]);

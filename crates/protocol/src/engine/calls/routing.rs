@@ -28,7 +28,7 @@ use crate::engine::queues::unrouted::Unrouted;
 use crate::engine::replication::keeper::Keeper;
 use crate::engine::replication::leave::LeaveState;
 use crate::engine::replication::passivation::Passivations;
-use crate::engine::replication::{owner, server};
+use crate::engine::replication::{actor, owner};
 use crate::engine::request::CallAnswer;
 use crate::engine::slots::{Slots, Swept};
 use crate::types::{Epoch, Key, NodeId};
@@ -119,7 +119,7 @@ impl Router<'_> {
             .owned(key)
             .filter(|_| !self.moves.is_draining(&key))
         {
-            return server::run(&mut own, pending, self.cx.planted, out);
+            return actor::run(&mut own, pending, self.cx.planted, out);
         }
         match self.known_owner(key, &pending, hint) {
             Some(owner) => self.pass_on(key.to_key(), owner, pending, out),
@@ -294,7 +294,7 @@ impl Router<'_> {
     fn run_waiting(&mut self, key: Swept<'_>, out: &mut dyn Effects) {
         if let Some(mut own) = self.slots.owned(key) {
             let may_run = |pending: &PendingRequest| !self.leave.defers(pending);
-            let run = |pending| server::run(&mut own, pending, self.cx.planted, out);
+            let run = |pending| actor::run(&mut own, pending, self.cx.planted, out);
             self.unrouted.take_if(&key, may_run, run);
         }
     }
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_gives_up_is_forgotten_if_nothing_has_started() {
+    fn a_client_that_cancels_is_forgotten_if_nothing_has_started() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
         shard.cancel(1);
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_client_gave_up_the_next_one_claims_at_once() {
+    fn after_a_client_cancels_the_next_one_claims_at_once() {
         let mut shard = Fixture::of("c@h");
         shard.ask(1, request(1));
         shard.cancel(1);

@@ -165,19 +165,19 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_makes_room_for_the_next_one() {
+    fn a_removal_frees_capacity_for_the_next_value() {
         let mut index: Index<char> = [(1, 'a'), (2, 'b')].into_iter().collect();
         assert_eq!(index.remove_if(1, |value| *value == 'b'), None);
         assert_eq!(index.remove_if(1, |value| *value == 'a'), Some('a'));
         assert_eq!(index.get(1), None);
         assert_eq!(index.remove(1), None);
-        let room = index.values.capacity();
+        let capacity = index.values.capacity();
         for number in 3..100 {
             index.insert(number, 'c');
             assert_eq!(index.get(number), Some(&'c'));
             assert_eq!(index.remove(number), Some('c'));
         }
-        assert_eq!(index.values.capacity(), room);
+        assert_eq!(index.values.capacity(), capacity);
         assert_eq!(index, [(2, 'b')].into_iter().collect());
     }
 }

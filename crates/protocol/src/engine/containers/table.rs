@@ -163,7 +163,7 @@ impl<V: Tagged> SlotTable<V> {
     /// Stores a slot. Returns the one that was there before.
     pub(crate) fn insert(&mut self, key: Key, slot: V) -> Option<V> {
         let is_full = self.entries.len() == self.entries.capacity();
-        // The table reserves room for one more entry before it checks whether the key exists.
+        // The table reserves capacity for one more entry before it checks whether the key exists.
         self.rehashes = self.rehashes.wrapping_add(is_full.into());
         let is_it = |entry: &TableEntry<V>| entry.is_of(key.borrowed());
         match self

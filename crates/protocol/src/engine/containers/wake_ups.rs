@@ -1,11 +1,11 @@
-//! An index of the actors in a shard that have sends, marks or jobs.
+//! An index of the actors in a shard that have sends, high-water marks or jobs.
 //!
 //! Rule: **Wake-ups** (casts, timers, sends and jobs).
 //!
 //! An actor tells its node when it sends, or starts a job. That node may be lost, or may have no
-//! room for the job. So every node indexes the copies with such work, and walks through them. The
-//! home of each key then asks the actor to tell its node again. A walk takes ten seconds. After a
-//! view change it is up to ten times as fast, and wakes only the actors that have no owner: any
+//! capacity for the job. So every node indexes the copies with such work, and walks through them.
+//! The home of each key then asks the actor to tell its node again. A walk takes ten seconds. After
+//! a view change it is up to ten times as fast, and wakes only the actors that have no owner: any
 //! other has told its node when it was activated.
 
 use std::collections::BTreeSet;

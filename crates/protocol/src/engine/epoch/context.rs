@@ -2,9 +2,9 @@
 //! and the time cannot change while a rule runs.
 
 use super::barrier::Barrier;
+use super::headroom::{Headroom, Lost};
 use super::layout::Layout;
 use super::proof::Proof;
-use super::room::{Lost, Room};
 use crate::defect::Planted;
 
 /// The read-only context of a step.
@@ -13,7 +13,7 @@ pub(crate) struct StepContext {
     pub(crate) layout: Layout,
     pub(crate) barrier: Barrier,
     pub(crate) proof: Proof,
-    pub(crate) room: Room,
+    pub(crate) headroom: Headroom,
     pub(crate) lost: Lost,
     /// How many ticks have passed.
     pub(crate) tick: u64,

@@ -2,7 +2,7 @@
 
 pub(super) mod barrier;
 pub(super) mod context;
+pub(super) mod headroom;
 pub(super) mod layout;
 pub(super) mod proof;
-pub(super) mod room;
 pub(super) mod validate;

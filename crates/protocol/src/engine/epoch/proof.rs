@@ -11,7 +11,7 @@
 //!   before a barrier is complete. So the members have the latest version if one witness is left
 //!   for each view since the last complete barrier. If they then have no copy, the key does not
 //!   exist.
-//! - *The owner is left.* An owner has the latest version. When it installs the outage, it gives up
+//! - *The owner is left.* An owner has the latest version. When it installs the outage, it releases
 //!   each key without a witness, and keeps it as a record of the new generation.
 //! - *The record has a generation from the outage.* Only the other two proofs make such a record.
 //!   So a proof outlasts passivation, failover and a cold start.

@@ -33,7 +33,7 @@ pub(crate) enum ClaimDecision {
     Wait,
     /// This member owns the key, or is to claim it.
     OwnerIs(NodeId),
-    /// The actor does not exist, and there is no room to create it.
+    /// The actor does not exist, and there is no capacity to create it.
     Full,
     /// A missing member may have the latest version.
     Unavailable,
@@ -157,7 +157,13 @@ impl Directory<'_> {
     fn next_owner(&self, key: &Key, host: &NodeId) -> NodeId {
         let wanted = self.moves.reserved_for(key).unwrap_or(host);
         let first = || self.cx.layout.placement().first_host(key);
-        let instead = self.cx.room.short.contains(wanted).then(first).flatten();
+        let instead = self
+            .cx
+            .headroom
+            .short
+            .contains(wanted)
+            .then(first)
+            .flatten();
         instead.unwrap_or(wanted).clone()
     }
 
@@ -323,10 +329,10 @@ mod tests {
     /// Existing actors keep working. Only the home refuses a new actor, since only the home knows
     /// that it does not exist.
     #[test]
-    fn a_home_without_room_refuses_servers_that_nobody_ever_called() {
+    fn a_home_without_capacity_refuses_new_actors() {
         let full = |me| {
             let mut shard = Fixture::of(me);
-            shard.engine = shard.engine.with_servers_max(0);
+            shard.engine = shard.engine.with_actors_max(0);
             shard
         };
         let mut home = full("a@h");
@@ -355,7 +361,7 @@ mod tests {
     #[test]
     fn a_full_home_still_grants_a_passivated_actor() {
         let mut home = Fixture::of("a@h");
-        home.engine = home.engine.with_servers_max(0);
+        home.engine = home.engine.with_actors_max(0);
         home.hear("b@h", home.hold(1, 3, "3"));
         assert_eq!(grants(&home.claimed("c@h")), 1);
     }

@@ -182,8 +182,8 @@ impl KeyRecoveries {
 
     /// Finds or starts the recovery of `key`. None if the limit is reached.
     fn open(&mut self, key: &Key) -> Option<&mut KeyRecovery> {
-        let has_room = self.by_key.len() < KEY_RECOVERIES_MAX || self.by_key.contains_key(key);
-        has_room.then(|| self.by_key.entry(key.clone()).or_default())
+        let has_capacity = self.by_key.len() < KEY_RECOVERIES_MAX || self.by_key.contains_key(key);
+        has_capacity.then(|| self.by_key.entry(key.clone()).or_default())
     }
 }
 

@@ -157,7 +157,7 @@ impl Lister<'_> {
         // A complete barrier implies that the sweep has ended.
         let table = self.slots.unswept();
         let hashes = hashes.start..hashes.end.min(self.end(hashes.start, 2 * PAGE_KEYS));
-        let server_at = |bucket| {
+        let actor_at = |bucket| {
             let (hash, _) = table
                 .role_at(bucket)
                 .filter(|(hash, _)| hashes.contains(hash))?;
@@ -168,14 +168,14 @@ impl Lister<'_> {
             };
             is_wanted.then(|| (key.with(hash), slot))
         };
-        let servers = (0..table.buckets())
-            .filter_map(server_at)
+        let actors = (0..table.buckets())
+            .filter_map(actor_at)
             .filter(|(key, _)| selection.has(key.name()) && self.cx.layout.is_home(key))
             .filter(|(key, slot)| !slot.lacks_proof(self.cx, key));
         if !selection.backups {
-            return Some(selection.page(hashes.end, servers.map(|(key, _)| key).collect()));
+            return Some(selection.page(hashes.end, actors.map(|(key, _)| key).collect()));
         }
-        let backups = servers.map(|(key, slot)| match slot {
+        let backups = actors.map(|(key, slot)| match slot {
             Slot::Own(own) => (key, own.gen_, own.ver, slot.data()),
             Slot::Rec(rec) => (key, rec.gen_, rec.ver, slot.data()),
         });

@@ -151,7 +151,7 @@ impl Locator<'_> {
 
     /// Whether the barrier may be blocked by a lack of memory.
     fn is_degraded(&self) -> bool {
-        !self.cx.room.refusing.is_empty() && !self.cx.barrier.is_complete()
+        !self.cx.headroom.refusing.is_empty() && !self.cx.barrier.is_complete()
     }
 
     /// The location of `key`: `Some(None)` if there is no such actor, none if this node may not
@@ -190,10 +190,10 @@ mod tests {
     //! Tests the queries for the location of an actor.
 
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Input, Msg, Report, Room};
+    use crate::engine::{CallAnswer, Effect, Headroom, Input, Msg, Report};
 
     #[test]
-    fn the_home_tells_where_a_server_is() {
+    fn the_home_tells_where_an_actor_is() {
         let mut shard = Fixture::of("a@h");
         let key = shard.key.clone();
         let effects = shard.locate(1);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_home_without_authority_does_not_say_that_a_server_is_nowhere() {
+    fn a_home_without_authority_does_not_say_that_an_actor_is_nowhere() {
         let mut shard = Fixture::of("b@h");
         shard.step(Input::Install(view(2, &["b@h", "c@h"])));
         assert_eq!(shard.locate(1), []);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_not_said_to_be_deleted_before_its_keepers_know() {
+    fn an_actor_is_not_said_to_be_deleted_before_its_keepers_know() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         shard.acked("b@h", 1);
         shard.ask(2, request(2));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_asks_the_home_where_a_server_is() {
+    fn a_node_asks_the_home_where_an_actor_is() {
         let mut shard = Fixture::of("c@h");
         let (token, key) = (1, shard.key.clone());
         let effects = shard.locate(token);
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_was_given_up_is_not_answered() {
+    fn a_cancelled_question_is_not_answered() {
         let mut shard = Fixture::of("c@h");
         let token = 1;
         shard.locate(token);
@@ -319,9 +319,9 @@ mod tests {
     /// Removes a from the view, and makes b and c refuse copies. The new home is b.
     fn degrade(shard: &mut Fixture) {
         shard.step(Input::Install(view(2, &["b@h", "c@h"])));
-        shard.step(Input::Room(Box::new(Room {
+        shard.step(Input::Headroom(Box::new(Headroom {
             refusing: vec![id("b@h"), id("c@h")],
-            ..Room::default()
+            ..Headroom::default()
         })));
     }
 

@@ -53,8 +53,8 @@ impl Engine {
         reply_cache.install(self.cx.layout.view(), continues);
 
         let passivations = self.passivations.count();
-        let mut give_up = |key: &Key, own, out: &mut dyn Effects| {
-            leave::give_up(
+        let mut release = |key: &Key, own, out: &mut dyn Effects| {
+            leave::release(
                 &mut self.pending_requests,
                 &mut self.unrouted,
                 passivations,
@@ -64,10 +64,10 @@ impl Engine {
             );
         };
         if let Some(recovered) = recovered {
-            self.slots.restore(recovered, &mut give_up, out);
+            self.slots.restore(recovered, &mut release, out);
         }
         self.slots
-            .install(&self.cx, change, was_complete, &mut give_up, out);
+            .install(&self.cx, change, was_complete, &mut release, out);
 
         // Our own messages of the old view are void, too. So we retransmit every unanswered request
         // and query.

@@ -19,9 +19,9 @@ use super::calls::routing::Router;
 use super::effect::{BarrierProgress, Effect, Effects};
 use super::epoch::barrier::Barrier;
 use super::epoch::context::StepContext;
+use super::epoch::headroom::{Headroom, Lost};
 use super::epoch::layout::Layout;
 use super::epoch::proof::Proof;
-use super::epoch::room::{Lost, Room};
 use super::home::directory::Directory;
 use super::home::key_recovery::KeyRecoveries;
 use super::home::key_scan::{KeyScans, Lister};
@@ -74,7 +74,7 @@ impl Engine {
                 layout: Layout::new(me, view, backups),
                 barrier: Barrier::completed(),
                 proof: Proof::default(),
-                room: Room::default(),
+                headroom: Headroom::default(),
                 lost: Lost::default(),
                 tick: 0,
                 planted: Planted::NONE,
@@ -114,7 +114,7 @@ impl Engine {
     /// Sets the limit for the keys of this shard, owned or copied. Beyond it, the shard refuses new
     /// actors.
     #[must_use]
-    pub fn with_servers_max(mut self, slots_max: usize) -> Self {
+    pub fn with_actors_max(mut self, slots_max: usize) -> Self {
         self.slots.set_max(slots_max);
         self
     }

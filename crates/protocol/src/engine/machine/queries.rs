@@ -66,8 +66,8 @@ impl Engine {
     }
 
     /// How many actors this shard has, owned or copied.
-    pub fn servers(&self) -> usize {
-        self.slots.servers()
+    pub fn actors(&self) -> usize {
+        self.slots.actors()
     }
 
     /// Counts the slots of this shard by role.

@@ -6,10 +6,10 @@ use crate::defect::Defect;
 use crate::engine::calls::poison;
 use crate::engine::calls::timers::{self, Due};
 use crate::engine::effect::Effects;
-use crate::engine::epoch::room::Room;
+use crate::engine::epoch::headroom::Headroom;
 use crate::engine::input::{Input, Ran};
 use crate::engine::queues::pending::{Origin, PendingRequest};
-use crate::engine::replication::{owner, passivation, server};
+use crate::engine::replication::{actor, owner, passivation};
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Slot, Swept};
 use crate::types::{Epoch, Key, NodeId};
@@ -50,13 +50,13 @@ impl Engine {
             Input::Exited { key, gen_, again } => {
                 let key = self.touch(&key, out);
                 if let Some(mut own) = self.slots.owned_in(key, gen_) {
-                    server::exited(&mut own, again, self.cx.planted, out);
+                    actor::exited(&mut own, again, self.cx.planted, out);
                 }
             }
             Input::Restart { key, gen_ } => {
                 let key = self.touch(&key, out);
                 if let Some(mut own) = self.slots.owned_in(key, gen_) {
-                    server::restart(&mut own, self.cx.planted, out);
+                    actor::restart(&mut own, self.cx.planted, out);
                 }
             }
             Input::Passivate { key, gen_ } => {
@@ -68,7 +68,7 @@ impl Engine {
                     self.moves.begin(&key, to, self.cx.tick);
                 }
             }
-            Input::Room(room) => self.set_room(leased, *room, out),
+            Input::Headroom(headroom) => self.set_headroom(leased, *headroom, out),
             Input::DropSurplus => self.slots.drop_surplus_early(&self.cx),
             Input::Install(view) => self.install(leased, view, None, out),
             Input::Synced(epoch) => self.trials().synced(epoch, out),
@@ -300,10 +300,11 @@ impl Engine {
     }
 
     /// Handles an update of the members' memory status. Reads may have waited for a keeper that is
-    /// now full, and copies for one that has room again.
-    fn set_room(&mut self, leased: bool, room: Room, out: &mut dyn Effects) {
-        let before = std::mem::replace(&mut self.cx.room, room.above(self.slots.bytes())).refusing;
-        let now = &self.cx.room.refusing;
+    /// now full, and copies for one that has headroom again.
+    fn set_headroom(&mut self, leased: bool, headroom: Headroom, out: &mut dyn Effects) {
+        let before =
+            std::mem::replace(&mut self.cx.headroom, headroom.above(self.slots.bytes())).refusing;
+        let now = &self.cx.headroom.refusing;
         if before.iter().any(|id| !now.contains(id)) {
             self.slots.reopen_copies();
         }
@@ -320,7 +321,7 @@ impl Engine {
         let pending = forwarded
             .or_else(|| self.probation.withdraw(token))
             .or_else(|| self.unrouted.withdraw(&key, token))
-            .or_else(|| server::withdraw(&mut self.slots.owned(key)?, token));
+            .or_else(|| actor::withdraw(&mut self.slots.owned(key)?, token));
         if let Some(pending) = pending {
             self.pending_requests.discard(pending);
         }

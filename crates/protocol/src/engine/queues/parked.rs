@@ -47,7 +47,7 @@ impl Parked {
         self.bytes_max
     }
 
-    /// Keeps a message, if there is room.
+    /// Keeps a message, if there is capacity.
     pub(crate) fn park(&mut self, from: &NodeId, epoch: Epoch, msg: Msg) {
         let bytes = self.bytes + msg.weight();
         if self.messages.len() < PARKED_MAX && bytes <= self.bytes_max {

@@ -232,13 +232,13 @@ impl PendingRequests {
     }
 
     /// Whether `bytes` more fit into the quota.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.bytes.saturating_add(bytes) <= self.bytes_max
     }
 
     /// Whether this request fits into the quota.
-    pub(crate) fn has_room_for(&self, request: &Request) -> bool {
-        self.pending < self.pending_max && self.has_room(request.weight())
+    pub(crate) fn has_capacity_for(&self, request: &Request) -> bool {
+        self.pending < self.pending_max && self.has_capacity(request.weight())
     }
 
     /// Counts an accepted request.
@@ -319,7 +319,7 @@ impl PendingRequests {
 
     /// Counts a locate query. None if it exceeds the quota.
     pub(crate) fn open_query(&mut self, key: &Key) -> Option<LocateQuery> {
-        self.has_room(REQUEST_BYTES).then(|| {
+        self.has_capacity(REQUEST_BYTES).then(|| {
             self.bytes += REQUEST_BYTES;
             LocateQuery(key.clone())
         })
@@ -358,7 +358,7 @@ impl PendingRequests {
     pub(crate) fn quarantine(&mut self, pending: &mut PendingRequest, dead: &[NodeName]) {
         let before = pending.request.weight();
         pending.request.quarantine(dead);
-        if !self.has_room(pending.request.weight().saturating_sub(before)) {
+        if !self.has_capacity(pending.request.weight().saturating_sub(before)) {
             pending.request.quarantine_briefly();
         }
         self.bytes = self.bytes + pending.request.weight() - before;

@@ -13,8 +13,8 @@
 //!
 //! Rule: **Reply cache** (retries).
 //!
-//! The dedup window is backed up with every write, so it has room for few replies. The cache is not
-//! backed up, and stays on its node. While no node is lost, a retransmission finds its reply:
+//! The dedup window is backed up with every write, so it has capacity for few replies. The cache is
+//! not backed up, and stays on its node. While no node is lost, a retransmission finds its reply:
 //!
 //! - *The node that executed the request has the reply.* The request is pending until its reply is
 //!   released, and is cached from then on, also if a keeper has passed the reply on. A new view, a
@@ -48,7 +48,7 @@ use crate::view::View;
 /// The cache is full at `1 / SHARE` of the shard's byte quota.
 const SHARE: usize = 2;
 
-/// The cache never exceeds this multiple of the size at which it is full. That leaves room for all
+/// The cache never exceeds this multiple of the size at which it is full. That leaves space for all
 /// replies that may wait for the shard or for the keepers.
 const OVERDRAFT: usize = 4;
 
@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_cache_has_room_again_when_the_caller_answers_or_is_evicted() {
+    fn a_full_cache_has_capacity_again_when_the_caller_answers_or_is_evicted() {
         let answer = |owner: &mut Fixture| report(owner, 100, &[]);
         let evict = |owner: &mut Fixture| {
             owner.step(Input::Install(upgraded(2, &["a@h", "b@h"])));

@@ -101,8 +101,8 @@ mod tests {
     /// Makes a committed read with the token 9, as a shard does.
     fn read(shard: &mut Fixture) -> Vec<Effect> {
         let mut effects = shard.ask(9, committed());
-        let (engine, server) = (&mut shard.engine, (&shard.key, Epoch(1)));
-        assert!(engine.read_committed(shard.leased, server, &committed(), &mut effects));
+        let (engine, actor) = (&mut shard.engine, (&shard.key, Epoch(1)));
+        assert!(engine.read_committed(shard.leased, actor, &committed(), &mut effects));
         effects
     }
 

@@ -21,7 +21,7 @@
 //!   the reply in the owner's reply cache.
 //!
 //! The rule's state is a flag in [`HeldReply`], which `revoke_delegations` clears. The shard's
-//! outbox sends each delegated reply after its copy.
+//! send queue sends each delegated reply after its copy.
 
 use crate::defect::Defect;
 use crate::engine::effect::Effects;
@@ -47,7 +47,7 @@ pub(crate) fn send(
         return;
     };
     // A keeper without memory may refuse the copy. A retry may follow a reply that was lost.
-    let is_delivery_likely = cx.room.refusing.is_empty() && !pending.request().again;
+    let is_delivery_likely = cx.headroom.refusing.is_empty() && !pending.request().again;
     if !is_delivery_likely || held.reply().len() > REPLY_BYTES_MAX || !layout.serves() {
         return;
     }

@@ -36,7 +36,7 @@ impl Keeper<'_> {
             out.refuse(from, format!("got {got}; expected {expected}"));
             false
         };
-        if !self.slots.has_room_for(self.cx, key, copied, false) {
+        if !self.slots.has_headroom_for(self.cx, key, copied, false) {
             return false;
         }
         match self.slots.stored(key) {
@@ -85,9 +85,9 @@ impl Keeper<'_> {
         }
     }
 
-    /// Keeps the newer of an ownerless copy and the local state. Returns false if there is no room
-    /// for the copy, or if no correct member can have sent it. `is_awaited`: whether a client needs
-    /// the copy here.
+    /// Keeps the newer of an ownerless copy and the local state. Returns false if there is no
+    /// headroom for the copy, or if no correct member can have sent it. `is_awaited`: whether a
+    /// client needs the copy here.
     pub(crate) fn merge(
         &mut self,
         from: &NodeId,
@@ -114,7 +114,7 @@ impl Keeper<'_> {
             }
             _ if !self
                 .slots
-                .has_room_for(self.cx, key.borrowed(), copied, is_awaited) =>
+                .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited) =>
             {
                 return false;
             }

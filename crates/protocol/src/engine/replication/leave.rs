@@ -60,14 +60,15 @@ pub(crate) fn successor(cx: &StepContext, unrouted: &Unrouted, key: &Key) -> Opt
     let mut peers = peers.peekable();
     peers.peek()?;
     // A member that is short of memory would yield to the first host, which may be this node.
-    let can_take =
-        |id: &&NodeId| *id != me && placement.hosts(id, key.kind()) && !cx.room.short.contains(*id);
+    let can_take = |id: &&NodeId| {
+        *id != me && placement.hosts(id, key.kind()) && !cx.headroom.short.contains(*id)
+    };
     peers.chain(placement.ranked(key)).find(can_take).cloned()
 }
 
-/// Stops the actor of a key that this node has given up. The requests of local clients wait without
+/// Stops the actor of a key that this node has released. The requests of local clients wait without
 /// a claim, since a leaving node does not serve. `passivations`: the shard's count of passivations.
-pub(crate) fn give_up(
+pub(crate) fn release(
     pending_requests: &mut PendingRequests,
     unrouted: &mut Unrouted,
     passivations: u64,

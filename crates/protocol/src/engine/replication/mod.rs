@@ -1,5 +1,6 @@
 //! The owner of an actor and its keepers, from the activation to the passivation.
 
+pub(super) mod actor;
 pub(super) mod committed_read;
 pub(super) mod delegation;
 pub(super) mod keeper;
@@ -7,4 +8,3 @@ pub(super) mod leave;
 pub(super) mod owner;
 pub(super) mod passivation;
 pub(super) mod patch;
-pub(super) mod server;

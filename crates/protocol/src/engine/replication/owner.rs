@@ -11,9 +11,9 @@
 //! The state of the rule is in the slots of owned keys. [`Owner`] changes one such slot, and ends
 //! requests in [`PendingRequests`].
 
+use super::actor;
 use super::committed_read;
 use super::delegation;
-use super::server;
 use crate::blob::Blob;
 use crate::codec;
 use crate::dedup::DedupResult;
@@ -157,7 +157,7 @@ impl Owner<'_> {
         let mut handled = self
             .pending_requests
             .hold_reply(pending, self.own.ver, is_read, reply);
-        if changed && leased && self.pending_requests.has_room(0) {
+        if changed && leased && self.pending_requests.has_capacity(0) {
             delegation::send(self.cx, (self.own.key(), &self.own), &mut handled, out);
         }
         self.own.waiting_mut().push_back(handled);
@@ -196,13 +196,13 @@ impl Owner<'_> {
             self.pending_requests
                 .send_reply(handled, self.cx.planted, out);
         }
-        if !self.cx.room.refusing.is_empty() {
+        if !self.cx.headroom.refusing.is_empty() {
             self.send_degraded(out);
         }
         self.own.unlist_if_caught_up();
     }
 
-    /// Sends the replies to reads that wait only for keepers without memory: see `room.rs`.
+    /// Sends the replies to reads that wait only for keepers without memory: see `headroom.rs`.
     #[cold]
     fn send_degraded(&mut self, out: &mut dyn Effects) {
         let (cx, planted) = (self.cx, self.cx.planted);
@@ -223,7 +223,7 @@ impl Owner<'_> {
     /// Load shedding: drops the latest reply if it exceeds the quota. Its client learns that the
     /// outcome is unknown. If the client gave an id, the actor remembers the reply for a retry.
     fn shed(&mut self, out: &mut dyn Effects) {
-        if !self.pending_requests.has_room(0)
+        if !self.pending_requests.has_capacity(0)
             && let Some(handled) = self.own.waiting_mut().pop_back()
         {
             let pending = self.pending_requests.drop_reply(handled);
@@ -239,14 +239,14 @@ impl Owner<'_> {
             return;
         }
         let is_refused = |(id, acked): &(NodeId, Option<u64>)| {
-            acked.is_none() && self.cx.room.refusing.contains(id)
+            acked.is_none() && self.cx.headroom.refusing.contains(id)
         };
         if self.own.is_under_replicated()
             && self.own.waiting.is_empty()
             && self.own.keepers.iter().any(is_refused)
         {
             // There may be many such keys, for a long time. Repair retransmits them when there is
-            // room.
+            // capacity.
             self.own.leave_to_repair();
         } else if self.own.lags() && put_by.is_some_and(|by| self.own.put_at <= by) {
             self.own.revoke_delegations();
@@ -275,7 +275,7 @@ pub(crate) fn take_key(
     own.may_lack_copies = slots.get(key).is_some_and(Slot::is_under_replicated);
     slots.insert(key, Slot::Own(Box::new(own)));
     if let Some(mut own) = slots.owned(key) {
-        server::start(&mut own, out);
+        actor::start(&mut own, out);
         own.replicate(cx.tick, out);
     }
 }
@@ -321,7 +321,7 @@ fn is_readable(cx: &StepContext, own: &Own, ver: u64) -> bool {
         cx.lost.would_report(&cx.layout, &Vec::from_iter(holders))
     };
     let mut lacking = own.keepers.iter().filter(|(_, acked)| *acked < Some(ver));
-    lacking.all(|(id, _)| cx.room.refusing.contains(id))
+    lacking.all(|(id, _)| cx.headroom.refusing.contains(id))
         && (own.is_under_replicated() && is_reported() || cx.planted.has(Defect::ReadWithoutLoss))
 }
 
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_remembers_belongs_to_one_version() {
+    fn what_an_actor_remembers_belongs_to_one_version() {
         let mut a = Fixture::owner_of_an_unacked_version();
         let (key, ver) = (a.key.clone(), 1);
         let gen_ = a.engine.owns(&key).expect("the key is owned");
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_can_answer_a_request_before_its_turn() {
+    fn an_actor_can_answer_a_request_before_its_turn() {
         let mut shard = Fixture::of("a@h");
         let again = retried(3);
         for (token, request) in [(1, request(1)), (2, request(2)), (3, again.clone())] {
@@ -465,10 +465,10 @@ mod tests {
         }
         let (key, mut answered) = (shard.key.clone(), Vec::new());
         for request in [request(2), request(2), again] {
-            let (server, no) = ((&key, Epoch(1)), data("no"));
+            let (actor, no) = ((&key, Epoch(1)), data("no"));
             shard
                 .engine
-                .answered_early(server, &request, no, &mut answered);
+                .answered_early(actor, &request, no, &mut answered);
         }
         // The outcome of the last request's first attempt is unknown.
         assert_eq!(
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_of_another_generation_did_counts_for_nothing() {
+    fn what_an_actor_of_another_generation_did_counts_for_nothing() {
         let mut shard = Fixture::of("a@h");
         shard.ask(1, request(1));
         let ran = Ran::Done {
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_that_finds_no_room_is_dropped_and_its_outcome_unknown() {
+    fn a_reply_that_does_not_fit_is_dropped_and_its_outcome_unknown() {
         let mut shard = Fixture::of("a@h");
         shard.engine = shard.engine.with_bytes_max(4 * REQUEST_BYTES);
         shard.ask(1, request(1));

@@ -65,7 +65,7 @@ use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::context::StepContext;
 use crate::engine::queues::moves::Moves;
 use crate::engine::queues::unrouted::Unrouted;
-use crate::engine::slots::{Own, Rec, ServerStatus, Slot, Slots, Swept};
+use crate::engine::slots::{ActorStatus, Own, Rec, Slot, Slots, Swept};
 use crate::types::{Epoch, Key, NodeId};
 
 /// The most concurrent passivations of a shard, whose Holds are not yet acknowledged. Further
@@ -135,7 +135,7 @@ pub(crate) fn may_passivate(
     gen_: Epoch,
 ) -> bool {
     let (layout, barrier) = (&cx.layout, &cx.barrier);
-    let is_under_pressure = !barrier.is_complete() && cx.room.short.contains(layout.me());
+    let is_under_pressure = !barrier.is_complete() && cx.headroom.short.contains(layout.me());
     let is_in_time = barrier.is_complete() || is_under_pressure && layout.is_home(key);
     // In that case the barrier waits for the record, as it would wait for the owned key.
     let may_lag = is_under_pressure && !barrier.is_done_sent();
@@ -150,7 +150,7 @@ pub(crate) fn may_passivate(
     let own = slots.unswept().get(key).and_then(Slot::as_own);
     let is_refused = |own: &Own| {
         let is_new = |id: &&NodeId| *id != layout.me() && own.keeper_ids().all(|it| it != *id);
-        let refusing = &cx.room.refusing;
+        let refusing = &cx.headroom.refusing;
         !refusing.is_empty()
             && layout
                 .top(key)
@@ -161,7 +161,7 @@ pub(crate) fn may_passivate(
         own.gen_ == gen_
             && own.running.is_empty()
             && own.waiting.is_empty()
-            && own.server != ServerStatus::Restarting
+            && own.status != ActorStatus::Restarting
             && (!own.lags() || may_lag)
             && !is_refused(own)
             && own.keepers.is_empty() == (cx.layout.backups() == 0)

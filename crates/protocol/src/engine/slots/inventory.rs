@@ -8,7 +8,7 @@ use std::ops::Deref;
 
 use super::dirty::DirtyRecords;
 use super::retained::Retained;
-use super::slot::{Acks, InstallStamp, Own, Rec, RecordState, ServerStatus, Slot};
+use super::slot::{Acks, ActorStatus, InstallStamp, Own, Rec, RecordState, Slot};
 use crate::blob::Blob;
 use crate::engine::containers::lagging::Lagging;
 use crate::engine::containers::queue::Queue;
@@ -60,7 +60,7 @@ impl Derived {
     /// Indexes a new state of `key`. `needed_wake_ups` refers to the last one.
     #[inline]
     fn index(&mut self, key: impl Fn() -> Key, data: &[u8], needed_wake_ups: bool) {
-        if self.timers.is_empty() && !needed_wake_ups && snapshot::is_plain(data) {
+        if self.timers.is_empty() && !needed_wake_ups && snapshot::has_only_state(data) {
             return;
         }
         self.timers.update(&key, data);
@@ -324,8 +324,8 @@ impl OwnedSlot<'_> {
         self.own.running.iter_mut().chain(handled)
     }
 
-    pub(crate) fn set_server(&mut self, server: ServerStatus) {
-        self.own.server = server;
+    pub(crate) fn set_status(&mut self, status: ActorStatus) {
+        self.own.status = status;
     }
 
     /// Stores the next version of the state.

@@ -40,7 +40,7 @@ use crate::snapshot::is_tombstone;
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use inventory::Inventory;
 use repair::{Repair, Repairer};
-use sweep::{GiveUp, Sweep, Sweeper};
+use sweep::{ReleaseActor, Sweep, Sweeper};
 use tombstones::Tombstones;
 
 pub use dirty::{CheckpointEnd, CompactionShare, RecordSink};
@@ -48,7 +48,7 @@ pub use inventory::SLOT_BYTES;
 pub(super) use inventory::{OwnedSlot, Stored};
 pub use prefetch::PREFETCHED;
 pub use recovered::RecoveredRecords;
-pub(super) use slot::{Own, Rec, ServerStatus, Slot};
+pub(super) use slot::{ActorStatus, Own, Rec, Slot};
 
 /// A record may always grow by this many bytes. A forwarded call adds its reply to the dedup
 /// window, even if the state does not grow.
@@ -210,29 +210,29 @@ impl Slots {
         self.repairer(cx).mark_replicated(&key);
     }
 
-    /// Whether `key` is a new actor for which there is no room. Only the home with authority asks,
-    /// since it knows whether the actor exists.
+    /// Whether `key` is a new actor for which there is no capacity. Only the home with authority
+    /// asks, since it knows whether the actor exists.
     pub(super) fn is_full_for(&self, cx: &StepContext, key: Swept<'_>) -> bool {
-        // Tombstones have a separate limit of the same size. Only those beyond it take room from
-        // actors.
+        // Tombstones have a separate limit of the same size. Only those beyond it take capacity
+        // from actors.
         let tombstones = self.inventory.table().tombstones().saturating_sub(self.max);
         let is_left_over = |slot: &Slot| slot.role() == SlotRole::Tombstone;
         let is_full =
-            self.servers() + tombstones >= self.max || cx.room.is_full_for(&cx.layout, &key);
+            self.actors() + tombstones >= self.max || cx.headroom.is_full_for(&cx.layout, &key);
         is_full && self.get(key).is_none_or(is_left_over)
     }
 
-    /// Whether there is memory for this copy: see `room.rs`. A copy that is hardly larger than the
-    /// stored state always fits.
+    /// Whether there is memory for this copy: see `headroom.rs`. A copy that is hardly larger than
+    /// the stored state always fits.
     #[inline]
-    pub(super) fn has_room_for(
+    pub(super) fn has_headroom_for(
         &self,
         cx: &StepContext,
         key: SweptRef<'_>,
         copied: Copied<'_>,
         is_awaited: bool,
     ) -> bool {
-        let takes = |is_new_key| cx.room.takes(cx.layout.me(), self.bytes(), is_new_key);
+        let takes = |is_new_key| cx.headroom.takes(cx.layout.me(), self.bytes(), is_new_key);
         if takes(true) && takes(false) {
             return true;
         }
@@ -320,15 +320,15 @@ impl Slots {
         dirty.copy_next(table, to)
     }
 
-    /// Loads the recovered records, just before an install. `give_up` gets all keys that this node
+    /// Loads the recovered records, just before an install. `release` gets all keys that this node
     /// owned.
     pub(super) fn restore(
         &mut self,
         recovered: RecoveredRecords,
-        give_up: GiveUp<'_>,
+        release: ReleaseActor<'_>,
         out: &mut dyn Effects,
     ) {
-        recovered.replace(&mut self.inventory, give_up, out);
+        recovered.replace(&mut self.inventory, release, out);
     }
 }
 
@@ -368,7 +368,7 @@ impl Slots {
     }
 
     /// How many actors this shard has, owned or copied.
-    pub(super) fn servers(&self) -> usize {
+    pub(super) fn actors(&self) -> usize {
         self.inventory.table().len() - self.inventory.table().tombstones()
     }
 
@@ -406,7 +406,7 @@ impl Slots {
             let is_member = |owner: &Arc<NodeId>| cx.layout.view().contains(owner);
             keys.retain(|key| match self.inventory.table().get(key) {
                 Some(Slot::Rec(rec)) => !rec.owner.as_ref().is_some_and(is_member),
-                Some(Slot::Own(own)) => own.server != ServerStatus::Up,
+                Some(Slot::Own(own)) => own.status != ActorStatus::Up,
                 None => false,
             });
         }
@@ -430,14 +430,14 @@ impl Slots {
     }
 
     /// Begins to reconcile the slots with the view that was just installed. `was_complete`: whether
-    /// the previous barrier was complete. If this node is leaving, `give_up` gets all keys that it
+    /// the previous barrier was complete. If this node is leaving, `release` gets all keys that it
     /// owned.
     pub(super) fn install(
         &mut self,
         cx: &StepContext,
         change: ViewDiff,
         was_complete: bool,
-        give_up: GiveUp<'_>,
+        release: ReleaseActor<'_>,
         out: &mut dyn Effects,
     ) {
         self.tombstones.age(cx.tick, was_complete && change.is_next);
@@ -445,9 +445,9 @@ impl Slots {
         // sweep visits those anyway.
         let was_reconciled = was_complete && !cx.planted.has(Defect::DoneWithoutAcks);
         let growth = change.growth.filter(|_| was_reconciled);
-        self.prove_owned(cx, give_up, out);
+        self.prove_owned(cx, release, out);
         self.take_back(cx);
-        self.sweeper(cx).begin(growth, give_up, out);
+        self.sweeper(cx).begin(growth, release, out);
         self.repair_next(cx, out);
     }
 
@@ -555,9 +555,9 @@ impl Slots {
         self.inventory.forget_history(key, cx.tick, has_swept);
     }
 
-    /// Gives up the keys whose only proof is their owner, and keeps each as a record of this
+    /// Releases the keys whose only proof is their owner, and keeps each as a record of this
     /// generation: see `proof.rs`.
-    fn prove_owned(&mut self, cx: &StepContext, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+    fn prove_owned(&mut self, cx: &StepContext, release: ReleaseActor<'_>, out: &mut dyn Effects) {
         if cx.proof.is_needless() {
             return;
         }
@@ -570,7 +570,7 @@ impl Slots {
             if let Some(Slot::Own(own)) =
                 rec.and_then(|it| self.inventory.insert(&key, Slot::Rec(it)))
             {
-                give_up(&key, *own, out);
+                release(&key, *own, out);
             }
         }
     }

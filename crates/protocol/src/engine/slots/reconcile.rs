@@ -2,7 +2,7 @@
 //! must be replicated to those that lack it. A record forgets an owner that is gone. A record
 //! without a live, confirmed owner must be sent to the nodes that hold ownerless records.
 //!
-//! A leaving node gives up all its keys, and sends only those whose latest version no keeper has. A
+//! A leaving node releases all its keys, and sends only those whose latest version no keeper has. A
 //! keeper with that version acts as after a crash of the owner: it passes the copy on, and sends
 //! `Done` only after the acknowledgement. The barrier waits for this keeper, and the leaver waits
 //! for the barrier. If the keeper is lost first, the view changes again, and the leaver revisits
@@ -37,7 +37,7 @@ pub(super) enum Reconciled {
 pub(super) enum Need {
     /// Clients wait for its copies.
     Copies,
-    /// This node is leaving, and must give up the key.
+    /// This node is leaving, and must release the key.
     HandOver,
     /// The record is dropped at the install: only with a planted defect.
     Removal,
@@ -77,7 +77,7 @@ pub(super) fn reconcile(
     }
 }
 
-/// The record that a leaving node keeps of a key that it gives up.
+/// The record that a leaving node keeps of a key that it releases.
 pub(super) fn record_of_leaver(cx: &StepContext, own: &Own) -> Rec {
     let passes_it_on =
         |(id, acked): &(NodeId, Option<u64>)| *acked == Some(own.ver) && cx.layout.is_active(id);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::inventory::{Inventory, SLOT_BYTES};
 use super::slot::{Rec, Slot};
-use super::sweep::GiveUp;
+use super::sweep::ReleaseActor;
 use crate::engine::effect::Effects;
 use crate::snapshot::is_tombstone;
 use crate::types::{ActorKind, Epoch, Key};
@@ -74,12 +74,12 @@ impl RecoveredRecords {
         self
     }
 
-    /// Replaces the shard's slots in `memory`, keeping the later of two copies. The shard gives up
+    /// Replaces the shard's slots in `memory`, keeping the later of two copies. The shard releases
     /// all its actors, since a disk may have a later state of any of them.
     pub(super) fn replace(
         self,
         memory: &mut Inventory,
-        give_up: GiveUp<'_>,
+        release: ReleaseActor<'_>,
         out: &mut dyn Effects,
     ) {
         let mut inventory = self.inventory;
@@ -92,7 +92,7 @@ impl RecoveredRecords {
                 memory.insert(&key, Slot::Rec(rec));
             }
             if let Slot::Own(own) = slot {
-                give_up(&key, *own, out);
+                release(&key, *own, out);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Repair (re-replication): sends missing copies to where the view places them, without waiting for
 //! client calls. A view change can require millions of copies. So we count them, list their keys,
-//! and send them in batches whenever the driver has room; clients come first.
+//! and send them in batches whenever the driver has capacity; clients come first.
 //!
 //! ```text
 //!   install ──▶ open ──Repair──▶ sent ──acknowledged by all──▶ replicated; the last key: Done
@@ -253,7 +253,7 @@ impl Repairer<'_> {
 
     /// The size of the copy of `key`, if only members that refuse copies lack it.
     fn refused_bytes(&self, key: &Key) -> Option<usize> {
-        let (cx, refusing) = (self.cx, &self.cx.room.refusing);
+        let (cx, refusing) = (self.cx, &self.cx.headroom.refusing);
         let slot = refusing
             .first()
             .and_then(|_| self.inventory.table().get(key))?;
@@ -305,7 +305,7 @@ mod tests {
 
     use super::{LISTED_MAX, RESENT_AT_A_TICK, TRICKLE_BYTES, WALK_TICKS};
     use crate::engine::tests::*;
-    use crate::engine::{BarrierProgress, Effect, Input, Room};
+    use crate::engine::{BarrierProgress, Effect, Headroom, Input};
     use crate::placement::Placement;
     use crate::types::{ActorKind, Epoch, Key};
 
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_without_room_gets_a_trickle_and_then_all_copies_even_those_that_no_list_has() {
+    fn a_full_member_gets_a_trickle_and_then_all_copies_even_those_that_no_list_has() {
         let (mut shard, all) = (
             Fixture::in_view("b@h", view(1, &["a@h", "b@h"]), ranked(&["a@h"])),
             LISTED_MAX + 100,
@@ -414,13 +414,13 @@ mod tests {
                 .engine
                 .receive(true, &id("a@h"), Epoch(1), hold, &mut Vec::new());
         }
-        let room = |refusing| {
-            Input::Room(Box::new(Room {
+        let headroom = |refusing| {
+            Input::Headroom(Box::new(Headroom {
                 refusing,
-                ..Room::default()
+                ..Headroom::default()
             }))
         };
-        copied(&mut shard, room(vec![id("c@h")]));
+        copied(&mut shard, headroom(vec![id("c@h")]));
         let install = Input::Install(view(2, &["b@h", "c@h"]));
         assert_eq!(copied(&mut shard, install).len(), all);
         for _ in 0..=WALK_TICKS {
@@ -428,7 +428,7 @@ mod tests {
             assert!((1..=TRICKLE_BYTES.0 / TRICKLE_BYTES.1).contains(&trickle));
         }
         assert_eq!(
-            BTreeSet::from_iter(copied(&mut shard, room(Vec::new()))).len(),
+            BTreeSet::from_iter(copied(&mut shard, headroom(Vec::new()))).len(),
             all
         );
     }

@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use crate::blob::Blob;
 use crate::types::{Epoch, Key};
 
-/// The most bytes that the records may take. The limit is reached only if disks have been given up.
-/// The oldest records are then evicted.
+/// The most bytes that the records may take. The limit is reached only if disks have been marked
+/// failed. The oldest records are then evicted.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The dropped records, oldest first.

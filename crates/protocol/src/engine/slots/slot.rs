@@ -41,7 +41,7 @@ pub(crate) struct Own {
     pub(super) sync_ver: u64,
     /// Whether this epoch's barrier waits for the key.
     pub(super) under_replicated: bool,
-    pub(crate) server: ServerStatus,
+    pub(crate) status: ActorStatus,
     pub(super) stamp: InstallStamp,
     /// Whether this version is not on disk yet: see `dirty.rs`.
     pub(super) is_dirty: bool,
@@ -57,7 +57,7 @@ pub(crate) struct Own {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub(crate) enum ServerStatus {
+pub(crate) enum ActorStatus {
     /// Started, as far as this shard knows.
     Up,
     /// Exited; the supervisor will restart the actor.
@@ -112,7 +112,7 @@ impl Own {
             listed: Listed::default(),
             sync_ver: 0,
             under_replicated,
-            server: ServerStatus::Up,
+            status: ActorStatus::Up,
             stamp: 0,
             is_dirty: false,
             may_lack_copies: false,

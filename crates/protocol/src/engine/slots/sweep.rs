@@ -42,8 +42,8 @@ const SWEPT_AT_ONCE: usize = 512;
 /// How many surplus records one early drop checks.
 const SURPLUS_AT_ONCE: usize = 8_192;
 
-/// Stops the actor of a key that a leaving node gives up, and takes over its requests.
-pub(super) type GiveUp<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
+/// Stops the actor of a key that a leaving node releases, and takes over its requests.
+pub(super) type ReleaseActor<'a> = &'a mut dyn FnMut(&Key, Own, &mut dyn Effects);
 
 /// The progress of the sweep that follows an install.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -174,12 +174,12 @@ impl Sweeper<'_> {
     pub(super) fn begin(
         &mut self,
         growth: Option<Growth>,
-        give_up: GiveUp<'_>,
+        release: ReleaseActor<'_>,
         out: &mut dyn Effects,
     ) {
         if self.inventory.stamp() == InstallStamp::MAX {
             // The stamps wrap around now: no slot may keep an old one, which will be used again.
-            self.finish(give_up, out);
+            self.finish(release, out);
         }
         self.inventory.next_stamp();
         self.repair.clear();
@@ -195,9 +195,9 @@ impl Sweeper<'_> {
             acknowledged: Vec::new(),
         };
         if !self.cx.layout.is_active(self.cx.layout.me()) {
-            // Other nodes may own our keys by now, so we give up all of them at once. No client
+            // Other nodes may own our keys by now, so we release all of them at once. No client
             // waits for this node.
-            self.finish(give_up, out);
+            self.finish(release, out);
         }
         // Clients wait for some of the lagging keys. For the others, the Puts of the old view are
         // void. So we skip none of them.
@@ -228,11 +228,11 @@ impl Sweeper<'_> {
     }
 
     /// Reconciles all remaining slots.
-    fn finish(&mut self, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+    fn finish(&mut self, release: ReleaseActor<'_>, out: &mut dyn Effects) {
         while self.sweep.is_running() {
             for (key, need) in self.visit_next() {
                 match need {
-                    Need::HandOver => self.hand_over(&key, give_up, out),
+                    Need::HandOver => self.hand_over(&key, release, out),
                     Need::Copies | Need::Removal => self.attend_to(&key, need, out),
                 }
             }
@@ -306,8 +306,8 @@ impl Sweeper<'_> {
         }
     }
 
-    /// Gives up a key, because this node is leaving. The state stays as an ownerless record.
-    fn hand_over(&mut self, key: &Key, give_up: GiveUp<'_>, out: &mut dyn Effects) {
+    /// Releases a key, because this node is leaving. The state stays as an ownerless record.
+    fn hand_over(&mut self, key: &Key, release: ReleaseActor<'_>, out: &mut dyn Effects) {
         let Some(Slot::Own(own)) = self.inventory.table().get(key) else {
             return;
         };
@@ -317,7 +317,7 @@ impl Sweeper<'_> {
         }
         self.sweep.surplus.push_back(key.clone());
         if let Some(Slot::Own(own)) = self.inventory.insert(key, Slot::Rec(rec)) {
-            give_up(key, *own, out);
+            release(key, *own, out);
         }
     }
 }

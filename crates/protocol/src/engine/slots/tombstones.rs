@@ -215,7 +215,7 @@ mod tests {
     const TOMBSTONE: &str = "\0ring";
 
     /// A shard that keeps a tombstone, and has installed the next view.
-    fn keeper_of_a_deleted_server() -> Fixture {
+    fn keeper_of_a_deleted_actor() -> Fixture {
         let mut shard = Fixture::of("b@h");
         shard.hear("a@h", shard.hold(1, 7, TOMBSTONE));
         install_next(&mut shard);
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn it_goes_when_two_barriers_in_a_row_were_complete() {
-        let mut shard = keeper_of_a_deleted_server();
+        let mut shard = keeper_of_a_deleted_actor();
         assert!(
             !erased(&shard.done_by(&["a@h", "c@h"])),
             "one is not enough"
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn it_stays_while_a_member_may_have_an_older_copy_or_an_old_request() {
-        let mut shard = keeper_of_a_deleted_server();
+        let mut shard = keeper_of_a_deleted_actor();
         shard.done_by(&["a@h", "c@h"]);
         install_next(&mut shard);
         shard.hear("a@h", done(true, false));
@@ -278,14 +278,14 @@ mod tests {
 
     #[test]
     fn it_stays_where_this_node_has_not_completed_the_barrier_before() {
-        let mut shard = keeper_of_a_deleted_server();
+        let mut shard = keeper_of_a_deleted_actor();
         assert!(!is_clean(&install_next(&mut shard)));
         assert!(!erased(&shard.done_by(&["a@h", "c@h"])));
     }
 
     #[test]
     fn a_node_that_waits_for_an_answer_from_an_earlier_view_says_so() {
-        let mut shard = keeper_of_a_deleted_server();
+        let mut shard = keeper_of_a_deleted_actor();
         shard.done_by(&["a@h", "c@h"]);
         shard.key = ranked(&["c@h", "a@h", "b@h"]);
         shard.ask(1, request(1));
@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn only_the_version_that_is_meant_is_erased() {
-        let mut shard = keeper_of_a_deleted_server();
+        let mut shard = keeper_of_a_deleted_actor();
         let erase = |shard: &Fixture, ver| Msg::Erase {
             key: shard.key.clone(),
             gen_: Epoch(1),

@@ -111,7 +111,7 @@ impl Admission {
         let settled = facts.synced || facts.view.active().count() <= 1 || facts.view.waits();
         // A newcomer would not know of a loss that an operator has yet to accept, and would answer
         // clients.
-        if !(settled || facts.needs_room())
+        if !(settled || facts.needs_headroom())
             || refuses_loss
             || facts.role != Role::Member
             || facts.view.members.len() >= VIEW_MAX

@@ -4,7 +4,7 @@
 //!
 //! Rule: **Discovery** (bootstrap).
 //!
-//! [`Contacts`] owns the names, and the mark (cluster id and epoch) of the latest view of this
+//! [`Contacts`] owns the names, and the id (cluster and epoch) of the latest view of this
 //! node's own cluster. Both outlive an incarnation. It reads the facts and the hellos.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::membership::facts::Facts;
 use crate::membership::interface::{Effect, MembershipRecord};
 use crate::membership::messages::{Hello, Role};
 use crate::membership::validate::VIEW_MAX;
-use crate::types::{Mark, Member, Millis, NodeId, NodeName};
+use crate::types::{Member, Millis, NodeId, NodeName, ViewId};
 use crate::view::View;
 
 /// The placeholder incarnation of a listed node that nobody has met. No real incarnation has this
@@ -44,7 +44,7 @@ pub(crate) struct Contacts {
     /// again.
     aliases: BTreeMap<NodeName, Millis>,
     /// The latest view that this node was in or, while it is not a member, has learnt of.
-    latest: Option<Mark>,
+    latest: Option<ViewId>,
     /// The names in the last view of this node's own cluster.
     last_members: BTreeSet<NodeName>,
     /// The last incarnation of each forgotten name.
@@ -96,14 +96,14 @@ impl Contacts {
     /// names a later view or another cluster. The membership record is not fsynced, and is tied to
     /// one node name.
     pub(crate) fn recall_manifest(&mut self, now: Millis, manifest: &Manifest) {
-        let is_newer = |mark: &Mark| {
+        let is_newer = |view_id: &ViewId| {
             self.latest
-                .is_none_or(|known| known.cluster == mark.cluster && known < *mark)
+                .is_none_or(|known| known.cluster == view_id.cluster && known < *view_id)
         };
-        let Some(mark) = manifest.mark().filter(is_newer) else {
+        let Some(view_id) = manifest.view_id().filter(is_newer) else {
             return;
         };
-        self.latest = Some(mark);
+        self.latest = Some(view_id);
         for entry in manifest.members() {
             self.learn(
                 now,
@@ -155,13 +155,13 @@ impl Contacts {
             self.learn(now, member);
         }
         self.last_members = view.ids().map(|id| id.name.clone()).collect();
-        self.latest = Some(view.mark());
+        self.latest = Some(view.id());
     }
 
-    /// Remembers `mark` if it identifies a later view of this node's own cluster.
-    pub(crate) fn learn_mark(&mut self, mark: Mark) {
-        if self.latest.is_some_and(|own| own.cluster == mark.cluster) {
-            self.latest = self.latest.max(Some(mark));
+    /// Remembers `id` if it identifies a later view of this node's own cluster.
+    pub(crate) fn learn_view_id(&mut self, id: ViewId) {
+        if self.latest.is_some_and(|own| own.cluster == id.cluster) {
+            self.latest = self.latest.max(Some(id));
         }
     }
 
@@ -367,7 +367,7 @@ impl Contacts {
 
 // Queries for the other rules.
 impl Contacts {
-    pub(crate) fn latest(&self) -> Option<Mark> {
+    pub(crate) fn latest(&self) -> Option<ViewId> {
         self.latest
     }
 

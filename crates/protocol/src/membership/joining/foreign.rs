@@ -65,7 +65,7 @@ impl Clusters<'_> {
         let Some(theirs) = cluster_of(hello) else {
             return false;
         };
-        // A node that asks to join this cluster gives up its own.
+        // A node that asks to join this cluster abandons its own.
         let joins_us = match &hello.role {
             Role::Following(leader) => self.facts.view.contains(leader),
             Role::Looking | Role::Member => false,
@@ -279,8 +279,8 @@ impl ForeignPeers {
         for id in &hello.forgotten {
             contacts.forget(id);
         }
-        if let Some(mark) = hello.latest.filter(|_| facts.role != Role::Member) {
-            contacts.learn_mark(mark);
+        if let Some(view_id) = hello.latest.filter(|_| facts.role != Role::Member) {
+            contacts.learn_view_id(view_id);
         }
     }
 
@@ -319,7 +319,7 @@ mod tests {
                 ..View::alone(ClusterId(cluster), peer.clone())
             };
             let hello = Hello {
-                latest: Some(view.mark()),
+                latest: Some(view.id()),
                 view: Some(view),
                 known: members.clone(),
                 ..empty_hello(Role::Member)
@@ -358,7 +358,7 @@ mod tests {
                 .into_iter()
                 .map(|m| m.id.name)
                 .collect();
-            a.node.contacts().latest() == Some(mark(OURS, 5)) && names == [name(0), name(1)]
+            a.node.contacts().latest() == Some(view_id(OURS, 5)) && names == [name(0), name(1)]
         });
     }
 
@@ -410,7 +410,7 @@ mod tests {
         meet_cluster(&mut a, THEIRS, 9, &[3]);
         a.step(Input::LinkUp(b.clone()));
         let hello = Hello {
-            latest: Some(mark(THEIRS, 9)),
+            latest: Some(view_id(THEIRS, 9)),
             ..empty_hello(Role::Following(d.id.clone()))
         };
         a.hear(&b, Msg::Hello(Box::new(hello)));
@@ -457,7 +457,7 @@ mod tests {
         let mut a = back(Planted::NONE);
         // The list predates the move of c.
         let known = vec![member(2, 0)];
-        let latest = Some(mark(OURS, 5));
+        let latest = Some(view_id(OURS, 5));
         a.node = a
             .node
             .clone()
@@ -477,7 +477,7 @@ mod tests {
         let view = View::alone(ClusterId(THEIRS), c.clone());
         let hello = Hello {
             serial: 2,
-            latest: Some(view.mark()),
+            latest: Some(view.id()),
             view: Some(view),
             seen,
             ..empty_hello(Role::Member)

@@ -193,7 +193,7 @@ mod tests {
     fn a_number_that_no_cluster_reaches_is_not_continued() {
         let mut a = Alone::listed(2, Planted::NONE);
         let b = member(1, 1);
-        let absurd = Mark {
+        let absurd = ViewId {
             epoch: Epoch((1 << 48) - 1),
             cluster: ClusterId(7),
         };
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn a_large_audience_gets_only_urgent_changes_at_once() {
-        let (first, later) = (empty_hello(Role::Looking), Some(mark(7, 2)));
+        let (first, later) = (empty_hello(Role::Looking), Some(view_id(7, 2)));
         for (peers, eager) in [(8, 8), (9, 0)] {
             let audience = Vec::from_iter((0..peers).map(|place| member(place, 1).id));
             let mut hellos = super::Hellos::default();

@@ -33,7 +33,7 @@ use crate::membership::interface::{Effect, send};
 use crate::membership::messages::{Msg, Role};
 use crate::membership::rng::Rng;
 use crate::membership::validate::ACCEPTED_INCARNATION_MAX;
-use crate::types::{Mark, Member, Millis, NodeId};
+use crate::types::{Member, Millis, NodeId, ViewId};
 use crate::view::View;
 
 /// The interval, in heartbeats, at which a follower retransmits its join request.
@@ -92,7 +92,7 @@ impl JoinState {
         let lost = self
             .leader_lost
             .is_some_and(|since| facts.now - since >= facts.heartbeats(LINK_TIMEOUT_HEARTBEATS));
-        let gave_up = hellos
+        let has_resigned = hellos
             .of(leader)
             .is_some_and(|hello| hello.role != Role::Member && !hello.leads);
         // The leader may have been voted out, and not know it yet.
@@ -103,7 +103,7 @@ impl JoinState {
             let later = |its: &View| its.cluster == view.cluster && its.epoch < view.epoch;
             its.is_some_and(later) && !view.contains(leader)
         });
-        lost || gave_up || left_out
+        lost || has_resigned || left_out
     }
 
     pub(crate) fn on_link_up(&mut self, facts: &Facts, peer: &NodeId) {
@@ -203,7 +203,11 @@ pub(crate) fn next_identity(facts: &Facts, known: u64) -> Member {
 
 /// The last view of the cluster that a bootstrapping leader continues: its own, or else the latest
 /// that a follower remembers.
-pub(crate) fn former_cluster(facts: &Facts, contacts: &Contacts, hellos: &Hellos) -> Option<Mark> {
+pub(crate) fn former_cluster(
+    facts: &Facts,
+    contacts: &Contacts,
+    hellos: &Hellos,
+) -> Option<ViewId> {
     let follows_me = Role::Following(facts.me.id.clone());
     let followers = hellos.iter().filter(|(_, it)| it.role == follows_me);
     let theirs = followers.filter_map(|(_, hello)| hello.latest);
@@ -212,7 +216,7 @@ pub(crate) fn former_cluster(facts: &Facts, contacts: &Contacts, hellos: &Hellos
 
 /// The initial view, with only the leader in it. It continues the epochs of the `former` cluster,
 /// so that nodes with an older view give way.
-pub(crate) fn bootstrap_view(facts: &Facts, former: Option<Mark>, rng: &mut Rng) -> View {
+pub(crate) fn bootstrap_view(facts: &Facts, former: Option<ViewId>, rng: &mut Rng) -> View {
     let mut view = facts.view.clone();
     if let Some(former) = former.filter(|_| !facts.planted.has(Defect::AnotherCluster)) {
         view.cluster = former.cluster;
@@ -227,7 +231,7 @@ fn best_member(clusters: Clusters<'_>) -> Option<(&NodeId, &View)> {
         let view = hello.view.as_ref()?;
         clusters.may_join(id, hello, view).then_some((id, view))
     });
-    members.max_by_key(|(id, view)| (clusters.score_of(view), view.mark(), Reverse(*id)))
+    members.max_by_key(|(id, view)| (clusters.score_of(view), view.id(), Reverse(*id)))
 }
 
 /// The first leader that invites this node to bootstrap a cluster.
@@ -326,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_gives_up_its_leader_begins_a_new_incarnation() {
+    fn a_node_that_abandons_its_leader_begins_a_new_incarnation() {
         breaks(Defect::OldIncarnationLooks, |planted| {
             let mut a = Alone::listed(2, planted);
             let b = member(1, 1);
@@ -355,7 +359,7 @@ mod tests {
         breaks(Defect::AnotherCluster, |planted| {
             let mut a = Alone::listed(2, planted);
             let b = member(1, 1);
-            let former = Mark {
+            let former = ViewId {
                 epoch: Epoch(17),
                 cluster: ClusterId(7),
             };
@@ -436,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_was_voted_out_is_given_up() {
+    fn a_leader_that_was_voted_out_is_abandoned() {
         let (mut a, _) = follower(2);
         meet_member(&mut a, &member(2, 1), 7, 2);
         assert_eq!(a.node.me().id.incarnation, 2);

@@ -133,7 +133,7 @@ mod tests {
     fn a_node_asks_those_of_its_machine_that_were_in_its_cluster() {
         breaks(Defect::NeighboursUnasked, |planted| {
             let mut a = Alone::listed(1, planted);
-            a.node.recall(Mark {
+            a.node.recall(ViewId {
                 epoch: Epoch(17),
                 cluster: ClusterId(7),
             });

@@ -137,11 +137,11 @@ impl Members {
         self
     }
 
-    /// Sets the timeout after which this node gives up missing stores although they are needed. By
-    /// default only an operator gives them up.
+    /// Sets the timeout after which this node abandons missing stores although they are needed. By
+    /// default only an operator abandons them.
     #[must_use]
-    pub fn with_give_up_after(mut self, limit: Millis) -> Self {
-        self.restore.limits_mut().give_up_after = Some(limit);
+    pub fn with_abandon_after(mut self, limit: Millis) -> Self {
+        self.restore.limits_mut().abandon_after = Some(limit);
         self
     }
 

@@ -103,12 +103,12 @@ impl Members {
         let members = self.facts.view.members.len();
         let are_all_there =
             self.bootstrap_state.is_by_number() && members >= self.bootstrap_state.begin_with();
-        let given_up = restore.give_up(self.stores(), are_all_there, self.unmet());
+        let abandoned = restore.abandon_overdue(self.stores(), are_all_there, self.unmet());
         self.restore = restore;
-        let given_up = given_up
+        let abandoned = abandoned
             .iter()
             .filter_map(|incarnation| self.silent_incarnation_of(&incarnation.name));
-        for incarnation in given_up.chain(replaced).collect::<Vec<_>>() {
+        for incarnation in abandoned.chain(replaced).collect::<Vec<_>>() {
             for id in self
                 .contacts
                 .other_names_of(&incarnation)
@@ -174,7 +174,7 @@ impl Members {
     pub(super) fn update_has_records(&mut self) {
         let found = self.disks.store().map(|store| &store.summary);
         let found = found.filter(|found| found.has_records);
-        self.facts.has_records_of = found.and_then(|found| Some(found.manifest.mark()?.cluster));
+        self.facts.has_records_of = found.and_then(|found| Some(found.manifest.view_id()?.cluster));
     }
 
     /// The incarnations whose stores the whole cluster waits for, or else some of its keys.

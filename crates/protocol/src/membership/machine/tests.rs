@@ -41,9 +41,9 @@ impl Members {
             .next_joiner(&self.facts, &self.health, self.refuses_loss())
     }
 
-    /// Makes the node remember that it was in the view `mark`.
-    pub(in crate::membership) fn recall(&mut self, mark: Mark) {
-        let (latest, known) = (Some(mark), Vec::new());
+    /// Makes the node remember that it was in the view `view_id`.
+    pub(in crate::membership) fn recall(&mut self, view_id: ViewId) {
+        let (latest, known) = (Some(view_id), Vec::new());
         self.contacts
             .recall(self.facts.now, &MembershipRecord { latest, known });
     }

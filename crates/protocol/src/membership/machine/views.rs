@@ -34,7 +34,7 @@ impl Members {
             .flatten();
         // Without a barrier there is no base view to wait for. The newcomer keeps its previous
         // store until there is one.
-        let may_replace_store = have_all.is_some() || facts.needs_room();
+        let may_replace_store = have_all.is_some() || facts.needs_headroom();
         let joiner = joiner.filter(|it| it.store.is_none() || may_replace_store);
         let is_durable = facts.synced && have_all.is_some();
         let recovered = self
@@ -48,7 +48,7 @@ impl Members {
             restored,
             recovered,
             is_commanded: self.outages.has_commands(),
-            leaves: self.leave.is_some() && leave::wants_mark(facts),
+            leaves: self.leave.is_some() && leave::wants_to_be_marked(facts),
             has_voted: agreement.voted(),
             after_loss: all_follow
                 .then(|| desired_view::epoch_after_loss(facts, &self.hellos, &self.rng)),

@@ -106,7 +106,7 @@ impl PendingLeave {
 }
 
 /// Whether this leaver should propose a view that marks it as leaving.
-pub(crate) fn wants_mark(facts: &Facts) -> bool {
+pub(crate) fn wants_to_be_marked(facts: &Facts) -> bool {
     !facts.view.leaving.contains(&facts.me.id) && may_be_leaving(facts)
 }
 

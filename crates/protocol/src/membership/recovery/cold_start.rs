@@ -75,9 +75,9 @@ pub(crate) struct ColdStart {
 pub(crate) struct RecoveryTimeouts {
     /// The configured override of [`STORE_TIMEOUT`].
     pub(crate) store_timeout: Option<Millis>,
-    /// After this time, stores are given up although they are needed. None unless an operator has
+    /// After this time, stores are abandoned although they are needed. None unless an operator has
     /// set it.
-    pub(crate) give_up_after: Option<Millis>,
+    pub(crate) abandon_after: Option<Millis>,
 }
 
 impl RecoveryTimeouts {
@@ -105,12 +105,14 @@ impl<'a> VisibleStores<'a> {
     /// The recovery plan for this node's own cluster, or else for the latest cluster that a store
     /// names. None if no store has been in that cluster.
     pub(crate) fn plan(self) -> Option<RecoveryPlan<'a>> {
-        let marks = self
+        let view_ids = self
             .shown()
-            .filter_map(|(.., store)| store.manifest().mark());
+            .filter_map(|(.., store)| store.manifest().view_id());
         let cluster = match self.facts.role {
             Role::Member => self.facts.view.cluster,
-            Role::Looking | Role::Following(_) => self.contacts.latest().or(marks.max())?.cluster,
+            Role::Looking | Role::Following(_) => {
+                self.contacts.latest().or(view_ids.max())?.cluster
+            }
         };
         Some(self.plan_for(cluster)).filter(|plan| !plan.is_empty())
     }
@@ -191,8 +193,8 @@ impl ColdStart {
 
     /// Stops waiting for the stores of these incarnations.
     pub(crate) fn forget(&mut self, incarnations: impl IntoIterator<Item = NodeId>) {
-        let room = LINKS_MAX.saturating_sub(self.unawaited.len());
-        self.unawaited.extend(incarnations.into_iter().take(room));
+        let free = LINKS_MAX.saturating_sub(self.unawaited.len());
+        self.unawaited.extend(incarnations.into_iter().take(free));
     }
 
     /// Lets the waiting view restore from the stores that are present.
@@ -221,7 +223,8 @@ impl ColdStart {
         plan.map_or_else(Vec::new, |plan| self.awaited_in(&plan))
     }
 
-    /// Whether [`give_up`](Self::give_up) will end the wait for stores if nothing changes.
+    /// Whether [`abandon_overdue`](Self::abandon_overdue) ends the wait for stores if nothing
+    /// changes.
     pub(crate) fn runs_out(&self) -> bool {
         self.enough_since.is_some()
     }
@@ -265,7 +268,7 @@ impl ColdStart {
     /// Returns the incarnations whose timeout has expired, and stops waiting for their stores.
     /// `are_all_there`: whether the view has as many members as can exist. `unmet` are the known
     /// nodes without a link that a bootstrap leader has to ask.
-    pub(crate) fn give_up(
+    pub(crate) fn abandon_overdue(
         &mut self,
         stores: VisibleStores<'_>,
         are_all_there: bool,
@@ -279,7 +282,7 @@ impl ColdStart {
                 .is_some_and(|(since, limit)| now - since >= limit)
         };
         let Some(plan) = stores.are_needed().then(|| stores.plan()).flatten() else {
-            let (waits, limit) = (stores.facts.view.waits(), self.limits.give_up_after);
+            let (waits, limit) = (stores.facts.view.waits(), self.limits.abandon_after);
             self.is_accepted |= has_waited(&mut self.needed_since, waits, limit);
             self.enough_since = None;
             return Vec::new();
@@ -301,7 +304,7 @@ impl ColdStart {
         let is_late = has_waited(
             &mut self.needed_since,
             are_most_there && is_any_missing,
-            self.limits.give_up_after,
+            self.limits.abandon_after,
         );
         let others = unmet
             .into_iter()
@@ -416,5 +419,5 @@ fn needs_acceptance(plan: &RecoveryPlan<'_>, policy: OnPossibleLoss) -> bool {
 /// Whether the hello was sent in `view`. An earlier hello may be stale.
 fn is_in(view: &View, hello: &Hello) -> bool {
     let theirs = hello.view.as_ref();
-    theirs.is_some_and(|theirs| theirs.mark() == view.mark())
+    theirs.is_some_and(|theirs| theirs.id() == view.id())
 }

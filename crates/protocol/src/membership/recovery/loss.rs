@@ -4,7 +4,7 @@
 //! Rule: **Possible loss** (views).
 //!
 //! If all members have disks, only the proposer of a view judges, and the view carries the report
-//! until an operator accepts the loss. The data on the missing disks is not given up: the view
+//! until an operator accepts the loss. The data on the missing disks is not abandoned: the view
 //! opens an outage, or waits for the stores. In any other cluster, each member reports what it has
 //! seen itself. Reports survive a cold start in the manifests.
 //!
@@ -514,7 +514,7 @@ mod tests {
         breaks(Defect::LossUnreported, |planted| {
             let mut a = Alone::listed(2, planted);
             a.node = a.node.clone().with_on_possible_loss(OnPossibleLoss::Refuse);
-            a.node.recall(Mark {
+            a.node.recall(ViewId {
                 epoch: Epoch(17),
                 cluster: ClusterId(7),
             });

@@ -4,7 +4,7 @@
 //! Rule: **Outages** (durability).
 //!
 //! Invariant: the keys of an outage stay unavailable until their stores are back, or until an
-//! operator or a configured timeout gives them up.
+//! operator or a configured timeout abandons them.
 //!
 //! - *The proposer opens the outage* in the view that evicts the members, so no request runs in
 //!   between.
@@ -116,8 +116,9 @@ impl Outages {
         let has_waited = facts.now - self.merged.1 >= limits.for_one_store();
         for outage in next.outages().to_vec() {
             let waited = facts.now - self.seen_at(&outage).unwrap_or(facts.now);
-            let is_late = limits.give_up_after.is_some_and(|it| waited >= it)
-                || facts.planted.has(Defect::TimeGivesUp) && waited >= limits.for_one_store();
+            let is_late = limits.abandon_after.is_some_and(|it| waited >= it)
+                || facts.planted.has(Defect::AbandonedByTimeout)
+                    && waited >= limits.for_one_store();
             let are_all_back = outage.absent.iter().all(|it| view.has_back(it));
             let is_witness = |it: &Absent| view.has_back(it) && (it.has_all || are_all_back);
             let may_come = |it: &Absent| is_awaited(view, it) && !has_store(view, it);
@@ -128,7 +129,7 @@ impl Outages {
                     next.continue_outage(outage.since, remainder.narrowed());
                 }
             } else if is_late || !outage.absent.iter().any(|it| is_awaited(view, it)) {
-                next.give_up_outage(outage.since);
+                next.abandon_outage(outage.since);
             }
         }
         (next.recovery != view.recovery).then_some(next)
@@ -388,7 +389,7 @@ mod tests {
 
     #[test]
     fn a_majority_serves_and_names_the_missing_nodes_for_as_long_as_they_are_away() {
-        breaks(Defect::TimeGivesUp, |planted| {
+        breaks(Defect::AbandonedByTimeout, |planted| {
             let mut cluster = Cluster::planted(5, planted);
             cluster.crash_two();
             cluster.run(2 * MINUTE);
@@ -478,7 +479,7 @@ mod tests {
 
     #[test]
     fn the_option_of_an_operator_ends_the_outage_in_its_time_and_keeps_the_alarm() {
-        let mut cluster = Cluster::of(5, |node| node.with_give_up_after(Millis(2_000)));
+        let mut cluster = Cluster::of(5, |node| node.with_abandon_after(Millis(2_000)));
         cluster.crash_two();
         cluster.run(1_900);
         assert!(cluster.has_outage());

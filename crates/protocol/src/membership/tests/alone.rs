@@ -8,7 +8,7 @@ pub(crate) struct Alone {
     pub(crate) now: Millis,
     pub(crate) serials: u64,
     /// The latest view that its peers remember.
-    pub(crate) latest: Option<Mark>,
+    pub(crate) latest: Option<ViewId>,
 }
 
 impl Alone {

@@ -7,7 +7,7 @@ pub(super) use super::interface::send;
 pub(super) use super::*;
 pub(super) use crate::agreement;
 pub(super) use crate::defect::{Defect, Planted, breaks};
-pub(super) use crate::types::{ClusterId, Epoch, Mark, Member, Millis, NodeId, NodeName};
+pub(super) use crate::types::{ClusterId, Epoch, Member, Millis, NodeId, NodeName, ViewId};
 pub(super) use crate::view::View;
 pub(super) use alone::*;
 pub(super) use net::*;
@@ -72,8 +72,8 @@ pub(crate) fn asks_to_join(node: &mut Members, from: &Member, member: &Member) -
 /// The cluster of the node a, whose other member is b.
 pub(crate) const OURS: u64 = 7;
 
-pub(crate) fn mark(cluster: u64, epoch: u64) -> Mark {
-    Mark {
+pub(crate) fn view_id(cluster: u64, epoch: u64) -> ViewId {
+    ViewId {
         epoch: Epoch(epoch),
         cluster: ClusterId(cluster),
     }
@@ -83,7 +83,7 @@ pub(crate) fn mark(cluster: u64, epoch: u64) -> Mark {
 pub(crate) fn back(planted: impl Into<Planted>) -> Alone {
     let mut a = Alone::listed(0, planted);
     let memory = MembershipRecord {
-        latest: Some(mark(OURS, 5)),
+        latest: Some(view_id(OURS, 5)),
         known: vec![member(0, 1), member(1, 1)],
     };
     a.node = a.node.clone().with_memory(&memory);

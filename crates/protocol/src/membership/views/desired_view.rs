@@ -127,7 +127,7 @@ impl ViewPlanner {
         let may_join = facts.config.on_possible_loss() == OnPossibleLoss::Continue
             && joiner.is_none_or(|joiner| joiner.store.is_none())
             && !facts.view.waits()
-            && !facts.needs_room()
+            && !facts.needs_headroom()
             && !facts.view.tracks_losses();
         Some(facts.view.next(out, joiner.filter(|_| may_join), &[]))
     }
@@ -138,7 +138,7 @@ impl ViewPlanner {
 pub(crate) fn epoch_after_loss(facts: &Facts, hellos: &Hellos, rng: &Rng) -> Epoch {
     let heard = hellos.iter().filter_map(|(_, hello)| hello.latest);
     let ours = heard.filter(|latest| latest.cluster == facts.view.cluster);
-    let latest = ours.fold(facts.view.epoch, |epoch, mark| epoch.max(mark.epoch));
+    let latest = ours.fold(facts.view.epoch, |epoch, view_id| epoch.max(view_id.epoch));
     latest.after_loss(rng.seed())
 }
 

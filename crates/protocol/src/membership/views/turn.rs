@@ -25,7 +25,7 @@ pub(crate) enum Move {
     Propose(View),
     /// Retransmit the proposal to the members that have not answered.
     Resend,
-    /// Give up the proposal, if there is one.
+    /// Abandon the proposal, if there is one.
     Abandon,
 }
 

@@ -96,13 +96,13 @@ fn a_leaver_that_counts_on_keepers_that_are_gone_loses_what_was_acknowledged() {
 #[test]
 #[ignore = "slow"]
 fn an_acknowledgement_that_counts_for_another_frame_loses_what_was_acknowledged() {
-    let given_up = Cfg {
+    let timed_out = Cfg {
         framed: true,
-        give_ups: 1,
+        frame_timeouts: 1,
         ops: 2,
         ..ONE
     };
-    violates(I2_DURABLE, Defect::AnyFrame, given_up);
+    violates(I2_DURABLE, Defect::AnyFrame, timed_out);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn a_reply_that_is_delegated_without_its_copy_is_lost() {
 
 #[test]
 #[ignore = "slow"]
-fn a_server_that_does_not_hear_the_ids_applies_a_retry_twice() {
+fn an_actor_that_does_not_hear_the_ids_applies_a_retry_twice() {
     violates(I3, Defect::NoDedup, RETRIED);
 }
 
@@ -203,7 +203,7 @@ fn a_grant_taken_for_an_acknowledgement_makes_two_owners() {
 
 #[test]
 #[ignore = "slow"]
-fn a_server_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
+fn an_actor_that_answers_what_is_not_backed_up_lets_a_read_be_forgotten() {
     let read = Cfg {
         clients: 2,
         ops: 2,
@@ -235,7 +235,7 @@ fn an_actor_passivated_without_a_version_of_its_own_is_never_served_again() {
 
 #[test]
 #[ignore = "slow"]
-fn a_deleted_server_is_back_where_its_record_goes_while_an_older_copy_is_left() {
+fn a_deleted_actor_is_back_where_its_record_goes_while_an_older_copy_is_left() {
     let cfg = Cfg {
         ops: 2,
         deletes: true,
@@ -328,7 +328,7 @@ fn a_read_that_the_barrier_does_not_wait_for_is_forgotten_with_the_next_loss() {
         I2_DURABLE,
         Defect::BarrierSkipsRead,
         Cfg {
-            slow_server: true,
+            slow_actor: true,
             ..REFUSED
         },
     );

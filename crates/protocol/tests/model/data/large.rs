@@ -94,7 +94,7 @@ fn everything_with_passivation_that_fits() {
                 ops: 2,
                 crashes: 1,
                 evicts: 1,
-                slow_server: true,
+                slow_actor: true,
                 slow_puts: true,
                 live_every: 64,
                 ..PASSIVATED
@@ -161,7 +161,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_server: true,
+                slow_actor: true,
                 slow_puts: true,
                 ..three.clone()
             },
@@ -169,7 +169,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_server: true,
+                slow_actor: true,
                 clients: 1,
                 retries: 1,
                 ..three.clone()
@@ -178,7 +178,7 @@ fn everything_that_fits() {
         ),
         (
             Cfg {
-                slow_server: true,
+                slow_actor: true,
                 slow_puts: true,
                 clients: 1,
                 ..joined_by(0)

@@ -12,7 +12,7 @@ const PRESSED: Cfg = Cfg {
     ..DEGRADED
 };
 
-/// The node of that rank joins, and has room.
+/// The node of that rank joins, and has headroom.
 fn with_newcomer(rank: u8, cfg: Cfg) -> Cfg {
     let Cfg {
         init,
@@ -40,14 +40,14 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
     let table = [
         (
             Cfg {
-                slow_server: true,
+                slow_actor: true,
                 ..DEGRADED
             },
             30_317,
         ),
         (
             Cfg {
-                room_changes: 1,
+                headroom_changes: 1,
                 ..one.clone()
             },
             4_401,
@@ -55,7 +55,7 @@ fn a_degraded_cluster_answers_reads_and_loses_nothing() {
         (
             Cfg {
                 full: 0b111,
-                room_changes: 2,
+                headroom_changes: 2,
                 crashes: 0,
                 ..one.clone()
             },
@@ -112,7 +112,7 @@ fn memory_is_short_beside_other_events() {
     let table = [
         (
             Cfg {
-                room_changes: 1,
+                headroom_changes: 1,
                 ..degraded.clone()
             },
             54_432,

@@ -62,7 +62,7 @@ fn an_actor_moves_beside_other_events() {
         (
             Cfg {
                 short: set(&[2]),
-                room_changes: 1,
+                headroom_changes: 1,
                 ..moved
             },
             78_480,
@@ -72,7 +72,7 @@ fn an_actor_moves_beside_other_events() {
                 ops: 1,
                 clients: 2,
                 direct: true,
-                slow_server: true,
+                slow_actor: true,
                 ..MOVED
             },
             91_703,

@@ -14,7 +14,7 @@ fn a_passivated_actor_is_called_again() {
     holds(
         &Cfg {
             ops: 2,
-            slow_server: true,
+            slow_actor: true,
             slow_puts: true,
             ..PASSIVATED
         },
@@ -105,7 +105,7 @@ fn an_actor_is_passivated_during_a_join_or_a_leave() {
 
 /// A deleted actor is passivated like any other, and its tombstone is gone two views later.
 #[test]
-fn a_deleted_server_is_forgotten() {
+fn a_deleted_actor_is_forgotten() {
     const DELETED: Cfg = Cfg {
         ops: 2,
         deletes: true,

@@ -31,7 +31,7 @@ fn three_members_and_two_clients() {
 fn several_versions_under_way() {
     holds(
         &Cfg {
-            slow_server: true,
+            slow_actor: true,
             ..THREE
         },
         55_387,
@@ -45,7 +45,7 @@ fn several_versions_under_way() {
     );
     holds(
         &Cfg {
-            slow_server: true,
+            slow_actor: true,
             slow_puts: true,
             crashes: 0,
             ..THREE
@@ -54,8 +54,7 @@ fn several_versions_under_way() {
     );
 }
 
-/// The production outboxes and frames, with acknowledgements that arrive after the frame was given
-/// up.
+/// The production peer queues and frames, with acknowledgements that arrive after the timeout.
 #[test]
 fn copies_in_frames() {
     let table = [
@@ -72,7 +71,7 @@ fn copies_in_frames() {
         (
             Cfg {
                 framed: true,
-                slow_server: true,
+                slow_actor: true,
                 ..THREE
             },
             133_956,
@@ -88,7 +87,7 @@ fn copies_in_frames() {
         (
             Cfg {
                 framed: true,
-                give_ups: 1,
+                frame_timeouts: 1,
                 clients: 1,
                 ops: 2,
                 ..THREE
@@ -124,7 +123,7 @@ fn requests_that_go_past_the_shard() {
     holds(
         &Cfg {
             direct: true,
-            slow_server: true,
+            slow_actor: true,
             ..THREE
         },
         56_345,

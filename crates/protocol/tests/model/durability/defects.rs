@@ -81,7 +81,7 @@ fn a_stale_store_that_counts_brings_a_deleted_actor_back() {
 
 #[test]
 #[ignore = "slow"]
-fn a_newcomer_that_keeps_its_records_brings_a_deleted_server_back() {
+fn a_newcomer_that_keeps_its_records_brings_a_deleted_actor_back() {
     let opening = &[
         Change(0),
         Fault(Kill(0)),
@@ -145,7 +145,7 @@ fn a_full_disk_that_vouches_for_its_view_hides_that_the_cluster_has_gone_on() {
 
 #[test]
 #[ignore = "slow"]
-fn a_disk_that_removes_at_once_loses_a_server_that_moves() {
+fn a_disk_that_removes_at_once_loses_an_actor_that_moves() {
     let config = Config {
         changes: false,
         ..MOVE_AND_LOSS
@@ -155,7 +155,7 @@ fn a_disk_that_removes_at_once_loses_a_server_that_moves() {
 
 #[test]
 #[ignore = "slow"]
-fn a_base_without_a_round_loses_a_server_that_moves() {
+fn a_base_without_a_round_loses_an_actor_that_moves() {
     let config = Config {
         changes: false,
         ..MOVE_AND_LOSS

@@ -77,7 +77,11 @@ impl Fingerprinter<'_> {
 
     fn disk(&mut self, disk: &Disk) {
         if !self.world.is_past_stores() {
-            self.add(&[disk.id.0 as u8, number(disk.x), disk.has_refused.into()]);
+            self.add(&[
+                disk.id.0 as u8,
+                number(disk.x),
+                disk.has_failed_checkpoint.into(),
+            ]);
             self.manifest(&disk.manifest);
             self.option(disk.previous, |it, (purged, x)| {
                 it.add(&[x as u8]);
@@ -120,7 +124,7 @@ impl Fingerprinter<'_> {
             matches!(process.removal, Removal::Held(checkpoint) if checkpoint <= process.asked_after),
             process.is_released(&world.view_of(place)),
             store.has_memory,
-            store.summary.has_refused,
+            store.summary.has_failed_checkpoint,
             store.is_read.is_none() && world.view_of(place).waits(),
             store.is_read == Some(false),
             store.manifest().changes > world.nodes[place].disk.manifest.changes,
@@ -132,7 +136,7 @@ impl Fingerprinter<'_> {
             let unanswered = process.asks.saturating_sub(heard.answers).min(2);
             self.add(&[
                 unanswered as u8 * u8::from(is_other),
-                heard.is_given_up.into(),
+                heard.is_failed.into(),
             ]);
         }
     }
@@ -165,7 +169,7 @@ impl Fingerprinter<'_> {
             world.copy.as_deref().map(lead),
         );
         self.add(&[place as u8, lead, on_copy.unwrap_or_default()]);
-        self.add(&[entry.was_given_up.into(), (entry.changes == 0).into()]);
+        self.add(&[entry.was_marked_failed.into(), (entry.changes == 0).into()]);
         self.incarnations[place].push(entry.incarnation.incarnation);
         self.epochs.push(entry.until.0);
     }

@@ -60,7 +60,7 @@ struct Config {
     evicts: bool,
     /// Stores may be lost, and one machine may be lost permanently.
     loses: bool,
-    /// Disks may be full, and are given up.
+    /// Disks may be full, and are marked failed.
     fills: bool,
     /// Such disks hang instead: they do not even record that a checkpoint has failed.
     hangs: bool,
@@ -242,12 +242,12 @@ fn nothing_is_lost_in_three_kills_or_power_losses() {
 }
 
 #[test]
-fn a_node_that_was_away_does_not_bring_a_deleted_server_back() {
+fn a_node_that_was_away_does_not_bring_a_deleted_actor_back() {
     check(DELETION, 108_397);
 }
 
 #[test]
-fn a_server_that_has_moved_stays_deleted() {
+fn an_actor_that_has_moved_stays_deleted() {
     check(MOVE_AND_DELETION, 217_173);
 }
 
@@ -267,7 +267,7 @@ fn an_actor_that_moves_survives_a_disk_that_hangs() {
 }
 
 #[test]
-fn a_server_that_has_moved_stays_deleted_though_disks_are_full() {
+fn an_actor_that_has_moved_stays_deleted_though_disks_are_full() {
     check_at_night(
         Config {
             faults: 3,

@@ -2,7 +2,7 @@
 
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::durability::{
-    Checkpoint, DiskProgress, Durability, Effect, GIVEN_UP_AFTER, Input, Manifest, StoreInfo,
+    Checkpoint, DiskProgress, Durability, Effect, FAILED_AFTER, Input, Manifest, StoreInfo,
     StoreSummary,
 };
 use statekeeper_protocol::types::{Epoch, Member, Millis, NodeId, StoreId};
@@ -32,7 +32,7 @@ pub(super) struct Disk {
     pub(super) id: StoreId,
     pub(super) manifest: Manifest,
     pub(super) x: Option<Version>,
-    pub(super) has_refused: bool,
+    pub(super) has_failed_checkpoint: bool,
     /// The previous stores that have x: their least [`Manifest::purged`], and their latest version.
     pub(super) previous: Option<(Epoch, Version)>,
 }
@@ -59,7 +59,7 @@ pub(super) enum Removal {
 pub(super) struct Process {
     pub(super) me: Member,
     pub(super) disks: Durability,
-    /// Each node has a clock of its own, which moves only when its disk is written or given up.
+    /// Each node has a clock of its own, which moves only when its disk is written or fails.
     now: Millis,
     pub(super) x: Option<Version>,
     /// The version that the next checkpoint writes. It stays if x is dropped from memory.
@@ -92,7 +92,7 @@ impl Disk {
             id: StoreId(place as u64 + NODES as u64 * lost_before),
             manifest: Manifest::default(),
             x: None,
-            has_refused: false,
+            has_failed_checkpoint: false,
             previous: None,
         }
     }
@@ -107,14 +107,14 @@ impl Disk {
         let own = self.x.map(|_| self.manifest.purged);
         let purged = own.into_iter().chain(self.previous.map(|(it, _)| it)).min();
         self.previous = purged.zip(self.newest()).filter(|_| !clear.sets_aside);
-        (self.manifest, self.x, self.has_refused) = (*clear.manifest, None, false);
+        (self.manifest, self.x, self.has_failed_checkpoint) = (*clear.manifest, None, false);
     }
 
     fn found(&self) -> StoreSummary {
         StoreSummary {
             manifest: self.manifest.clone(),
             has_records: self.x.is_some(),
-            has_refused: self.has_refused,
+            has_failed_checkpoint: self.has_failed_checkpoint,
             previous: self.previous.map(|(purged, _)| purged),
             ..StoreSummary::default()
         }
@@ -222,7 +222,7 @@ impl Process {
         };
         let has_records = self.copy(disk, &checkpoint) || has_others;
         let written = checkpoint.written(has_records, self.removal != Removal::None);
-        (disk.manifest, disk.has_refused) = (written.manifest.clone(), false);
+        (disk.manifest, disk.has_failed_checkpoint) = (written.manifest.clone(), false);
         disk.previous
             .take_if(|_| disk.manifest.supersedes_previous());
         let asks = self.latest_round();
@@ -234,10 +234,10 @@ impl Process {
         self.durable_wait = self.durable_wait.map(|_| true);
     }
 
-    /// Lets checkpoints fail until the disk is given up.
+    /// Lets checkpoints fail until the disk is marked failed.
     pub(super) fn fill(&mut self, disk: &mut Disk, view: &View, hangs: bool) {
-        (self.is_full, disk.has_refused) = (true, !hangs);
-        for time in [DUE, GIVEN_UP_AFTER] {
+        (self.is_full, disk.has_failed_checkpoint) = (true, !hangs);
+        for time in [DUE, FAILED_AFTER] {
             self.now = self.now + time;
             self.drive(disk, view);
         }
@@ -275,9 +275,9 @@ impl Process {
             && *self.store().manifest() == disk.manifest
     }
 
-    pub(super) fn is_given_up(&mut self) -> bool {
+    pub(super) fn is_failed(&mut self) -> bool {
         let me = self.me.id.clone();
-        self.progress_for(&me).is_given_up
+        self.progress_for(&me).is_failed
     }
 
     fn latest_round(&mut self) -> u64 {
@@ -337,7 +337,7 @@ impl Process {
         let mut read = disk.clone();
         if let Some(clear) = self.to_clear.clone() {
             read.replace(clear);
-            read.has_refused = true;
+            read.has_failed_checkpoint = true;
         }
         (self.recovered, self.recovered_previous) = (read.x, read.previous.map(|(_, x)| x));
         let found = Some(Box::new(read.found()));

@@ -69,8 +69,8 @@ fn a_record_that_is_removed_while_the_view_waits_is_written_again() {
     });
 }
 
-/// The disk of a is given up, and x changes. After a power loss, a writes another actor before x
-/// has reached it.
+/// The disk of a is marked failed, and x changes. After a power loss, a writes another actor before
+/// x has reached it.
 #[test]
 fn a_store_that_was_behind_is_missing_until_it_has_caught_up() {
     let opening = &[
@@ -177,7 +177,7 @@ fn a_newcomer_keeps_its_previous_store_while_the_other_disks_are_full() {
     });
 }
 
-/// The cluster recovers from its stores, and all disks are given up before any has recorded that.
+/// The cluster recovers from its stores, and all disks fail before any has recorded that.
 #[test]
 fn versions_grow_although_all_disks_are_full() {
     let opening = &[
@@ -199,7 +199,7 @@ fn versions_grow_although_all_disks_are_full() {
 /// a is new in a view that recovers from the stores, and only its disk records that view. b and c
 /// continue without a. The clock gives them the later epoch.
 #[test]
-fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_server_back() {
+fn a_view_that_only_one_disk_knows_does_not_bring_a_deleted_actor_back() {
     let opening = &[
         Fault(PowerLoss),
         Restore(ALL),

@@ -59,7 +59,7 @@ pub(super) enum Fault {
     LoseStore(NodeIndex),
     /// An operator replaces the store of a by the copy.
     PutCopyBack,
-    /// The disk accepts no writes, and is given up.
+    /// The disk accepts no writes, and is marked failed.
     FillDisk(NodeIndex),
 }
 
@@ -307,7 +307,7 @@ impl World {
         });
         let down = ALL & !running & !self.gone;
         let used = places(|place| self.nodes[place].disk.manifest.epoch > Epoch(0));
-        let with_room = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
+        let with_space = places(|place| running & bit(place) != 0 && !self.process(place).is_full);
         let is_three = |it: &Cluster| it.living == ALL && !it.view.waits();
         let can_vote = self.cluster.as_ref().is_some_and(is_three);
         let mut faults = Vec::from_iter((running != 0).then_some(Fault::PowerLoss));
@@ -315,7 +315,7 @@ impl World {
         faults.extend(only_if(config.evicts && can_vote, ALL).map(Fault::Evict));
         faults.extend(only_if(config.loses && self.gone == 0, down).map(Fault::GoForGood));
         faults.extend(only_if(config.loses, down & used).map(Fault::LoseStore));
-        faults.extend(only_if(config.fills, with_room).map(Fault::FillDisk));
+        faults.extend(only_if(config.fills, with_space).map(Fault::FillDisk));
         faults.extend((self.copy.is_some() && down & bit(0) != 0).then_some(Fault::PutCopyBack));
         faults
     }
@@ -424,7 +424,7 @@ impl World {
         let cluster = self.cluster.as_ref().filter(|it| *it.view == *view);
         let cluster = cluster.filter(|it| !view.waits() && self.newest(it.living).is_some());
         let homes = cluster.map_or(0, |it| it.homes() & it.living);
-        each(homes).any(|it| self.nodes[it].disk.x.is_none() && !self.at(it).0.is_given_up())
+        each(homes).any(|it| self.nodes[it].disk.x.is_none() && !self.at(it).0.is_failed())
     }
 
     fn write_all(&mut self) {

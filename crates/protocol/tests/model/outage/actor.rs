@@ -50,8 +50,8 @@ pub(super) enum Event {
         has_previous: bool,
         has_memory: bool,
     },
-    /// An operator gives up the keys that wait.
-    GiveUp,
+    /// An operator abandons the keys that wait.
+    AcceptLoss,
 }
 
 /// What happens to one actor alone. A call names the owner, which activates the actor unless it is
@@ -119,8 +119,8 @@ pub(super) struct Actor {
     lacks_witness: bool,
     /// Whether a view came when neither the witnesses nor an owner were left.
     may_wait: bool,
-    /// Whether an operator has given the actor up. No promise holds after that.
-    pub(super) is_given_up: bool,
+    /// Whether an operator has abandoned the actor. No promise holds after that.
+    pub(super) is_abandoned: bool,
 }
 
 impl Actor {
@@ -217,7 +217,7 @@ impl Actor {
                 self.memories[place] = read.max(self.memories[place].filter(|_| has_memory));
                 (self.owner, self.retained[place], self.tombstone) = Default::default();
             }
-            Event::GiveUp => self.is_given_up = self.waits(before),
+            Event::AcceptLoss => self.is_abandoned = self.waits(before),
         }
     }
 

@@ -146,7 +146,7 @@ impl Cluster {
                 let mut view = self.view().next(&[], None, &[]);
                 let recovery = view.recovery.as_mut()?;
                 (recovery.outages, recovery.losses) = Default::default();
-                events.push(Event::GiveUp);
+                events.push(Event::AcceptLoss);
                 next.install(view, events);
             }
             Step::Crash(places) => next.crash(config, places, events),
@@ -272,8 +272,8 @@ impl Cluster {
             let are_all_back = outage.absent.iter().all(|it| view.has_back(it));
             let is_witness = |it: &Absent| view.has_back(it) && (it.has_all || are_all_back);
             if !outage.absent.iter().any(is_witness) {
-                if config.planted.has(Defect::TimeGivesUp) {
-                    next.give_up_outage(outage.since);
+                if config.planted.has(Defect::AbandonedByTimeout) {
+                    next.abandon_outage(outage.since);
                 }
             } else if self.is_durable(view) {
                 let mut remainder = outage.clone();

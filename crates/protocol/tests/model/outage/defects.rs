@@ -58,5 +58,5 @@ fn a_gc_epoch_that_moves_during_an_outage_shuts_the_missing_stores_out() {
 #[test]
 #[ignore = "slow"]
 fn an_outage_that_ends_after_a_minute_loses_the_missing_actors() {
-    assert_caught(Defect::TimeGivesUp, TWO_OF_FIVE, Violation::Lost);
+    assert_caught(Defect::AbandonedByTimeout, TWO_OF_FIVE, Violation::Lost);
 }

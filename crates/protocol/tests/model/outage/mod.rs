@@ -25,8 +25,8 @@
 //! write their stores in the same step.
 //!
 //! The model has no second backup, no sites, no leaves, and no full, damaged or lost stores. No
-//! barrier is complete on some members only. An operator's `forget` and the option that gives
-//! stores up do to the keys what `Accept` does, so they have no steps.
+//! barrier is complete on some members only. An operator's `forget` and the option that abandons
+//! stores do to the keys what `Accept` does, so they have no steps.
 
 mod actor;
 mod cluster;
@@ -150,7 +150,7 @@ fn only_keys_without_a_proof_wait_when_two_of_five_nodes_crash() {
 }
 
 #[test]
-fn an_operator_gives_up_only_the_keys_that_wait() {
+fn an_operator_abandons_only_the_keys_that_wait() {
     let config = Config {
         has_operator: true,
         ..TWO_OF_FIVE

@@ -155,7 +155,7 @@ impl<'a> Graph<'a> {
         for event in events {
             next.take(*event, before, &settings[*to as usize]);
         }
-        (!next.is_given_up).then_some((*to, next))
+        (!next.is_abandoned).then_some((*to, next))
     }
 
     /// The liveness check: the first state from which no fault-free path leads to one in which

@@ -102,7 +102,7 @@ mod defects {
     }
 
     #[test]
-    fn a_send_whose_mark_is_forgotten_too_early_is_repeated() {
+    fn a_send_whose_high_water_mark_is_forgotten_too_early_is_repeated() {
         for restart in RESTARTS {
             let config = Config::new(1, 0, restart);
             is_caught(Defect::ForgottenBeforeStable, config, ONCE);

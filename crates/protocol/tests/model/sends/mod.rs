@@ -1,7 +1,7 @@
 //! Reliable sends, model-checked: a send that survives takes effect exactly once and in order, or
 //! its sender gets the `or_else` call exactly once. No effect survives without its cause.
 //!
-//! The [`Mailbox`]es and the [`Courier`]s are the shipped code. A sender and a receiver begin on
+//! The [`SendState`]s and the [`Courier`]s are the shipped code. A sender and a receiver begin on
 //! different nodes. Requests arrive in any order, and the receiver may refuse any send. A reply
 //! shows only what is backed up, so a failover loses nothing that a courier has seen.
 //!
@@ -17,8 +17,8 @@ use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::sends::{
-    Committed, Courier, CourierEffect, CourierInput, Delivery, MailChange, MailReply, MailRequest,
-    Mailbox, MarkOutcome, Purpose, QueuedSend, ReceiptOutcome, Screening, Settlement,
+    Committed, Courier, CourierEffect, CourierInput, Delivery, Purpose, QueuedSend, ReceiptOutcome,
+    Screening, SendChange, SendOutcome, SendReply, SendRequest, SendState, Settlement,
 };
 use statekeeper_protocol::types::{ActorKind, Epoch, Key};
 use stateright::{Model, Property};
@@ -29,7 +29,7 @@ const ONCE: &str = "no send is handled twice";
 const ORDER: &str = "sends are handled in order";
 const CAUSE: &str = "no effect lacks its cause";
 const KEPT: &str = "a send is in the outbox until it has ended";
-const ENDS: &str = "without further faults, both mailboxes become empty";
+const ENDS: &str = "without further faults, both send states become empty";
 const RETURNS: &str = "the sender gets the `or_else` call of its last send";
 
 /// The indexes of the actors, and of the nodes on which they begin.
@@ -37,7 +37,7 @@ const SENDER: usize = 0;
 const RECEIVER: usize = 1;
 const BOTH: [usize; 2] = [SENDER, RECEIVER];
 
-/// Within how many steps the mailboxes must become empty.
+/// Within how many steps the send states must become empty.
 const STEPS_MAX: usize = 200;
 
 #[derive(Clone, Copy)]
@@ -66,7 +66,7 @@ struct Sends {
 /// One version of an actor. Its history is rolled back with it, but outlives a deletion.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Actor {
-    mailbox: Mailbox,
+    send_state: SendState,
     /// The ids of its sends. An id is also the call, and the `or_else` call.
     sent: Vec<u8>,
     /// The calls that it has got, each with whether it was accepted.
@@ -77,7 +77,7 @@ struct Actor {
 struct Node {
     courier: Courier,
     /// The requests in flight, each with the index of its actor.
-    open: Vec<(usize, MailRequest, Purpose)>,
+    open: Vec<(usize, SendRequest, Purpose)>,
     wait: Option<Wait>,
 }
 
@@ -106,7 +106,7 @@ struct State {
     owners: [(usize, Epoch); 2],
     nodes: [Node; 2],
     /// The requests that no courier awaits. Each may arrive at any time, repeatedly, or never.
-    late: Vec<(usize, MailRequest)>,
+    late: Vec<(usize, SendRequest)>,
     epoch: Epoch,
     phase: Phase,
     sends: u8,
@@ -142,7 +142,7 @@ enum Fault {
     Crash(usize),
     /// The sender moves to the receiver's node. Its previous courier keeps working.
     Move,
-    /// That actor was deleted, and its tombstone is dropped with the mailbox.
+    /// That actor was deleted, and its tombstone is dropped with the send state.
     Purge(usize),
     /// The receiver forgets the mark of a third actor, whose numbers are as high as the sender's.
     RaiseFloor,
@@ -160,10 +160,10 @@ impl Node {
 
 impl State {
     /// Lets a request that can change its actor arrive later.
-    fn abandon(&mut self, to: usize, request: MailRequest) {
+    fn abandon(&mut self, to: usize, request: SendRequest) {
         let changes = match &request {
-            MailRequest::Collect(it) => !it.receipts.is_empty(),
-            other => matches!(other, MailRequest::Deliver(_) | MailRequest::Forget(_)),
+            SendRequest::Collect(it) => !it.receipts.is_empty(),
+            other => matches!(other, SendRequest::Deliver(_) | SendRequest::Forget(_)),
         };
         let late = (to, request);
         if changes && !self.late.contains(&late) {
@@ -198,7 +198,7 @@ impl State {
     fn has_each_send(&self) -> bool {
         let [sender, receiver] = &self.actors;
         sender.sent.iter().all(|id| {
-            sender.mailbox.outbox.iter().any(|it| it.call[0] == *id)
+            sender.send_state.outbox.iter().any(|it| it.call[0] == *id)
                 || receiver.handled.contains(&(*id, true))
                 || sender.handled.iter().any(|(other, _)| other == id)
         })
@@ -218,7 +218,7 @@ impl Sends {
                 actions.extend(missing.map(Action::Import));
             }
             Phase::Importing => {
-                let is_paused = |it: &usize| s.actors[*it].mailbox.is_paused;
+                let is_paused = |it: &usize| s.actors[*it].send_state.is_paused;
                 actions.extend(BOTH.into_iter().filter(is_paused).map(Action::Resume));
             }
             Phase::Before | Phase::After => {}
@@ -232,7 +232,7 @@ impl Sends {
         let is_idle = |at: usize| s.nodes[at].courier.is_idle();
         let busy = BOTH.into_iter().filter(|at| !is_idle(*at));
         actions.extend(busy.map(Action::Tick));
-        let waits = |it: &usize| s.actors[*it].mailbox.is_pending() && is_idle(s.owners[*it].0);
+        let waits = |it: &usize| s.actors[*it].send_state.is_pending() && is_idle(s.owners[*it].0);
         actions.extend(BOTH.into_iter().filter(waits).map(Action::Wake));
     }
 
@@ -248,16 +248,17 @@ impl Sends {
         faults
     }
 
-    /// A tombstone stays while it has mail, and until it is durable. Each request restarts its
-    /// grace period, which outlasts a delivery, and a receipt that relies on its floor.
+    /// A tombstone stays while it has sends or marks, and until it is durable. Each
+    /// request restarts its grace period, which outlasts a delivery, and a receipt that relies on
+    /// its floor.
     fn may_purge(&self, s: &State, actor: usize) -> bool {
-        let relies = |to: usize, request: &MailRequest| match request {
-            MailRequest::Collect(_) => (to, actor) == (SENDER, RECEIVER),
-            other => to == actor && matches!(other, MailRequest::Deliver(_)),
+        let relies = |to: usize, request: &SendRequest| match request {
+            SendRequest::Collect(_) => (to, actor) == (SENDER, RECEIVER),
+            other => to == actor && matches!(other, SendRequest::Deliver(_)),
         };
         let mut open = s.nodes.iter().flat_map(|it| &it.open);
         let mut pairs = s.nodes.iter().flat_map(|it| it.courier.report().pairs);
-        !s.actors[actor].mailbox.is_pending()
+        !s.actors[actor].send_state.is_pending()
             && s.copies[actor].is_none()
             && !s.late.iter().any(|(to, it)| relies(*to, it))
             && !open.any(|(to, it, _)| relies(*to, it))
@@ -295,7 +296,7 @@ impl Sends {
         self.drive(s, at, CourierInput::Wake { actor, has_marks });
     }
 
-    fn answer(&self, s: &mut State, at: usize, purpose: Purpose, reply: Option<MailReply>) {
+    fn answer(&self, s: &mut State, at: usize, purpose: Purpose, reply: Option<SendReply>) {
         let answered = CourierInput::Answered {
             purpose,
             since: Epoch::default(),
@@ -328,58 +329,62 @@ impl Sends {
         };
         let sender = &mut s.actors[SENDER];
         sender.sent.push(s.sends);
-        sender.mailbox.apply(MailChange::Commit(committed.into()));
+        sender
+            .send_state
+            .apply(SendChange::Commit(committed.into()));
         self.wake(s, SENDER, false);
     }
 
     /// Lets an actor serve a request.
-    fn serve(&self, s: &mut State, to: usize, it: MailRequest, accepts: bool) -> Option<MailReply> {
+    fn serve(&self, s: &mut State, to: usize, it: SendRequest, accepts: bool) -> Option<SendReply> {
         let (conditions, me) = (s.conditions(), &self.keys[to]);
-        let mailbox = &mut s.actors[to].mailbox;
+        let send_state = &mut s.actors[to].send_state;
         match it {
-            MailRequest::Collect(asked) => {
-                mailbox.apply(MailChange::Settle(Box::new(Settlement {
+            SendRequest::Collect(asked) => {
+                send_state.apply(SendChange::Settle(Box::new(Settlement {
                     actor: me.clone(),
                     receipts: asked.receipts.clone(),
                     epoch: s.epoch,
                     now_ms: 0,
                 })));
-                let collected = mailbox.collect((me, s.owners[to].1), &asked, 0..0, &conditions);
-                Some(MailReply::Collected(collected))
+                let collected = send_state.collect((me, s.owners[to].1), &asked, 0..0, &conditions);
+                Some(SendReply::Collected(collected))
             }
-            MailRequest::Forget(forgotten) => {
-                mailbox.apply(MailChange::forget(forgotten));
-                Some(MailReply::Settled)
+            SendRequest::Forget(forgotten) => {
+                send_state.apply(SendChange::forget(forgotten));
+                Some(SendReply::Settled)
             }
-            MailRequest::Deliver(delivery) => self.receive(s, to, &delivery, accepts),
-            MailRequest::Query {
+            SendRequest::Deliver(delivery) => self.receive(s, to, &delivery, accepts),
+            SendRequest::Query {
                 receiver,
                 stream,
                 number,
-            } => Some(mailbox.query(&receiver, stream, number)),
-            MailRequest::Wake | MailRequest::Resume => unreachable!("no courier asks for that"),
+            } => Some(send_state.query(&receiver, stream, number)),
+            SendRequest::Wake | SendRequest::Resume => unreachable!("no courier asks for that"),
         }
     }
 
-    fn receive(&self, s: &mut State, to: usize, it: &Delivery, accepts: bool) -> Option<MailReply> {
+    fn receive(&self, s: &mut State, to: usize, it: &Delivery, accepts: bool) -> Option<SendReply> {
         let Actor {
-            mailbox, handled, ..
+            send_state,
+            handled,
+            ..
         } = &mut s.actors[to];
-        let (outcome, reply) = match mailbox.screen(it, self.config.planted) {
+        let (outcome, reply) = match send_state.screen(it, self.config.planted) {
             Screening::Reply(reply) => return Some(reply),
             Screening::Later => return None,
             Screening::Handle if accepts => {
-                let accepted = MailReply::Decided(ReceiptOutcome::Accepted);
-                (MarkOutcome::Accepted, accepted)
+                let accepted = SendReply::Decided(ReceiptOutcome::Accepted);
+                (SendOutcome::Accepted, accepted)
             }
             Screening::Handle => {
-                let refused = MailReply::Decided(ReceiptOutcome::Refused(String::new()));
-                (MarkOutcome::Refused, refused)
+                let refused = SendReply::Decided(ReceiptOutcome::Refused(String::new()));
+                (SendOutcome::Refused, refused)
             }
         };
-        handled.push((it.call[0], outcome == MarkOutcome::Accepted));
+        handled.push((it.call[0], outcome == SendOutcome::Accepted));
         let committed = Committed::of(it, outcome, s.epoch);
-        mailbox.apply(MailChange::Commit(committed.into()));
+        send_state.apply(SendChange::Commit(committed.into()));
         Some(reply)
     }
 
@@ -406,10 +411,11 @@ impl Sends {
             Fault::Move if s.owners[SENDER].0 == RECEIVER => return None,
             Fault::Move => s.owners[SENDER].0 = RECEIVER,
             Fault::Purge(actor) => {
-                return (take(&mut s.actors[actor].mailbox) != Mailbox::default()).then_some(());
+                return (take(&mut s.actors[actor].send_state) != SendState::default())
+                    .then_some(());
             }
             Fault::RaiseFloor => {
-                let [sender, receiver] = s.actors.each_mut().map(|it| &mut it.mailbox);
+                let [sender, receiver] = s.actors.each_mut().map(|it| &mut it.send_state);
                 receiver.floor = Some(sender.last).filter(|it| *it > receiver.floor)?;
             }
         }
@@ -432,13 +438,13 @@ impl Sends {
         }
     }
 
-    /// Whether the fair schedule empties both mailboxes and lets the couriers become idle.
+    /// Whether the fair schedule empties both send states and lets the couriers become idle.
     fn ends(&self, from: &State) -> bool {
         let (mut s, mut path) = (from.clone(), Vec::new());
         let known = || self.ending.lock().expect("no check has panicked");
         while path.len() < STEPS_MAX {
             let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&s);
-            let is_done = s.actors.iter().all(|it| !it.mailbox.is_pending())
+            let is_done = s.actors.iter().all(|it| !it.send_state.is_pending())
                 && s.nodes.iter().all(|it| it.courier.is_idle())
                 && s.copies.iter().all(Option::is_none);
             if is_done || known().contains(&hash) {
@@ -477,7 +483,7 @@ impl Model for Sends {
 
     fn actions(&self, s: &State, actions: &mut Vec<Action>) {
         self.steps(s, actions);
-        let may_refuse = |to, it: &_| to == RECEIVER && matches!(it, MailRequest::Deliver(_));
+        let may_refuse = |to, it: &_| to == RECEIVER && matches!(it, SendRequest::Deliver(_));
         for (at, node) in s.nodes.iter().enumerate() {
             for (index, (to, request, _)) in node.open.iter().enumerate() {
                 actions
@@ -535,14 +541,14 @@ impl Model for Sends {
             Action::Restart => self.restart(&mut s),
             Action::Import(actor) => {
                 let (mut copy, live) = (s.copies[actor].take()?, &mut s.actors[actor]);
-                let exported = Some(take(&mut copy.mailbox)).filter(Mailbox::is_pending);
-                let mut mailbox = take(&mut live.mailbox);
-                mailbox.apply(MailChange::Import(exported.unwrap_or_default().into()));
-                *live = Actor { mailbox, ..copy };
+                let exported = Some(take(&mut copy.send_state)).filter(SendState::is_pending);
+                let mut send_state = take(&mut live.send_state);
+                send_state.apply(SendChange::Import(exported.unwrap_or_default().into()));
+                *live = Actor { send_state, ..copy };
             }
-            Action::Resume(actor) => s.actors[actor].mailbox.apply(MailChange::Resume),
+            Action::Resume(actor) => s.actors[actor].send_state.apply(SendChange::Resume),
         }
-        let is_paused = s.actors.iter().any(|it| it.mailbox.is_paused);
+        let is_paused = s.actors.iter().any(|it| it.send_state.is_paused);
         if s.phase == Phase::Importing && !s.is_incomplete() && !is_paused {
             s.phase = Phase::After;
         }

@@ -3,8 +3,8 @@
 
 use stateright::{Model, Property};
 
+use super::actor::{Call, FIRED, ROUND};
 use super::node::{Node, Waiter};
-use super::server::{Call, FIRED, ROUND};
 use super::world::{Action, Cfg, World};
 use crate::model::data::harness::net::{KEY, Set, bit, has, index};
 
@@ -125,7 +125,7 @@ fn cases() -> Vec<Property<Cfg>> {
         sometimes(NOTIFIED_REMOTELY, |cfg, w| {
             let all = bit(cfg.calls.len() as u8) - 1;
             any_active(w, |node| {
-                node.server.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))
+                node.actor.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))
             })
         }),
         sometimes(HINT_RIGHT, |_, w| has_hint_to(w, owners(w))),
@@ -182,7 +182,7 @@ fn any_active(w: &World, is_it: impl Fn(&Node) -> bool) -> bool {
 /// nodes.
 fn has_hint_to(w: &World, nodes: Set) -> bool {
     let has_hint = |node: &Node| {
-        let needs_one = node.server.is_none() && !node.shard.engine().has_authority(&KEY);
+        let needs_one = node.actor.is_none() && !node.shard.engine().has_authority(&KEY);
         needs_one
             && node
                 .shard

@@ -15,9 +15,9 @@
 
 #![allow(unreachable_pub, reason = "modules of one test")]
 
+mod actor;
 mod checks;
 mod node;
-mod server;
 mod world;
 
 use std::time::Instant;
@@ -26,8 +26,8 @@ use statekeeper_protocol::defect::Planted;
 use stateright::{Checker, HasDiscoveries, Model};
 
 use crate::support::depth::at_depth;
+use actor::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
 use checks::*;
-use server::Call::{Add, AddAndCast, AddAndSetTimer, AddAndSetTimers, Tell};
 use world::Cfg;
 use world::Fate::{Crash, Evict, Join, Leave};
 
@@ -150,7 +150,7 @@ fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() 
 }
 
 #[test]
-fn a_handler_calls_another_server_only_with_a_state_that_survives() {
+fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
     let crash = Cfg {
         fates: &[Crash],
         ..HANDLER
@@ -165,7 +165,7 @@ fn a_handler_calls_another_server_only_with_a_state_that_survives() {
 }
 
 #[test]
-fn a_handler_stops_waiting_when_its_server_moves() {
+fn a_handler_stops_waiting_when_its_actor_moves() {
     let cfg = Cfg {
         fates: &[Leave],
         ..HANDLER
@@ -199,7 +199,7 @@ fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
 }
 
 #[test]
-fn each_timer_of_a_server_and_each_round_changes_the_state_once() {
+fn each_timer_of_an_actor_and_each_round_changes_the_state_once() {
     let kill = Cfg {
         passivations: 1,
         kills: 1,
@@ -234,7 +234,7 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
 }
 
 #[test]
-fn a_watcher_follows_its_server_to_another_node() {
+fn a_watcher_follows_its_actor_to_another_node() {
     let cfg = Cfg {
         fates: &[Crash],
         ..WATCHED

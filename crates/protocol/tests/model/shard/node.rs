@@ -11,7 +11,7 @@ use statekeeper_protocol::shard::{
 };
 use statekeeper_protocol::view::View;
 
-use super::server::{self, Call, Server};
+use super::actor::{self, Actor, Call};
 use crate::model::data::harness::net::{KEY, MAIN, Val, id, index};
 
 /// A whole frame, as the shard has filled it.
@@ -57,7 +57,7 @@ pub enum Output {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Node {
     pub shard: Shard,
-    pub server: Option<Server>,
+    pub actor: Option<Actor>,
     pub watcher: Option<Watcher>,
     /// By token.
     pub waiters: BTreeMap<u64, Waiter>,
@@ -74,7 +74,7 @@ impl Node {
         };
         Self {
             shard: Shard::new(id(me), view, settings),
-            server: None,
+            actor: None,
             watcher: None,
             waiters: BTreeMap::new(),
             is_leased: true,
@@ -103,7 +103,7 @@ impl Node {
 
     /// A client makes the call with this number.
     pub fn call(&mut self, op: u8) {
-        let call = self.call_of(Waiter::Client, server::request(op));
+        let call = self.call_of(Waiter::Client, actor::request(op));
         self.handle(call);
     }
 
@@ -115,8 +115,8 @@ impl Node {
 
     /// Offers the actor for passivation. The shard decides.
     pub fn passivate(&mut self) {
-        if let Some(server) = &self.server {
-            let (key, gen_, snapshot) = (KEY.clone(), server.gen_, server.final_snapshot());
+        if let Some(actor) = &self.actor {
+            let (key, gen_, snapshot) = (KEY.clone(), actor.gen_, actor.final_snapshot());
             self.handle(Input::Passivate {
                 key,
                 gen_,
@@ -127,11 +127,11 @@ impl Node {
 
     /// Kills the actor. The next request restarts it.
     pub fn kill(&mut self) {
-        let Some(server) = self.server.take() else {
+        let Some(actor) = self.actor.take() else {
             return;
         };
-        let (key, gen_, again) = (KEY.clone(), server.gen_, false);
-        if let Some(snapshot) = server.final_snapshot() {
+        let (key, gen_, again) = (KEY.clone(), actor.gen_, false);
+        if let Some(snapshot) = actor.final_snapshot() {
             let key = key.clone();
             self.handle(Input::FinalSnapshot {
                 key,
@@ -171,8 +171,8 @@ impl Node {
                     self.waiters.insert(token, Waiter::Handler);
                 }
                 self.handle(input);
-            } else if let Some(server) = &mut self.server
-                && let Some(outcome) = server.handle_next(calls, token)
+            } else if let Some(actor) = &mut self.actor
+                && let Some(outcome) = actor.handle_next(calls, token)
             {
                 inputs.extend(outcome);
             } else if !self.has(Waiter::Watcher)
@@ -194,9 +194,9 @@ impl Node {
         match effect {
             Effect::Start {
                 gen_, ver, data, ..
-            } => self.server = Some(Server::start(gen_, ver, &data, self.planted)),
-            Effect::Run { request, .. } => self.server.as_mut()?.queue.push_back(request),
-            Effect::Stop { .. } => self.server = None,
+            } => self.actor = Some(Actor::start(gen_, ver, &data, self.planted)),
+            Effect::Run { request, .. } => self.actor.as_mut()?.queue.push_back(request),
+            Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {
@@ -210,9 +210,9 @@ impl Node {
             }
             Effect::BackedUp { token } => {
                 self.waiters.remove(&token);
-                let server = self.server.as_mut()?;
-                let ran = server.resume(token)?;
-                outputs.push(Output::Call(server.state()));
+                let actor = self.actor.as_mut()?;
+                let ran = actor.resume(token)?;
+                outputs.push(Output::Call(actor.state()));
                 return Some(ran);
             }
             // The handler has ended with its actor.
@@ -247,7 +247,7 @@ impl Node {
                 }
                 Some(Output::Reply(state))
             }
-            // A leaving node gives up its actors, with the calls that they have handled.
+            // A leaving node releases its actors, with the calls that they have handled.
             (Some(_), CallAnswer::Unknown) if is_leaving => None,
             _ => Some(Output::Broken),
         }

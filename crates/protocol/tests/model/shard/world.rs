@@ -9,8 +9,8 @@ use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::ClusterId;
 use statekeeper_protocol::view::View;
 
+use super::actor::{Call, DUE_MS, state_in};
 use super::node::{Frame, Node, Output, Waiter, Watcher};
-use super::server::{Call, DUE_MS, state_in};
 use crate::model::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, iter};
 
 /// The three nodes. The number of a node is its rank for the key: 0 is the home.
@@ -118,7 +118,7 @@ pub struct World {
     nodes: BTreeMap<u8, Shared<Node>>,
     /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
     /// sending.
-    mail: Vec<((u8, u8), Shared<Frame>)>,
+    wire: Vec<((u8, u8), Shared<Frame>)>,
     now_ms: u64,
 }
 
@@ -147,7 +147,7 @@ impl World {
             epoch: 1,
             ledger: Ledger::default(),
             nodes: iter(ALL).map(node).collect(),
-            mail: Vec::new(),
+            wire: Vec::new(),
             now_ms: 0,
         }
     }
@@ -176,7 +176,7 @@ impl World {
     /// Whether no frame is in flight, and every member has the last view and its lease.
     pub fn is_quiet(&self) -> bool {
         let is_ready = |(_, node): (u8, &Node)| node.epoch() == self.epoch && node.is_leased;
-        self.mail.is_empty() && self.nodes(self.view.members).all(is_ready)
+        self.wire.is_empty() && self.nodes(self.view.members).all(is_ready)
     }
 
     /// Whether such a waiter waits at one of these nodes.
@@ -189,30 +189,30 @@ impl World {
         // A barrier of three nodes has too many interleavings. So its frames arrive all at once,
         // between any two other events.
         if self.epoch > 1 && self.view.members == ALL {
-            acts.extend(self.mail.first().map(|_| Action::DeliverAll));
+            acts.extend(self.wire.first().map(|_| Action::DeliverAll));
         } else {
             acts.extend(
-                self.mail
+                self.wire
                     .iter()
                     .map(|&((from, to), _)| Action::Deliver { from, to }),
             );
             acts.dedup();
         }
         let left = &self.left;
-        let may_begin = left.overlap || self.mail.is_empty();
+        let may_begin = left.overlap || self.wire.is_empty();
         let may_call = may_begin && usize::from(self.called) < left.calls.len();
         for (n, node) in self.nodes(ALL) {
             let is_member = has(self.view.members, n);
             let serves = has(self.view.active(), n) && node.epoch() > 0;
-            let has_server = is_member && node.server.is_some();
+            let has_actor = is_member && node.actor.is_some();
             let may_watch = left.watchers > 0 && node.watcher.is_none();
-            let is_home = self.view.home() == Some(n) && node.shard.engine().servers() > 0;
+            let is_home = self.view.home() == Some(n) && node.shard.engine().actors() > 0;
             let all = [
                 (Action::Call(n), serves && may_call),
                 (Action::Watch(n), serves && may_begin && may_watch),
-                (Action::Passivate(n), has_server && left.passivations > 0),
-                (Action::Kill(n), has_server && left.kills > 0),
-                (Action::Lapse(n), has_server && left.lapses > 0),
+                (Action::Passivate(n), has_actor && left.passivations > 0),
+                (Action::Kill(n), has_actor && left.kills > 0),
+                (Action::Lapse(n), has_actor && left.lapses > 0),
                 (Action::Lease(n), is_member && !node.is_leased),
                 (Action::Tick(n), is_home && left.ticks > 0),
                 (Action::Install(n), is_member && node.epoch() < self.epoch),
@@ -232,8 +232,8 @@ impl World {
     pub fn apply(&mut self, action: Action) {
         match action {
             Action::Deliver { from, to } => {
-                let at = self.mail.partition_point(|(link, _)| *link < (from, to));
-                let (_, frame) = self.mail.remove(at);
+                let at = self.wire.partition_point(|(link, _)| *link < (from, to));
+                let (_, frame) = self.wire.remove(at);
                 self.step(to, |node| node.receive_frame(from, &frame.1));
             }
             Action::DeliverAll => self.deliver_all(),
@@ -284,7 +284,7 @@ impl World {
 
     fn deliver_all(&mut self) {
         for _ in 0..1_000 {
-            let Some(&((from, to), _)) = self.mail.first() else {
+            let Some(&((from, to), _)) = self.wire.first() else {
                 return;
             };
             self.apply(Action::Deliver { from, to });
@@ -307,7 +307,7 @@ impl World {
             Fate::Crash => {
                 self.view = self.view.without(bit(n));
                 self.nodes.remove(&n);
-                self.mail.retain(|((from, to), _)| *from != n && *to != n);
+                self.wire.retain(|((from, to), _)| *from != n && *to != n);
             }
             Fate::Evict => {
                 self.view = self.view.without(bit(n));
@@ -328,8 +328,8 @@ impl World {
         }
         while let Some((to, frame)) = node.next_frame() {
             if self.nodes.contains_key(&to) {
-                let at = self.mail.partition_point(|(link, _)| *link <= (n, to));
-                self.mail.insert(at, ((n, to), Shared::new(frame)));
+                let at = self.wire.partition_point(|(link, _)| *link <= (n, to));
+                self.wire.insert(at, ((n, to), Shared::new(frame)));
             }
         }
         self.nodes.insert(n, Shared::new(node));

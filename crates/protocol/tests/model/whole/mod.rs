@@ -504,7 +504,7 @@ mod defects {
     }
 
     #[test]
-    fn a_server_that_does_not_hear_the_ids_applies_a_retry_twice() {
+    fn an_actor_that_does_not_hear_the_ids_applies_a_retry_twice() {
         violates(checks::I3, Defect::NoDedup, CRASH);
     }
 }

@@ -14,7 +14,7 @@ pub fn is_owed(asked_at: u64, quiescent_since: Option<u64>) -> bool {
 }
 
 /// A client times out, although the actors are fast.
-pub fn gives_up(
+pub fn times_out(
     op: OpId,
     hint: Option<&NodeId>,
     asked_at: u64,

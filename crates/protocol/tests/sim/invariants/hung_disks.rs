@@ -1,17 +1,17 @@
-//! **Checkpoints** of `statekeeper::protocol`: a member gives its disk up when a checkpoint has
+//! **Checkpoints** of `statekeeper::protocol`: a member marks its disk failed when a checkpoint has
 //! hung for ten seconds, whichever incarnation has requested it. Pauses of the process do not
 //! count.
 
 use std::collections::BTreeMap;
 
-use statekeeper_protocol::durability::{GIVEN_UP_AFTER, TICK};
+use statekeeper_protocol::durability::{FAILED_AFTER, TICK};
 
 use super::Verdict;
 
 /// The timeout in virtual time: the clock of a node may be slow by a tenth, and it needs a tick.
-const DUE_MS: u64 = (GIVEN_UP_AFTER.0 + 2 * TICK.0) * 10 / 9;
+const DUE_MS: u64 = (FAILED_AFTER.0 + 2 * TICK.0) * 10 / 9;
 
-/// By process: when its disk must be given up, unless its checkpoint ends before.
+/// By process: when its disk must be marked failed, unless its checkpoint ends before.
 #[derive(Debug, Default)]
 pub struct HungDisks(BTreeMap<u64, u64>);
 
@@ -35,11 +35,11 @@ impl HungDisks {
     }
 
     /// A member whose timeout [is due](Self::is_due) reports the status of its disk.
-    pub fn reports(process: u64, is_given_up: bool) -> Verdict {
-        match is_given_up {
+    pub fn reports(process: u64, is_failed: bool) -> Verdict {
+        match is_failed {
             true => Ok(()),
             false => Err(format!(
-                "hung disks: the disk of process {process} is not given up after {GIVEN_UP_AFTER:?}"
+                "hung disks: the disk of process {process} is not marked failed after {FAILED_AFTER:?}"
             )),
         }
     }

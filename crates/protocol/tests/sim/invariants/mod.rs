@@ -58,7 +58,7 @@ pub enum End {
     Executed,
     /// Every attempt was refused as not executed.
     Refused,
-    /// The client gave up. The operation may have been executed.
+    /// The client stopped waiting. The operation may have been executed.
     Unknown,
 }
 

@@ -4,7 +4,7 @@
 use super::super::workflows::messages::Message;
 use super::Verdict;
 
-/// For how long a disk that works again may still count as given up, in milliseconds.
+/// For how long a disk that works again may still count as failed, in milliseconds.
 const CATCH_UP_MS: u64 = 1_000;
 
 #[derive(Debug, Default)]

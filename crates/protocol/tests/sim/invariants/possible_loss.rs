@@ -90,7 +90,7 @@ impl PossibleLoss {
         let before = self.epochs.insert(node.clone(), view.epoch);
         if before.is_some_and(|before| view.epoch.is_after_loss(before)) {
             self.forced.insert(node.clone());
-            self.given_up();
+            self.accept_loss();
         } else {
             self.forced.remove(node);
         }
@@ -153,7 +153,7 @@ impl PossibleLoss {
 
     /// The survivors continue without a majority, or a cluster bootstraps anew. Data that only the
     /// others held is lost.
-    pub fn given_up(&mut self) {
+    pub fn accept_loss(&mut self) {
         self.allowed = true;
     }
 

@@ -38,7 +38,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
     if !rng.percent(3) {
         plan.store_timeout = SHORT_STORE_TIMEOUT;
     }
-    plan.give_up_after = rng.percent(10).then_some(Millis(7_000));
+    plan.abandon_after = rng.percent(10).then_some(Millis(7_000));
     let mut outages = Outages {
         has_operator: rng.percent(20),
         returns: Vec::new(),
@@ -50,7 +50,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
 
 struct Outages {
     run: Run,
-    /// Whether an operator sometimes gives up the missing stores.
+    /// Whether an operator sometimes abandons the missing stores.
     has_operator: bool,
     /// When the node at a place returns.
     returns: Vec<(u64, Place)>,

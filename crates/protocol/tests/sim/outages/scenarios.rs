@@ -73,7 +73,7 @@ fn empty_stores_wait_for_the_last_one_with_data() -> Result<(), String> {
     assert!(all_are(&run.cluster, 4, Status::Refusing));
     run.cluster.boot(0);
     assert!(run.idle(20_000, |it| all_are(it, 5, Status::Joining))?);
-    // From now on, the simulated operator gives up the lost stores.
+    // From now on, the simulated operator abandons the lost stores.
     run.cluster.is_harmed = true;
     run.heal()
 }
@@ -88,7 +88,7 @@ fn empty_stores_report_a_loss_when_the_operators_limit_expires() -> Result<(), S
 }
 
 /// Four nodes with empty stores, in a waiting view that has lost the only node with data.
-fn four_empty_stores(give_up_after: Option<Millis>) -> Result<Run, String> {
+fn four_empty_stores(abandon_after: Option<Millis>) -> Result<Run, String> {
     let mut run = five_nodes()?;
     let cluster = &mut run.cluster;
     for number in Vec::from_iter(cluster.processes.keys().copied()) {
@@ -96,10 +96,10 @@ fn four_empty_stores(give_up_after: Option<Millis>) -> Result<Run, String> {
     }
     let empty = (1..5).map(|place| (place, Disk::new(StoreId(place as u64))));
     cluster.disks.extend(empty);
-    cluster.plan.give_up_after = give_up_after;
+    cluster.plan.abandon_after = abandon_after;
     (0..5).for_each(|place| _ = cluster.boot(place));
     // The nodes have the limit now. The simulated operator must not act on it too.
-    cluster.plan.give_up_after = None;
+    cluster.plan.abandon_after = None;
     assert!(run.idle(20_000, |it| all_are(it, 5, Status::Joining))?);
     let last = run.cluster.at(0).map_or(0, |it| it.number);
     run.cluster.kill(last, false);

@@ -1,5 +1,5 @@
 //! One activation of an actor: what it does with each request. This mirrors `src/runtime/actor/`,
-//! and leaves every decision to the shipped [`Backup`], [`Mailbox`] and job table.
+//! and leaves every decision to the shipped [`Backup`], [`SendState`] and job table.
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
@@ -11,8 +11,8 @@ use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::jobs::{JobChange, JobDecision, JobReply, JobRequest, RetryPolicy};
 use statekeeper_protocol::sends::{
-    Collect, Collected, Committed, Delivery, MailChange, MailReply, MailRequest, Mailbox,
-    MarkOutcome, NUMBERS_PER_MS, ReceiptOutcome, Screening, Settlement,
+    Collect, Collected, Committed, Delivery, NUMBERS_PER_MS, ReceiptOutcome, Screening, SendChange,
+    SendOutcome, SendReply, SendRequest, SendState, Settlement,
 };
 use statekeeper_protocol::shard::{Backup, BackupChange, FailureKind, Retry};
 use statekeeper_protocol::types::{Epoch, Key, is_page};
@@ -30,7 +30,7 @@ const POLICY: RetryPolicy = RetryPolicy {
     backoff_ms: 200,
 };
 
-/// For how long a mark is left to the courier that has delivered its send.
+/// For how long a high-water mark is left to the courier that has delivered its send.
 const RECENT_MS: u64 = 10_000;
 
 /// One activation of an actor on one node.
@@ -92,7 +92,7 @@ pub struct Context<'a> {
     pub rng: &'a mut Rng,
     pub checker: &'a mut Invariants,
     pub counts: &'a mut Counts,
-    /// Whether the actor wakes its courier, and then whether it has old marks.
+    /// Whether the actor wakes its courier, and then whether it has old high-water marks.
     pub wakes: Option<bool>,
 }
 
@@ -130,14 +130,14 @@ impl Actor {
         }
     }
 
-    pub fn mailbox(&self) -> &Mailbox {
-        static EMPTY: LazyLock<Mailbox> = LazyLock::new(Mailbox::default);
-        self.backup.mailbox().unwrap_or(&EMPTY)
+    pub fn send_state(&self) -> &SendState {
+        static EMPTY: LazyLock<SendState> = LazyLock::new(SendState::default);
+        self.backup.send_state().unwrap_or(&EMPTY)
     }
 
     /// Answers a request, or begins its handler.
     pub fn begin(&mut self, request: &Request, cx: &mut Context<'_>) -> Turn {
-        if !std::mem::replace(&mut self.is_called, true) && !self.mailbox().outbox.is_empty() {
+        if !std::mem::replace(&mut self.is_called, true) && !self.send_state().outbox.is_empty() {
             cx.wake_courier(false);
         }
         if let Some(retry) = self.backup.deduplicate(request) {
@@ -156,8 +156,8 @@ impl Actor {
         match operation {
             Operation::Call(call) => self.judge(Handler::of(call, Candidate::request(request)), cx),
             Operation::Timer => self.fire_timer(request, cx),
-            Operation::Mail(MailRequest::Deliver(delivery)) => self.receive(request, delivery, cx),
-            Operation::Mail(asked) => Turn::Done(self.answer_courier(request, asked, cx)),
+            Operation::Sends(SendRequest::Deliver(delivery)) => self.receive(request, delivery, cx),
+            Operation::Sends(asked) => Turn::Done(self.answer_courier(request, asked, cx)),
             Operation::Job(asked) => self.answer_task(request, &asked, cx),
             Operation::History => unreachable!("the owner answers a committed read"),
         }
@@ -227,14 +227,14 @@ impl Actor {
                     cx.quarantine(decode::<Call>(&timer.call).message);
                 }
             }
-            Operation::Mail(MailRequest::Deliver(delivery)) if !is_page(self.key.kind()) => {
+            Operation::Sends(SendRequest::Deliver(delivery)) if !is_page(self.key.kind()) => {
                 if !matches!(self.screen(&delivery, cx), Screening::Reply(_)) {
                     cx.quarantine(decode::<Call>(&delivery.call).message);
                     return self.refuse_send(request, &delivery, cx);
                 }
             }
             // Their callers repeat these requests.
-            Operation::Mail(_) | Operation::Job(_) | Operation::History => {}
+            Operation::Sends(_) | Operation::Job(_) | Operation::History => {}
         }
         self.fail(request, Failure::Quarantined, cx)
     }
@@ -249,15 +249,15 @@ impl Actor {
     }
 
     fn screen(&self, delivery: &Delivery, cx: &Context<'_>) -> Screening {
-        self.mailbox().screen(delivery, cx.plan.planted)
+        self.send_state().screen(delivery, cx.plan.planted)
     }
 
     fn receive(&mut self, request: &Request, delivery: Delivery, cx: &mut Context<'_>) -> Turn {
-        let accepted = self.mailbox().acceptance().outcome();
+        let accepted = self.send_state().acceptance().outcome();
         Turn::Done(match self.screen(&delivery, cx) {
-            Screening::Reply(MailReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
+            Screening::Reply(SendReply::Decided(ReceiptOutcome::BelowFloor(floor))) => {
                 let outcome = ReceiptOutcome::BelowFloor(floor.max(number_at(cx.now_ms)));
-                self.reply(request, MailReply::Decided(outcome).outcome(), cx)
+                self.reply(request, SendReply::Decided(outcome).outcome(), cx)
             }
             Screening::Reply(reply) => self.reply(request, reply.outcome(), cx),
             Screening::Later => self.fail(request, Failure::Transient, cx),
@@ -275,13 +275,13 @@ impl Actor {
     }
 
     fn refuse_send(&mut self, request: &Request, delivery: &Delivery, cx: &mut Context<'_>) -> Ran {
-        let reply = MailReply::Decided(ReceiptOutcome::Refused(String::new())).outcome();
+        let reply = SendReply::Decided(ReceiptOutcome::Refused(String::new())).outcome();
         let epoch = cx.conditions.epoch_of(self.gen_);
-        let marked = Committed::of(delivery, MarkOutcome::Refused, epoch);
+        let marked = Committed::of(delivery, SendOutcome::Refused, epoch);
         self.commit(
             request,
             reply,
-            changing(MailChange::Commit(Box::new(marked))),
+            changing(SendChange::Commit(Box::new(marked))),
             cx,
         )
     }
@@ -289,28 +289,28 @@ impl Actor {
     fn answer_courier(
         &mut self,
         request: &Request,
-        asked: MailRequest,
+        asked: SendRequest,
         cx: &mut Context<'_>,
     ) -> Ran {
-        let (mailbox, mut change) = (self.mailbox(), BackupChange::default());
+        let (send_state, mut change) = (self.send_state(), BackupChange::default());
         let reply = match asked {
-            MailRequest::Collect(asked) => return self.collect(request, asked, cx),
-            MailRequest::Wake => {
-                let has_marks = mailbox.old_marks(recent(cx)).next().is_some();
-                if has_marks || !mailbox.outbox.is_empty() {
+            SendRequest::Collect(asked) => return self.collect(request, asked, cx),
+            SendRequest::Wake => {
+                let has_marks = send_state.old_marks(recent(cx)).next().is_some();
+                if has_marks || !send_state.outbox.is_empty() {
                     cx.wake_courier(has_marks);
                 }
                 self.backup.set_tasks_outdated();
                 Blob::EMPTY
             }
-            MailRequest::Query {
+            SendRequest::Query {
                 receiver,
                 stream,
                 number,
-            } => mailbox.query(&receiver, stream, number).outcome(),
-            MailRequest::Forget(forgotten) => {
-                if !mailbox.marks.is_empty() {
-                    change.mail = MailChange::forget(forgotten);
+            } => send_state.query(&receiver, stream, number).outcome(),
+            SendRequest::Forget(forgotten) => {
+                if !send_state.marks.is_empty() {
+                    change.send_change = SendChange::forget(forgotten);
                 }
                 Blob::EMPTY
             }
@@ -321,25 +321,25 @@ impl Actor {
 
     fn collect(&mut self, request: &Request, mut asked: Collect, cx: &mut Context<'_>) -> Ran {
         let (now_ms, mut data) = (cx.now_ms, None);
-        if !asked.receipts.is_empty() && !self.mailbox().outbox.is_empty() {
-            let change = changing(MailChange::Settle(Box::new(Settlement {
+        if !asked.receipts.is_empty() && !self.send_state().outbox.is_empty() {
+            let change = changing(SendChange::Settle(Box::new(Settlement {
                 actor: self.key.clone(),
                 receipts: std::mem::take(&mut asked.receipts),
                 epoch: cx.conditions.epoch_of(self.gen_),
                 now_ms,
             })));
             let written = self.backup.write_with(request, &[], change, || now_ms);
-            data = written.expect("the backup has room");
+            data = written.expect("the backup fits");
         }
         let collected = if request.is_forwarded() {
             cx.wake_courier(false);
             Collected::default()
         } else {
             let owner = (&self.key, self.gen_);
-            self.mailbox()
+            self.send_state()
                 .collect(owner, &asked, recent(cx), cx.conditions)
         };
-        let reply = MailReply::Collected(collected).outcome();
+        let reply = SendReply::Collected(collected).outcome();
         Ran::Done { reply, data }
     }
 
@@ -400,13 +400,14 @@ impl Actor {
         cx: &mut Context<'_>,
     ) -> Ran {
         let of_history = change.history.as_ref();
-        if change.mail.has_sends() || of_history.is_some_and(|it| it.mail.has_sends()) {
+        if change.send_change.has_sends() || of_history.is_some_and(|it| it.send_change.has_sends())
+        {
             cx.wake_courier(false);
         }
         let written = self
             .backup
             .write_with(request, &reply, change, || cx.now_ms);
-        let data = written.expect("the backup has room");
+        let data = written.expect("the backup fits");
         Ran::Done { reply, data }
     }
 
@@ -464,9 +465,9 @@ fn report_verdict((reply, _): &JobDecision, message: Message, cx: &mut Context<'
     }
 }
 
-fn changing(mail: MailChange) -> BackupChange {
+fn changing(send_change: SendChange) -> BackupChange {
     BackupChange {
-        mail,
+        send_change,
         ..BackupChange::default()
     }
 }

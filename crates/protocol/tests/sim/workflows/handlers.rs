@@ -7,7 +7,7 @@ use statekeeper_protocol::history::{
     EditContext, HistoryEdit, NewEvent, PageOrder, Retention, StoredHistory,
 };
 use statekeeper_protocol::jobs::{JobChange, JobId, StoredJob};
-use statekeeper_protocol::sends::{Committed, Delivery, MailChange, MarkOutcome, QueuedSend};
+use statekeeper_protocol::sends::{Committed, Delivery, QueuedSend, SendChange, SendOutcome};
 use statekeeper_protocol::shard::{Backup, BackupChange, HistoryChange, StateChange, TimerChange};
 use statekeeper_protocol::snapshot::StoredTimer;
 use statekeeper_protocol::types::Epoch;
@@ -109,7 +109,7 @@ impl Actor {
             };
             change.history = self.edit_history(HistoryEdit::Append(events, retention), cx);
         }
-        change.mail = self.mail(sends, handler.delivery.as_ref(), cx);
+        change.send_change = self.send_change(sends, handler.delivery.as_ref(), cx);
         change.state = StateChange::State(encode(&state));
         change
     }
@@ -134,7 +134,7 @@ impl Actor {
             }
         };
         change.history = self.edit_history(HistoryEdit::Replace(next), cx);
-        change.mail = self.mail(sends, Some(delivery), cx);
+        change.send_change = self.send_change(sends, Some(delivery), cx);
         change
     }
 
@@ -143,32 +143,36 @@ impl Actor {
         let of_edit = EditContext {
             actor: (ACCOUNT, self.key.name()),
             is_on_disk: true,
-            outbox: &self.mailbox().outbox,
+            outbox: &self.send_state().outbox,
             now_ms: cx.now_ms,
             page_bytes: PAGE_BYTES,
             planted: cx.plan.planted,
         };
         let sends = next.edit(edit, of_edit);
-        let (mail, growth) = (self.mail(sends, None, cx), 0);
-        Some(Box::new(HistoryChange { next, mail, growth }))
+        let (send_change, growth) = (self.send_change(sends, None, cx), 0);
+        Some(Box::new(HistoryChange {
+            next,
+            send_change,
+            growth,
+        }))
     }
 
-    /// The change of the mailbox for these new sends, and for the send that has arrived.
-    fn mail(
+    /// The change of the send state for these new sends, and for the send that has arrived.
+    fn send_change(
         &self,
         mut sends: Vec<QueuedSend>,
         delivery: Option<&Delivery>,
         cx: &mut Context<'_>,
-    ) -> MailChange {
+    ) -> SendChange {
         if sends.is_empty() && delivery.is_none() {
-            return MailChange::None;
+            return SendChange::None;
         }
         let epoch = cx.conditions.epoch_of(self.gen_);
         for send in &mut sends {
             (send.number, send.made_ms, send.epoch) = (number_at(cx.now_ms), cx.now_ms, epoch);
         }
-        let arrival = delivery.map(|it| Committed::of(it, MarkOutcome::Accepted, epoch));
-        MailChange::Commit(Box::new(Committed {
+        let arrival = delivery.map(|it| Committed::of(it, SendOutcome::Accepted, epoch));
+        SendChange::Commit(Box::new(Committed {
             sends,
             stream: cx.rng.between(1, 1 << 32),
             ..arrival.unwrap_or_default()

@@ -6,7 +6,7 @@ use statekeeper_protocol::codec;
 use statekeeper_protocol::engine::Request;
 use statekeeper_protocol::history::{HistoryQuery, HistorySlice};
 use statekeeper_protocol::jobs::JobRequest;
-use statekeeper_protocol::sends::MailRequest;
+use statekeeper_protocol::sends::SendRequest;
 use statekeeper_protocol::shard::requests;
 use statekeeper_protocol::types::{ActorKind, Key, RequestId};
 
@@ -111,7 +111,7 @@ impl Call {
 #[derive(Debug)]
 pub enum Operation {
     Call(Call),
-    Mail(MailRequest),
+    Sends(SendRequest),
     Job(JobRequest),
     Timer,
     History,
@@ -125,7 +125,7 @@ impl Operation {
             [JOB, asked @ ..] => Self::Job(codec::read(asked).expect("a request of a job")),
             [HISTORY_READ, ..] => Self::History,
             other if requests::time_of(other).is_some() => Self::Timer,
-            other => Self::Mail(requests::mail_of(other).expect("a request about sends")),
+            other => Self::Sends(requests::send_request_of(other).expect("a request about sends")),
         }
     }
 }

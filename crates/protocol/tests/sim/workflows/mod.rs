@@ -3,9 +3,9 @@
 //! running when a node died.
 //!
 //! ```text
-//!   clients ──▶ Shard ⇄ actor: Backup, Mailbox, JobTable, StoredHistory ──▶ Courier, job tasks
-//!                 ▲                                                                │
-//!                 └──────────── requests, after a wait for Durability ◀────────────┘
+//!   clients ──▶ Shard ⇄ actor: Backup, SendState, JobTable, StoredHistory ──▶ Courier, job tasks
+//!                 ▲                                                                  │
+//!                 └──────────── requests, after a wait for Durability ◀──────────────┘
 //! ```
 //!
 //! | file | job |
@@ -261,10 +261,10 @@ impl Cluster {
         let pages = self.checker.positions.pages.iter().cloned();
         (0..ACCOUNTS).map(account).chain(pages).find_map(|key| {
             let backup = self.newest(&key);
-            let mail = backup.mailbox().filter(|it| it.is_pending());
+            let send_state = backup.send_state().filter(|it| it.is_pending());
             let (timers, jobs) = (backup.timers(), &backup.jobs().0);
-            (mail.is_some() || !timers.is_empty() || !jobs.is_empty())
-                .then(|| format!("{key:?} has work left: {mail:?} {timers:?} {jobs:?}"))
+            (send_state.is_some() || !timers.is_empty() || !jobs.is_empty())
+                .then(|| format!("{key:?} has work left: {send_state:?} {timers:?} {jobs:?}"))
         })
     }
 
@@ -276,7 +276,7 @@ impl Cluster {
             false => self.checker.losses.allowed,
         };
         if may_have_lost && matches!(scenario, Scenario::Faults(_)) {
-            self.count("runs that have given up state");
+            self.count("runs that have abandoned state");
             return Ok(());
         }
         self.count("runs whose effects are checked");

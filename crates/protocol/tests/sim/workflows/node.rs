@@ -9,7 +9,7 @@ use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability;
 use statekeeper_protocol::engine::{CallAnswer, Ran, Request};
 use statekeeper_protocol::membership::{self, Status};
-use statekeeper_protocol::sends::{Courier, CourierEffect, CourierInput, MailReply, Purpose};
+use statekeeper_protocol::sends::{Courier, CourierEffect, CourierInput, Purpose, SendReply};
 use statekeeper_protocol::shard::{Backup, Cast, Effect, Input, requests};
 use statekeeper_protocol::types::{Epoch, Key, NodeId};
 use statekeeper_protocol::view::View;
@@ -282,7 +282,7 @@ impl Cluster {
     pub(super) fn begin_durable(&self, p: u64) -> Option<Epoch> {
         let process = self.processes.get(&p)?;
         let statuses = process.members.standings(process.clock(self.now));
-        let all_work = !statuses.is_empty() && statuses.iter().all(|it| !it.is_given_up);
+        let all_work = !statuses.is_empty() && statuses.iter().all(|it| !it.is_failed);
         all_work.then_some(process.members.view().epoch)
     }
 
@@ -351,7 +351,7 @@ impl Cluster {
             Asker::Client(call) => self.answer_caller(p, call, outcome),
             Asker::Reader(reader) => self.answer_reader(reader, outcome),
             Asker::Courier(purpose, since) => {
-                let read = |it: Blob| MailReply::read(&it).ok_or_else(String::new);
+                let read = |it: Blob| SendReply::read(&it).ok_or_else(String::new);
                 let answered = CourierInput::Answered {
                     purpose,
                     since,
@@ -393,7 +393,7 @@ impl Cluster {
                     purpose,
                 } => {
                     let asker = Asker::Courier(purpose, epoch);
-                    self.call(p, to, requests::mail(&request), asker);
+                    self.call(p, to, requests::send_request(&request), asker);
                 }
                 CourierEffect::AwaitStable { since } => match self.begin_durable(p) {
                     Some(_) => self.await_disks(p, since, Asker::Stable),

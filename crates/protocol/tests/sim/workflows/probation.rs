@@ -109,7 +109,7 @@ impl Actor {
                 let data = self.backup.announce(&id, attempted, cx.now_ms);
                 // The request's own version withdraws the attempt, unless the handler runs.
                 self.backup.set_evidence(&id, evidence, cx.now_ms);
-                Turn::Announces(handler, data.expect("the backup has room"))
+                Turn::Announces(handler, data.expect("the backup fits"))
             }
             _ if ruling == Ruling::Later || handler.waited_ms >= WAIT_MAX_MS => {
                 Turn::Done(self.defer(cx))

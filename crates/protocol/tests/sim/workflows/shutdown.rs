@@ -109,7 +109,7 @@ impl Cluster {
         };
         let (place, incarnation) = (process.place, process.id().incarnation);
         self.incarnations.insert(place, incarnation);
-        self.stopped_in_order.insert(place);
+        self.stopped_gracefully.insert(place);
         self.finish_writes(p);
         // Its connections close half a second later.
         let delay = self.rng.between(600, 2_500);

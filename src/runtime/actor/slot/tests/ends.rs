@@ -3,10 +3,10 @@
 use super::*;
 
 #[tokio::test]
-async fn a_panic_ends_one_server_and_no_other() {
+async fn a_panic_ends_one_actor_and_no_other() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let (bad, _good) = (bench.server("bad"), bench.server("good"));
+        let (bad, _good) = (bench.actor("bad"), bench.actor("good"));
         let _replies = [
             bench.call("bad", 0),
             bench.call("good", 2),
@@ -26,14 +26,14 @@ async fn a_panic_ends_one_server_and_no_other() {
 async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = bench.server("slow");
+        let actor = bench.actor("slow");
         let _reply = bench.call("slow", -10);
-        server.kill();
+        actor.kill();
         let heard = bench.hears_of(2).await;
         assert_eq!(heard, ["slow ended", "slow was asked -10"]);
         // A second kill changes nothing: the shard is notified of the exit only once.
-        server.kill();
-        let _other = bench.server("other");
+        actor.kill();
+        let _other = bench.actor("other");
         let _reply = bench.call("other", 1);
         assert_eq!(bench.hears().await, "other 1");
     }
@@ -43,11 +43,11 @@ async fn one_that_is_killed_while_it_waits_gives_its_call_back() {
 async fn an_actor_that_its_shard_stops_reports_nothing() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let (server, _other) = (bench.server("gone"), bench.server("other"));
+        let (actor, _other) = (bench.actor("gone"), bench.actor("other"));
         let _first = bench.call("gone", 1);
         assert_eq!(bench.hears().await, "gone 1");
-        server.stop();
-        give(&server, request(2));
+        actor.stop();
+        give(&actor, request(2));
         let _reply = bench.call("other", 1);
         assert_eq!(bench.hears().await, "other 1");
     }
@@ -57,7 +57,7 @@ async fn an_actor_that_its_shard_stops_reports_nothing() {
 async fn where_the_shard_has_ended_nobody_waits() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let _server = bench.server("one");
+        let _actor = bench.actor("one");
         bench.shard.inbox.close();
         let Ok(CallReply::Later(wait)) = bench.call("one", 1) else {
             unreachable!("its actor is there");
@@ -77,7 +77,7 @@ async fn where_the_shard_has_ended_nobody_waits() {
 async fn nobody_goes_on_where_the_shard_has_ended() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let _server = bench.server("slow");
+        let _actor = bench.actor("slow");
         let Ok(CallReply::FromHandler(wait)) = bench.call("slow", -10) else {
             unreachable!("it waits for a permit");
         };
@@ -90,12 +90,12 @@ async fn nobody_goes_on_where_the_shard_has_ended() {
 }
 
 #[tokio::test]
-async fn an_own_actor_ends_with_its_server() {
+async fn a_ractor_actor_ends_with_its_actor() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        bench.server("stopped").stop();
-        bench.server("killed").kill();
-        bench.server("crashed");
+        bench.actor("stopped").stop();
+        bench.actor("killed").kill();
+        bench.actor("crashed");
         drop(bench.call("crashed", 0));
         let heard = bench.hears_of(3).await;
         assert_eq!(heard, ["crashed ended", "crashed failed", "killed ended"]);
@@ -109,12 +109,12 @@ async fn an_own_actor_ends_with_its_server() {
 async fn a_destructor_that_panics_harms_nobody() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = Hosted::new(PanicsOnDrop, is_shared);
-        let server = bench.server_from(&server, "one", (Blob::EMPTY, 0));
-        give(&server, request(5));
+        let hosted = Hosted::new(PanicsOnDrop, is_shared);
+        let actor = bench.actor_from(&hosted, "one", (Blob::EMPTY, 0));
+        give(&actor, request(5));
         assert_eq!(bench.hears().await, "one gave 5");
-        assert!(bench.shard.residents.remove(server.instance()).is_some());
-        drop(server);
+        assert!(bench.shard.residents.remove(actor.instance()).is_some());
+        drop(actor);
         all_dropped().await;
     }
 }
@@ -124,14 +124,14 @@ async fn a_destructor_that_panics_harms_nobody() {
 async fn only_an_actor_whose_init_panics_counts_as_failed_to_start() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = Hosted::new(PanicsInInit, is_shared);
-        for (server, failed_to_start) in [
-            (bench.server_from(&server, "one", (Blob::EMPTY, 0)), true),
-            (bench.server("one"), false),
+        let hosted = Hosted::new(PanicsInInit, is_shared);
+        for (actor, failed_to_start) in [
+            (bench.actor_from(&hosted, "one", (Blob::EMPTY, 0)), true),
+            (bench.actor("one"), false),
         ] {
-            give(&server, request(0));
+            give(&actor, request(0));
             assert_eq!(bench.hears_of(2).await, ["one ended", "one gave failed"]);
-            assert_eq!(server.instance().failed_to_start(), failed_to_start);
+            assert_eq!(actor.instance().failed_to_start(), failed_to_start);
         }
     }
 }
@@ -151,8 +151,8 @@ async fn a_late_duplicate_of_a_failed_call_does_not_run() {
         let mut came_to = Vec::new();
         for (ver, number, fixed) in [(0, 0, false), (1, 0, true), (1, 5, true), (2, 0, true)] {
             bench.is_fixed.store(fixed, Relaxed);
-            let server = bench.server_from(&*bench.sums, "one", (data.clone(), ver));
-            give(&server, with_id(number as u128, number));
+            let actor = bench.actor_from(&*bench.sums, "one", (data.clone(), ver));
+            give(&actor, with_id(number as u128, number));
             let ToShard::Ran { ran, .. } = bench.hears_item().await else {
                 unreachable!("it was given a call");
             };
@@ -167,8 +167,8 @@ async fn a_late_duplicate_of_a_failed_call_does_not_run() {
             if !fixed {
                 assert_eq!(bench.hears().await, "one ended");
             }
-            bench.shard.residents.remove(server.instance());
-            server.stop();
+            bench.shard.residents.remove(actor.instance());
+            actor.stop();
         }
         assert_eq!(came_to, ["failed", "failed", "5", "failed"]);
     }
@@ -188,10 +188,10 @@ async fn a_timer_that_cannot_be_read_here_stays() {
             permits: Arc::new(Semaphore::new(0)),
             is_fixed: Arc::default(),
         }));
-        let mut server = ActiveServer::new(hosting, snapshot(written), 1);
+        let mut actor = ActiveActor::new(hosting, snapshot(written), 1);
         let mut fire = async |now| {
             let request = requests::timer(now, now);
-            let served = server.serve(&instance, &bench.shard.this_node, &request, &drop);
+            let served = actor.serve(&instance, &bench.shard.this_node, &request, &drop);
             match served.await.ran {
                 Ran::Done { data, .. } => data,
                 Ran::Unchanged { .. } | Ran::Unknown => unreachable!("it is no retry"),

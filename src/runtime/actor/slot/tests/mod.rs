@@ -27,7 +27,7 @@ use crate::util::sync::{Mutex, lock};
 
 use super::*;
 use crate::runtime::actor::contain::{all_dropped, contained};
-use crate::runtime::actor::hosted::{Hosted, ServerType, Start};
+use crate::runtime::actor::hosted::{Hosted, HostedType, Start};
 use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::actor::tests::backup;
 use crate::runtime::client::pending_replies::{CallRejection, ClientInfo};
@@ -148,10 +148,10 @@ impl Actor for Supervisor {
         event: SupervisionEvent,
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
-        if let SupervisionEvent::ActorFailed(actor, _) = event {
-            let server = lock(&self.actors).remove(&actor.get_id());
-            let server = server.expect("only the ractor actors of actors fail");
-            self.shard.inbox.push(ToShard::Ended(server));
+        if let SupervisionEvent::ActorFailed(ractor_actor, _) = event {
+            let actor = lock(&self.actors).remove(&ractor_actor.get_id());
+            let actor = actor.expect("only the ractor actors of actors fail");
+            self.shard.inbox.push(ToShard::Ended(actor));
         }
         Ok(())
     }
@@ -203,32 +203,32 @@ impl Bench {
         }
     }
 
-    fn server(&self, name: &str) -> Arc<dyn Resident> {
-        self.server_from(&*self.sums, name, (Blob::EMPTY, 0))
+    fn actor(&self, name: &str) -> Arc<dyn Resident> {
+        self.actor_from(&*self.sums, name, (Blob::EMPTY, 0))
     }
 
     /// Starts an actor from `data`, its backup at version `ver`.
-    fn server_from(
+    fn actor_from(
         &self,
-        server: &dyn ServerType,
+        hosted: &dyn HostedType,
         name: &str,
         (data, ver): (Blob, u64),
     ) -> Arc<dyn Resident> {
-        let key = Key::new(ActorKind::of(server.name()), name);
+        let key = Key::new(ActorKind::of(hosted.name()), name);
         // The lock blocks the supervisor until the ractor actor is in the map.
         let mut actors = lock(&self.actors);
-        let server = server.start(Start {
+        let actor = hosted.start(Start {
             instance: Arc::new(Instance::new(key, Epoch(1), 0)),
             shard: Arc::clone(&self.shard),
             data,
             ver,
             supervisor: self.supervisor.get_cell(),
         });
-        if let Some(actor) = server.actor() {
-            actors.insert(actor, Arc::clone(server.instance()));
+        if let Some(ractor_actor) = actor.ractor_actor() {
+            actors.insert(ractor_actor, Arc::clone(actor.instance()));
         }
-        self.shard.residents.insert(server.clone());
-        server
+        self.shard.residents.insert(actor.clone());
+        actor
     }
 
     /// A client calls an actor.
@@ -279,9 +279,9 @@ impl Bench {
 }
 
 /// Queues a call as the shard does, and runs the queue.
-fn give(server: &Arc<dyn Resident>, request: Request) {
-    if server.queue(request) {
-        Arc::clone(server).run();
+fn give(actor: &Arc<dyn Resident>, request: Request) {
+    if actor.queue(request) {
+        Arc::clone(actor).run();
     }
 }
 
@@ -291,9 +291,9 @@ fn request(number: i64) -> Request {
 
 fn said(item: &ToShard) -> String {
     match item {
-        ToShard::Served { server, ran, .. } => format!("{} {}", server.key.name(), outcome(ran)),
-        ToShard::Ran { server, ran } => format!("{} gave {}", server.key.name(), outcome(ran)),
-        ToShard::Ended(server) => format!("{} ended", server.key.name()),
+        ToShard::Served { actor, ran, .. } => format!("{} {}", actor.key.name(), outcome(ran)),
+        ToShard::Ran { actor, ran } => format!("{} gave {}", actor.key.name(), outcome(ran)),
+        ToShard::Ended(actor) => format!("{} ended", actor.key.name()),
         ToShard::Call { key, request, .. } => {
             let Some(Operation::Call { call, .. }) = Operation::read(request.call()) else {
                 unreachable!("nothing else is asked");
@@ -320,7 +320,7 @@ fn outcome(ran: &Ran) -> String {
 async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let (slow, _quick) = (bench.server("slow"), bench.server("quick"));
+        let (slow, _quick) = (bench.actor("slow"), bench.actor("quick"));
         for number in [-10, -20, 5] {
             give(&slow, request(number));
         }
@@ -337,19 +337,19 @@ async fn while_one_waits_the_others_go_on_and_its_own_calls_keep_their_order() {
 }
 
 #[tokio::test]
-async fn a_call_that_finds_its_server_busy_goes_to_the_shard() {
+async fn a_call_that_finds_its_actor_busy_goes_to_the_shard() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = bench.server("one");
+        let actor = bench.actor("one");
         let first = bench.call("one", -10).unwrap();
         assert!(matches!(first, CallReply::FromHandler(_)));
-        assert!(server.has_work());
+        assert!(actor.has_work());
         let second = bench.call("one", 1).unwrap();
         assert!(matches!(second, CallReply::Later(_)));
         assert_eq!(bench.hears().await, "one was asked 1");
         bench.permits.add_permits(1);
         assert_eq!(bench.hears().await, "one 10");
-        until("it is idle", || !server.has_work()).await;
+        until("it is idle", || !actor.has_work()).await;
     }
 }
 
@@ -361,7 +361,7 @@ async fn outcomes_are_reported_in_order_whoever_called() {
     const CALLS: i64 = 200;
     for is_shared in SHARING_MODES {
         let bench = Arc::new(Bench::new(is_shared).await);
-        let server = bench.server("one");
+        let actor = bench.actor("one");
         for _ in 0..CLIENTS {
             let bench = Arc::clone(&bench);
             tokio::spawn(async move {
@@ -375,9 +375,9 @@ async fn outcomes_are_reported_in_order_whoever_called() {
         while sum < CLIENTS * CALLS {
             match bench.hears_item().await {
                 ToShard::Call { request, .. } => {
-                    if server.queue(request) {
-                        let server = Arc::clone(&server);
-                        tokio::spawn(async move { server.run() });
+                    if actor.queue(request) {
+                        let actor = Arc::clone(&actor);
+                        tokio::spawn(async move { actor.run() });
                     }
                 }
                 ToShard::Served { ran, .. } | ToShard::Ran { ran, .. } => {
@@ -396,11 +396,11 @@ async fn outcomes_are_reported_in_order_whoever_called() {
 async fn a_read_of_what_is_backed_up_waits_for_nobody() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let _server = bench.server("one");
+        let _actor = bench.actor("one");
         let id = Some(RequestId(7));
         let again = || bench.ask("one", Request { id, ..request(5) }).unwrap();
         assert!(matches!(again(), CallReply::Later(_)));
-        let ToShard::Served { server, .. } = bench.hears_item().await else {
+        let ToShard::Served { actor, .. } = bench.hears_item().await else {
             unreachable!("its state has changed");
         };
         // The read must go through the shard, since the new state is not replicated yet.
@@ -409,7 +409,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         let member = Member::new(NodeId::new("a@h", 1), "h:1");
         let view = View::alone(ClusterId(7), member);
         bench.shard.lease.set(&view, Millis(u64::MAX));
-        server.set_backed_up(&view, 1);
+        actor.set_backed_up(&view, 1);
         let waits = || (bench.shard.load.bytes(), bench.shard.load.clients());
         let before = waits();
         let CallReply::Now(CallAnswer::Reply(reply)) = again() else {
@@ -418,7 +418,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
         assert_eq!(call::read_outcome(&reply).map(encoding::read), Ok(Ok(5)));
         assert!(bench.heard().is_none());
         assert_eq!(waits(), before);
-        server.end();
+        actor.end();
         assert!(matches!(again(), CallReply::Later(_)));
     }
 }
@@ -427,7 +427,7 @@ async fn a_read_of_what_is_backed_up_waits_for_nobody() {
 async fn where_too_many_wait_nothing_is_handled() {
     for is_shared in SHARING_MODES {
         let bench = Bench::with(1, is_shared).await;
-        let _server = bench.server("one");
+        let _actor = bench.actor("one");
         let first = bench.call("one", 1);
         assert_eq!(bench.hears().await, "one 1");
         assert!(matches!(
@@ -444,10 +444,10 @@ async fn where_too_many_wait_nothing_is_handled() {
 /// If the inner handler ran nested in the outer one, the stack could grow without bound, and one
 /// panic could get the other's report.
 #[tokio::test]
-async fn a_handler_that_calls_another_server_leaves_the_call_to_the_shard() {
+async fn a_handler_that_calls_another_actor_leaves_the_call_to_the_shard() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let _server = bench.server("inner");
+        let _actor = bench.actor("inner");
         let outer = std::pin::pin!(async {
             drop(bench.call("inner", 0));
             panic!("the outer one");
@@ -460,31 +460,31 @@ async fn a_handler_that_calls_another_server_leaves_the_call_to_the_shard() {
 }
 
 #[tokio::test]
-async fn many_calls_of_one_server_do_not_hold_up_other_tasks() {
+async fn many_calls_of_one_actor_do_not_hold_up_other_tasks() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = bench.server("one");
+        let actor = bench.actor("one");
         for _ in 0..10 * AT_ONCE_MAX {
-            server.queue(request(1));
+            actor.queue(request(1));
         }
-        Arc::clone(&server).run();
+        Arc::clone(&actor).run();
         // No other task has run yet, so these are the outcomes of the first run alone.
         assert_eq!(std::iter::from_fn(|| bench.heard()).count(), AT_ONCE_MAX);
         until("the others follow", || {
             std::iter::from_fn(|| bench.heard()).count();
-            !server.has_work()
+            !actor.has_work()
         })
         .await;
     }
 }
 
 #[tokio::test]
-async fn servers_wait_while_the_shard_has_too_many_outcomes() {
+async fn actors_wait_while_the_shard_has_too_many_outcomes() {
     for is_shared in SHARING_MODES {
         let bench = Bench::new(is_shared).await;
-        let server = bench.server("one");
+        let actor = bench.actor("one");
         bench.shard.load.add_outcome(1 << 20);
-        give(&server, request(1));
+        give(&actor, request(1));
         tokio::task::yield_now().await;
         assert!(bench.heard().is_none());
         bench.shard.load.take_outcomes(1 << 20);

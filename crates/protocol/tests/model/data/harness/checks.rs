@@ -107,7 +107,7 @@ fn quiesced(cfg: &Cfg, w: &World, lacks_memory: bool) -> Option<World> {
             cfg.install(&mut w, n, last);
         }
         if cfg.lacks_memory() {
-            cfg.set_room(&mut w, n, lacks_memory);
+            cfg.set_headroom(&mut w, n, lacks_memory);
         }
     }
     settle(cfg, &mut w);
@@ -173,8 +173,9 @@ pub fn arrives(cfg: &Cfg, w: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Bounded liveness: the faults end, and all members have room. Then every active node must answer
-/// a request and see all acknowledged writes, and the copies must be where the view places them.
+/// Bounded liveness: the faults end, and all members have headroom. Then every active node must
+/// answer a request and see all acknowledged writes, and the copies must be where the view places
+/// them.
 pub fn recovers(cfg: &Cfg, w: &World) -> Result<(), String> {
     let Some(w) = quiesced(cfg, w, false) else {
         return Ok(());

@@ -39,16 +39,16 @@ impl Cfg {
                 let targets = iter(view.members).filter(|to| node.may_move(*to));
                 acts.extend(targets.map(|to| Action::Move { node: n, to }));
             }
-            if w.room_changes > 0 && epoch > 0 {
-                acts.push(Action::Room(n));
+            if w.headroom_changes > 0 && epoch > 0 {
+                acts.push(Action::Headroom(n));
             }
             if has(self.refusing, n) && node.rec().is_some() && !node.engine().is_complete() {
                 acts.push(Action::DropSurplus(n));
             }
             acts.extend(iter(node.due()).map(|to| Action::PutNow { from: n, to }));
-            if w.give_ups > 0 {
-                let late = iter(view.members).filter(|to| node.may_give_up(*to));
-                acts.extend(late.map(|to| Action::GiveUp { from: n, to }));
+            if w.frame_timeouts > 0 {
+                let late = iter(view.members).filter(|to| node.may_time_out(*to));
+                acts.extend(late.map(|to| Action::TimeOut { from: n, to }));
             }
             acts.extend(
                 (epoch + 1..=w.last)
@@ -161,9 +161,9 @@ impl Cfg {
             Action::Complete(n) => self.complete(&mut w, n),
             Action::Run(n) => self.run_oldest(&mut w, n),
             Action::PutNow { from, to } => self.put(&mut w, from, bit(to)),
-            Action::GiveUp { from, to } => {
-                w.give_ups -= 1;
-                self.give_up(&mut w, from, to);
+            Action::TimeOut { from, to } => {
+                w.frame_timeouts -= 1;
+                self.time_out(&mut w, from, to);
             }
             Action::Install { node, epoch } => self.install(&mut w, node, epoch),
             Action::Crash(n) => {
@@ -212,9 +212,9 @@ impl Cfg {
                     self.step(&mut w, n, Input::Tick { now_ms: 0 });
                 }
             }
-            Action::Room(n) => {
-                w.room_changes -= 1;
-                self.set_room(&mut w, n, !has(last.sees_pressure, n));
+            Action::Headroom(n) => {
+                w.headroom_changes -= 1;
+                self.set_headroom(&mut w, n, !has(last.sees_pressure, n));
             }
             Action::DropSurplus(n) => {
                 // The first input only finds the record.

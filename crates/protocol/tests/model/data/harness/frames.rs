@@ -1,4 +1,4 @@
-//! Copies and their acknowledgements in frames, as a real node sends them: the outboxes and the
+//! Copies and their acknowledgements in frames, as a real node sends them: the peer queues and the
 //! frame numbering are production code.
 //!
 //! The model has one key, so a frame has at most one copy. Everything else is sent as a separate
@@ -71,7 +71,7 @@ impl Receipt {
     }
 }
 
-/// A frame that is being filled: it has room for one copy.
+/// A frame that is being filled: it has capacity for one copy.
 #[derive(Default)]
 struct Page(Option<Copy>);
 
@@ -93,11 +93,11 @@ impl FrameWriter for Page {
     }
 }
 
-/// Links on which only these peers have room.
-struct RoomFor(Set);
+/// Links on which only these peers have capacity.
+struct CapacityFor(Set);
 
-impl FrameLinks for RoomFor {
-    fn has_room(&mut self, peer: &NodeId) -> bool {
+impl FrameLinks for CapacityFor {
+    fn has_capacity(&mut self, peer: &NodeId) -> bool {
         has(self.0, index(peer))
     }
 }
@@ -136,7 +136,7 @@ impl Node {
     /// The next frame to one of these peers, and its receiver.
     fn next_frame(&mut self, peers: Set) -> Option<(u8, Frame)> {
         let mut page = Page::default();
-        let (to, head) = self.shard.next_frame(&mut RoomFor(peers), &mut page)?;
+        let (to, head) = self.shard.next_frame(&mut CapacityFor(peers), &mut page)?;
         let frame = Frame {
             number: head.number as u8,
             taken: head.ack.as_ref().map(Receipt::of),
@@ -146,13 +146,13 @@ impl Node {
     }
 
     /// Whether a frame to that peer is in flight.
-    pub(super) fn may_give_up(&self, to: u8) -> bool {
-        self.shard.clone().give_up_frame(&id(to))
+    pub(super) fn may_time_out(&self, to: u8) -> bool {
+        self.shard.clone().time_out_frame(&id(to))
     }
 }
 
 impl Cfg {
-    /// Sends the queued copies and acknowledgements to these peers, whose connections have room.
+    /// Sends the queued copies and acknowledgements to these peers, whose links have capacity.
     pub fn put(&self, w: &mut World, from: u8, peers: Set) {
         let Some(node) = w.node_mut(from) else { return };
         let (epoch, mut sent) = (node.epoch(), Vec::new());
@@ -161,7 +161,7 @@ impl Cfg {
                 sent.push((to, Content::Frame(frame)));
             }
         } else {
-            for (to, copy) in loose::take_out(&mut node.shard, &mut RoomFor(peers)) {
+            for (to, copy) in loose::take_out(&mut node.shard, &mut CapacityFor(peers)) {
                 sent.extend(Content::of(&copy).map(|content| (index(&to), content)));
             }
         }
@@ -175,9 +175,9 @@ impl Cfg {
         }
     }
 
-    /// A node gives up the frame in flight to a peer.
-    pub(super) fn give_up(&self, w: &mut World, from: u8, to: u8) {
-        w.change(from, |node| _ = node.shard.give_up_frame(&id(to)));
+    /// A node times out the frame in flight to a peer.
+    pub(super) fn time_out(&self, w: &mut World, from: u8, to: u8) {
+        w.change(from, |node| _ = node.shard.time_out_frame(&id(to)));
         if !self.slow_puts {
             self.put(w, from, bit(to));
         }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::iter::from_fn;
 
 use statekeeper_protocol::defect::Defect;
-use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Msg, Ran, Room};
+use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, Headroom, Msg, Ran};
 use statekeeper_protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks};
 use statekeeper_protocol::types::Epoch;
 
@@ -27,7 +27,7 @@ impl Cfg {
             has_id: true,
             direct: true,
         };
-        if self.slow_server {
+        if self.slow_actor {
             w.change(node, |node| node.running.push_back(given));
         } else {
             self.simulate(w, node, Event::Run(given));
@@ -69,16 +69,16 @@ impl Cfg {
     }
 
     /// Reports to a node that members lack memory, or that none does.
-    pub fn set_room(&self, w: &mut World, n: u8, lacks: bool) {
+    pub fn set_headroom(&self, w: &mut World, n: u8, lacks: bool) {
         let ids = |set| iter(if lacks { set } else { 0 }).map(id).collect();
-        let room = Room {
+        let headroom = Headroom {
             refusing: ids(self.refusing),
             short: ids(self.short),
             full: ids(self.full),
-            ..Room::default()
+            ..Headroom::default()
         };
         w.sees_pressure = w.sees_pressure & !bit(n) | if lacks { bit(n) } else { 0 };
-        self.step(w, n, Input::Room(Box::new(room)));
+        self.step(w, n, Input::Headroom(Box::new(headroom)));
     }
 
     /// Whether the shard would accept the packet now or later. Stale packets are answered with a
@@ -411,7 +411,7 @@ impl Cfg {
                     has_id: request.id.is_some(),
                     direct: false,
                 };
-                if self.slow_server {
+                if self.slow_actor {
                     w.change(n, |node| node.running.push_back(given));
                 } else {
                     events.push_back((n, Event::Run(given)));

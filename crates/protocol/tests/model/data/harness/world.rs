@@ -62,7 +62,7 @@ pub struct Cfg {
     pub short: Set,
     pub full: Set,
     /// How often a node's belief about whether any member lacks memory changes.
-    pub room_changes: u8,
+    pub headroom_changes: u8,
     /// The last operation of the only client deletes the actor.
     pub deletes: bool,
     /// The first operation of the first client crashes the node that handles it. Only dead nodes
@@ -75,16 +75,16 @@ pub struct Cfg {
     /// A node stops answering clients before a view without it is decided.
     pub lease: bool,
     /// The actor is slow, so several requests and versions are in flight.
-    pub slow_server: bool,
+    pub slow_actor: bool,
     /// Clients call an actor on their own node directly, bypassing the shard.
     pub direct: bool,
-    /// A Put is sent only when the connection has room, with the state at that time.
+    /// A Put is sent only when the connection has capacity, with the state at that time.
     pub slow_puts: bool,
     /// Copies and their acknowledgements travel in frames, as between real nodes. Otherwise each is
     /// a separate message.
     pub framed: bool,
-    /// How often a node gives up a frame whose acknowledgement is late.
-    pub give_ups: u8,
+    /// How often a node times out a frame whose acknowledgement is late.
+    pub frame_timeouts: u8,
     /// The reports of a key recovery are delayed, too.
     pub slow_reports: bool,
     /// Requests may go to any other member first, as if it had been the owner a moment ago.
@@ -121,17 +121,17 @@ impl Cfg {
         refusing: 0,
         short: 0,
         full: 0,
-        room_changes: 0,
+        headroom_changes: 0,
         deletes: false,
         poison: false,
         constrained: true,
         reads: false,
         lease: false,
-        slow_server: false,
+        slow_actor: false,
         direct: false,
         slow_puts: false,
         framed: false,
-        give_ups: 0,
+        frame_timeouts: 0,
         slow_reports: true,
         hints: false,
         short_replies: false,
@@ -233,7 +233,7 @@ impl Node {
         self.dirty = false;
     }
 
-    /// The peers for which frames are queued until the connection has room.
+    /// The peers for which frames are queued until the connection has capacity.
     pub fn due(&self) -> Set {
         self.shard.ready_peers().map(|peer| bit(index(peer))).sum()
     }
@@ -341,10 +341,10 @@ pub struct World {
     pub leaves: u8,
     pub passivations: u8,
     pub moves: u8,
-    pub room_changes: u8,
+    pub headroom_changes: u8,
     /// The nodes that believe that members lack memory.
     pub sees_pressure: Set,
-    pub give_ups: u8,
+    pub frame_timeouts: u8,
     /// How many nodes the poison operation has crashed.
     pub deaths: u8,
     pub acked: Set,
@@ -381,13 +381,13 @@ pub enum Action {
     Complete(u8),
     /// The actor handles its oldest queued request.
     Run(u8),
-    /// The connection has room for the state.
+    /// The connection has capacity for the state.
     PutNow {
         from: u8,
         to: u8,
     },
-    /// A frame is given up, since its acknowledgement is late.
-    GiveUp {
+    /// A frame times out, since its acknowledgement is late.
+    TimeOut {
         from: u8,
         to: u8,
     },
@@ -410,7 +410,7 @@ pub enum Action {
     /// Ticks pass until the node's move times out.
     Expire(u8),
     /// The node's belief about the memory of the members changes.
-    Room(u8),
+    Headroom(u8),
     DropSurplus(u8),
 }
 
@@ -477,9 +477,9 @@ impl Cfg {
             leaves: self.leaves,
             passivations: self.passivations,
             moves: self.moves,
-            room_changes: self.room_changes,
+            headroom_changes: self.headroom_changes,
             sees_pressure: 0,
-            give_ups: self.give_ups,
+            frame_timeouts: self.frame_timeouts,
             deaths: 0,
             acked: 0,
             acker: [None; EPOCHS],
@@ -491,7 +491,7 @@ impl Cfg {
             flags: 0,
         };
         if self.lacks_memory() {
-            (0..NODES as u8).for_each(|n| self.set_room(&mut w, n, true));
+            (0..NODES as u8).for_each(|n| self.set_headroom(&mut w, n, true));
             self.finish(&mut w);
         }
         w

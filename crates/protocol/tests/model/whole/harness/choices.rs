@@ -38,7 +38,7 @@ impl Cfg {
             incarnations: [0; PLACES],
             files: Default::default(),
             links: Default::default(),
-            mail: Vec::new(),
+            wire: Vec::new(),
             held: Default::default(),
             partition: None,
             unwitnessed: None,
@@ -78,10 +78,10 @@ impl Cfg {
     /// Takes one step of the default schedule. Returns whether it was a tick.
     fn step(&self, w: &mut World) -> bool {
         w.fresh = false;
-        let next = w.mail.iter().position(|(lane, _)| !w.held.contains(lane));
+        let next = w.wire.iter().position(|(lane, _)| !w.held.contains(lane));
         match next {
             Some(next) => {
-                let (lane, item) = w.mail.remove(next);
+                let (lane, item) = w.wire.remove(next);
                 self.deliver(w, &lane, item);
             }
             None => self.tick(w),
@@ -119,7 +119,7 @@ impl World {
     }
 
     fn next_lane(&self) -> Option<&Lane> {
-        self.mail
+        self.wire
             .iter()
             .map(|(lane, _)| lane)
             .find(|lane| !self.held.contains(lane))

@@ -443,7 +443,7 @@ impl World {
                 to: to.clone(),
                 of_shards,
             };
-            self.mail.push((lane, item));
+            self.wire.push((lane, item));
         }
     }
 
@@ -454,7 +454,7 @@ impl World {
             to: me.clone(),
             of_shards,
         };
-        self.mail.push((lane, item));
+        self.wire.push((lane, item));
     }
 
     /// Closes a connection. Messages in flight on it are lost.
@@ -462,7 +462,7 @@ impl World {
         if !self.links.contains(&(me.clone(), peer.clone())) {
             return;
         }
-        self.mail.retain(|(lane, _)| {
+        self.wire.retain(|(lane, _)| {
             (&lane.from, &lane.to) != (me, peer) && (&lane.from, &lane.to) != (peer, me)
         });
         self.send(me, peer, false, Item::Down { refused: false });

@@ -189,7 +189,7 @@ pub struct World {
     /// Both directions of every connection.
     pub links: BTreeSet<(NodeId, NodeId)>,
     /// The items in flight, in the order in which they were sent.
-    pub mail: Vec<(Lane, Item)>,
+    pub wire: Vec<(Lane, Item)>,
     /// The lanes that are stalled until the next tick.
     pub held: BTreeSet<Lane>,
     pub partition: Option<(Place, Millis)>,
@@ -256,7 +256,7 @@ impl World {
             )
         };
         let nodes: Vec<String> = self.living().map(node).collect();
-        let next = self.mail.iter().find(|(lane, _)| !self.held.contains(lane));
+        let next = self.wire.iter().find(|(lane, _)| !self.held.contains(lane));
         format!("{:>5} {}; next: {next:?}", self.now.0, nodes.join(", "))
     }
 }

@@ -3,7 +3,7 @@
 
 use rmpv::Value;
 use serde::{Deserialize, Serialize};
-use statekeeper::transfer::{SavedMark, SavedSend};
+use statekeeper::transfer::{SavedHighWaterMark, SavedSend};
 
 use crate::http::json;
 
@@ -15,7 +15,7 @@ use crate::http::json;
 )]
 pub(super) struct ExportSend {
     #[serde(rename = "type")]
-    server: String,
+    actor_type: String,
     key: String,
     number: u64,
     made_ms: u64,
@@ -37,9 +37,9 @@ struct ExportOrElse {
     deny_unknown_fields,
     expecting = "an object with type, key, stream, number and outcome"
 )]
-pub(super) struct ExportMark {
+pub(super) struct ExportHighWaterMark {
     #[serde(rename = "type")]
-    server: String,
+    actor_type: String,
     key: String,
     stream: ExportStream,
     number: u64,
@@ -55,7 +55,7 @@ impl ExportSend {
     pub(super) fn of(send: SavedSend) -> Result<Self, String> {
         let or_else = send.or_else.map(|call| json::of_packed(&call));
         Ok(Self {
-            server: send.server,
+            actor_type: send.actor_type,
             key: send.key,
             number: send.number,
             made_ms: send.made_ms,
@@ -67,7 +67,7 @@ impl ExportSend {
     pub(super) fn into_saved(self) -> Result<SavedSend, String> {
         let or_else = self.or_else.map(|it| json::packed(it.call));
         Ok(SavedSend {
-            server: self.server,
+            actor_type: self.actor_type,
             key: self.key,
             number: self.number,
             made_ms: self.made_ms,
@@ -77,10 +77,10 @@ impl ExportSend {
     }
 }
 
-impl ExportMark {
-    pub(super) fn of(mark: SavedMark) -> Self {
+impl ExportHighWaterMark {
+    pub(super) fn of(mark: SavedHighWaterMark) -> Self {
         Self {
-            server: mark.server,
+            actor_type: mark.actor_type,
             key: mark.key,
             stream: ExportStream(mark.stream),
             number: mark.number,
@@ -88,9 +88,9 @@ impl ExportMark {
         }
     }
 
-    pub(super) fn into_saved(self) -> SavedMark {
-        SavedMark {
-            server: self.server,
+    pub(super) fn into_saved(self) -> SavedHighWaterMark {
+        SavedHighWaterMark {
+            actor_type: self.actor_type,
             key: self.key,
             stream: self.stream.0,
             number: self.number,

@@ -10,11 +10,11 @@ use crate::blob::Blob;
 use crate::defect::{Defect, Planted};
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::queues::pending::PendingRequest;
-use crate::engine::slots::{OwnedSlot, ServerStatus};
+use crate::engine::slots::{ActorStatus, OwnedSlot};
 
 /// Starts the actor from the state that its keepers have or are being sent.
 pub(crate) fn start(own: &mut OwnedSlot<'_>, out: &mut dyn Effects) {
-    own.set_server(ServerStatus::Up);
+    own.set_status(ActorStatus::Up);
     out.push(Effect::Start {
         key: own.key().clone(),
         gen_: own.gen_,
@@ -29,10 +29,10 @@ pub(crate) fn run(
     planted: Planted,
     out: &mut dyn Effects,
 ) {
-    if own.server == ServerStatus::Down {
+    if own.status == ActorStatus::Down {
         start(own, out);
     }
-    if own.server == ServerStatus::Up {
+    if own.status == ActorStatus::Up {
         pass(own, &pending, planted, out);
     }
     own.running_mut().push_back(pending);
@@ -46,9 +46,9 @@ pub(crate) fn exited(
     out: &mut dyn Effects,
 ) {
     if again {
-        return own.set_server(ServerStatus::Restarting);
+        return own.set_status(ActorStatus::Restarting);
     }
-    own.set_server(ServerStatus::Down);
+    own.set_status(ActorStatus::Down);
     if !own.running.is_empty() {
         restart(own, planted, out);
     }
@@ -56,7 +56,7 @@ pub(crate) fn exited(
 
 /// Starts the successor of an actor that has exited, and passes it the unhandled requests.
 pub(crate) fn restart(own: &mut OwnedSlot<'_>, planted: Planted, out: &mut dyn Effects) {
-    if own.server == ServerStatus::Up {
+    if own.status == ActorStatus::Up {
         return;
     }
     start(own, out);
@@ -68,7 +68,7 @@ pub(crate) fn restart(own: &mut OwnedSlot<'_>, planted: Planted, out: &mut dyn E
 /// Removes a request that its client has cancelled, unless the actor is up and may be working on
 /// it.
 pub(crate) fn withdraw(own: &mut OwnedSlot<'_>, token: u64) -> Option<PendingRequest> {
-    if own.server == ServerStatus::Up {
+    if own.status == ActorStatus::Up {
         return None;
     }
     let at = own.running.iter().position(|p| p.token() == Some(token))?;
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ends_leaves_its_requests_to_its_successor() {
+    fn an_actor_that_ends_leaves_its_requests_to_its_successor() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         shard.ask(2, request(2));
         assert_eq!(exit(&mut shard, true), []);
@@ -116,14 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ended_is_started_by_the_next_request() {
+    fn an_actor_that_ended_is_started_by_the_next_request() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         assert_eq!(exit(&mut shard, false), []);
         assert_eq!(starts(&shard.ask(2, request(2))), [&data("1")]);
     }
 
     #[test]
-    fn a_server_that_ended_is_started_once_and_by_what_waits_for_it() {
+    fn an_actor_that_ended_is_started_once_and_by_what_waits_for_it() {
         let mut shard = Fixture::owner_of_an_unacked_version();
         exit(&mut shard, false);
         assert_eq!(starts(&shard.ask(2, request(2))).len(), 1);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_is_given_up_only_while_no_server_has_it() {
+    fn a_request_is_cancelled_only_while_no_actor_has_it() {
         for is_up in [true, false] {
             let mut shard = Fixture::owner_of_an_unacked_version();
             shard.ask(2, request(2));

@@ -5,41 +5,41 @@ use statekeeper_protocol::engine::{CallAnswer, Ran, Request};
 use statekeeper_protocol::shard::{Cast, Input};
 use statekeeper_protocol::types::{Epoch, Key};
 
+use super::actor::{Actor, Incident};
 use super::calls::{Call, Extra, RequestKind, StateReport, key, shard_of};
 use super::clients::TIMEOUT_MS;
 use super::cluster::{Cluster, Event};
 use super::process::Leaving;
-use super::server::{Incident, Server};
 
 impl Cluster {
-    pub(super) fn server(&mut self, p: u64, key: &Key) -> Option<&mut Server> {
-        self.processes.get_mut(&p)?.servers.get_mut(key)
+    pub(super) fn actor(&mut self, p: u64, key: &Key) -> Option<&mut Actor> {
+        self.processes.get_mut(&p)?.actors.get_mut(key)
     }
 
     /// The given activation of an actor, unless it has ended.
-    fn instance(&mut self, p: u64, key: &Key, instance: u64) -> Option<&mut Server> {
-        self.server(p, key).filter(|it| it.instance == instance)
+    fn instance(&mut self, p: u64, key: &Key, instance: u64) -> Option<&mut Actor> {
+        self.actor(p, key).filter(|it| it.instance == instance)
     }
 
-    pub(super) fn start_server(&mut self, p: u64, key: Key, gen_: Epoch, ver: u64, data: &[u8]) {
-        self.stop_server(p, &key);
+    pub(super) fn start_actor(&mut self, p: u64, key: Key, gen_: Epoch, ver: u64, data: &[u8]) {
+        self.stop_actor(p, &key);
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
         let driven = &process.shards[shard_of(&key)];
         self.checker.owns(driven.engine().view(), &key, &driven.me);
         process.instances += 1;
-        let server = Server::start(gen_, process.instances, data, ver, &self.plan);
-        process.servers.insert(key, server);
+        let actor = Actor::start(gen_, process.instances, data, ver, &self.plan);
+        process.actors.insert(key, actor);
     }
 
     /// Stops an actor. Its shard gets the direct calls that the actor did not handle.
-    pub(super) fn stop_server(&mut self, p: u64, key: &Key) {
+    pub(super) fn stop_actor(&mut self, p: u64, key: &Key) {
         let process = self.processes.get_mut(&p);
-        let Some(server) = process.and_then(|process| process.servers.remove(key)) else {
+        let Some(actor) = process.and_then(|process| process.actors.remove(key)) else {
             return;
         };
-        for (token, request) in server.queue {
+        for (token, request) in actor.queue {
             if let Some(token) = token {
                 let call = Input::Call {
                     token,
@@ -56,7 +56,7 @@ impl Cluster {
     /// shard.
     pub(super) fn calls_directly(&mut self, p: u64, key: &Key) -> bool {
         let process = self.processes.get(&p);
-        process.is_some_and(|it| it.leaving == Leaving::No && it.servers.contains_key(key))
+        process.is_some_and(|it| it.leaving == Leaving::No && it.actors.contains_key(key))
             && !self.processes[&p].shards[shard_of(key)]
                 .engine()
                 .is_moving(key)
@@ -65,51 +65,51 @@ impl Cluster {
 
     /// Queues a request at a running actor. `token`: the client, if it calls directly.
     pub(super) fn queue(&mut self, p: u64, key: Key, token: Option<u64>, request: Request) {
-        let server = self.server(p, &key).expect("the actor runs");
-        server.queue.push_back((token, request));
-        if server.queue.len() == 1 {
+        let actor = self.actor(p, &key).expect("the actor runs");
+        actor.queue.push_back((token, request));
+        if actor.queue.len() == 1 {
             self.run_soon(p, key);
         }
     }
 
     fn run_soon(&mut self, p: u64, key: Key) {
-        if let Some(server) = self.server(p, &key).filter(|it| !it.queue.is_empty()) {
+        if let Some(actor) = self.actor(p, &key).filter(|it| !it.queue.is_empty()) {
             let run = Event::Run {
                 process: p,
-                instance: server.instance,
+                instance: actor.instance,
                 key,
             };
-            let delay = self.rng.between(0, self.plan.server_delay_max);
+            let delay = self.rng.between(0, self.plan.actor_delay_max);
             self.after(delay, run);
         }
     }
 
     /// An actor handles its oldest request, or is killed just before.
-    pub(super) fn run_server(&mut self, p: u64, key: Key, instance: u64) {
+    pub(super) fn run_actor(&mut self, p: u64, key: Key, instance: u64) {
         let now_ms = self.wall_clock_ms();
-        let server = self
+        let actor = self
             .processes
             .get_mut(&p)
-            .and_then(|it| it.servers.get_mut(&key));
-        let Some(server) = server.filter(|it| it.instance == instance) else {
+            .and_then(|it| it.actors.get_mut(&key));
+        let Some(actor) = actor.filter(|it| it.instance == instance) else {
             return;
         };
-        if self.rng.percent(self.plan.server_ends) {
-            return self.server_ends(p, key, instance);
+        if self.rng.percent(self.plan.actor_ends) {
+            return self.actor_ends(p, key, instance);
         }
-        if server.wants_to_call().is_some() {
+        if actor.wants_to_call().is_some() {
             return self.await_backup(p, key);
         }
-        let (token, request) = server.queue.pop_front().expect("a request waits");
-        let (ran, incident) = server.serve(&request, now_ms, &mut self.clients.failed);
-        let gen_ = server.gen_;
+        let (token, request) = actor.queue.pop_front().expect("a request waits");
+        let (ran, incident) = actor.serve(&request, now_ms, &mut self.clients.failed);
+        let gen_ = actor.gen_;
         if let Some(Incident::TimerFired { due_ms }) = incident {
-            self.checker.timer_fires(due_ms, now_ms, server.log());
+            self.checker.timer_fires(due_ms, now_ms, actor.log());
         }
         self.run_soon(p, key.clone());
         self.report(p, key.clone(), ran, token.map(|token| (token, request)));
         match incident {
-            Some(Incident::Crashed) => self.server_ends(p, key, instance),
+            Some(Incident::Crashed) => self.actor_ends(p, key, instance),
             Some(Incident::Casts { to, report }) if self.instance(p, &key, instance).is_some() => {
                 self.count("casts of handlers");
                 let (ver, casts) = (report.ver, vec![self.report_cast(to, report)]);
@@ -141,16 +141,16 @@ impl Cluster {
     /// shard.
     fn report(&mut self, p: u64, key: Key, ran: Ran, direct: Option<(u64, Request)>) {
         let (process, shard) = (&self.processes[&p], shard_of(&key));
-        let server = &process.servers[&key];
+        let actor = &process.actors[&key];
         if let (Ran::Done { reply, data: None }, Some((token, _))) = (&ran, &direct)
-            && process.server_may_answer(self.now, server)
+            && process.actor_may_answer(self.now, actor)
         {
             self.count("reads answered by actors");
             let answer = CallAnswer::Reply(reply.clone());
             self.owner_answers(p, shard, &answer);
             return self.answer_client(*token, &answer);
         }
-        let gen_ = server.gen_;
+        let gen_ = actor.gen_;
         self.shard(
             p,
             shard,
@@ -167,11 +167,11 @@ impl Cluster {
     fn await_backup(&mut self, p: u64, key: Key) {
         let token = self.clients.token();
         let process = self.processes.get_mut(&p).expect("the actor runs");
-        let server = &process.servers[&key];
-        let (gen_, ver) = (server.gen_, server.backup.ver());
+        let actor = &process.actors[&key];
+        let (gen_, ver) = (actor.gen_, actor.backup.ver());
         process
             .handlers
-            .insert(token, (key.clone(), server.instance));
+            .insert(token, (key.clone(), actor.instance));
         self.shard(
             p,
             shard_of(&key),
@@ -204,9 +204,9 @@ impl Cluster {
         if !is_backed_up {
             return self.count("handlers that waited in vain");
         }
-        if let Some(server) = self.instance(p, &key, instance) {
-            let (to, report) = server.wants_to_call().expect("the handler waits");
-            server.has_called = true;
+        if let Some(actor) = self.instance(p, &key, instance) {
+            let (to, report) = actor.wants_to_call().expect("the handler waits");
+            actor.has_called = true;
             let call = self.report_cast(to, report);
             self.call_inside(p, call);
             self.run_soon(p, key);
@@ -265,12 +265,7 @@ impl Cluster {
             return;
         };
         let mut offered = std::mem::take(&mut process.shards[shard].stateless);
-        offered.retain(|(key, _)| {
-            process
-                .servers
-                .get(key)
-                .is_none_or(|it| it.queue.is_empty())
-        });
+        offered.retain(|(key, _)| process.actors.get(key).is_none_or(|it| it.queue.is_empty()));
         if self.plan.passivations > 0 {
             let owned = process.shards[shard].owned().into_iter();
             offered.extend(owned.filter(|_| self.side_rng.percent(self.plan.passivations)));
@@ -289,7 +284,7 @@ impl Cluster {
         if process.node.keeps_active(&key, is_moving) {
             return;
         }
-        let backup = process.servers.get(&key).map(|it| &it.backup);
+        let backup = process.actors.get(&key).map(|it| &it.backup);
         let backup = backup.or(process.node.actors.get(&key).map(|it| &it.backup));
         let snapshot = backup.and_then(|it| it.final_snapshot(|| now_ms));
         if snapshot.is_some() {
@@ -314,13 +309,13 @@ impl Cluster {
     }
 
     /// An actor crashes or is killed. Its supervisor restarts it, or the next request does.
-    fn server_ends(&mut self, p: u64, key: Key, instance: u64) {
+    fn actor_ends(&mut self, p: u64, key: Key, instance: u64) {
         let (now_ms, shard) = (self.wall_clock_ms(), shard_of(&key));
-        let Some(server) = self.instance(p, &key, instance) else {
+        let Some(actor) = self.instance(p, &key, instance) else {
             return;
         };
-        let gen_ = server.gen_;
-        if let Some(snapshot) = server.backup.final_snapshot(|| now_ms) {
+        let gen_ = actor.gen_;
+        if let Some(snapshot) = actor.backup.final_snapshot(|| now_ms) {
             self.count("final snapshots");
             let key = key.clone();
             self.shard(
@@ -334,10 +329,10 @@ impl Cluster {
             );
         }
         self.count("actors ended");
-        self.stop_server(p, &key);
+        self.stop_actor(p, &key);
         let again = self.rng.percent(50);
         if again {
-            let delay = 5 + self.rng.between(0, self.plan.server_delay_max);
+            let delay = 5 + self.rng.between(0, self.plan.actor_delay_max);
             let input = Input::Restart {
                 key: key.clone(),
                 gen_,

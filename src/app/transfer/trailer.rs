@@ -1,30 +1,30 @@
-//! The start and end marks by which `import` detects a truncated or otherwise incomplete export.
+//! The header and the trailer by which `import` detects a truncated or otherwise incomplete export.
 //!
 //! ```text
 //!   {…,"version":{"generation":3,"number":1,"export_start":true},…}
 //!   {…,"version":{"generation":3,"number":4},…}
 //!   {…,"version":{"generation":3,"number":2,"export_end":{"count":3}},…}
 //! ```
-//! The marks are inside `version`, where an import ignores unknown fields. The check ignores the
-//! order of the lines, so a user may sort an export, concatenate several, or add lines.
+//! These *delimiters* are inside `version`, where an import ignores unknown fields. The check
+//! ignores the order of the lines, so a user may sort an export, concatenate several, or add lines.
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use statekeeper::untyped;
 
-/// The marks of one line. An export of a single line has both.
+/// The delimiters of one line. An export of a single line has both.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Marks {
+pub(super) struct Delimiters {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) export_start: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) export_end: Option<EndMark>,
+    pub(super) export_end: Option<Trailer>,
 }
 
-/// The mark of the last line.
+/// The delimiter of the last line.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct EndMark {
+pub(crate) struct Trailer {
     /// How many lines the export has.
     pub(crate) count: u64,
     /// The nodes whose actors the export may lack.
@@ -32,14 +32,14 @@ pub(crate) struct EndMark {
     pub(crate) missing: BTreeSet<String>,
 }
 
-/// Counts the lines and the marks of a file.
+/// Counts the lines and the delimiters of a file.
 #[derive(Default)]
 pub(crate) struct CompletenessCheck {
     lines: u64,
     starts: u64,
     ends: u64,
-    /// The sum of all end marks.
-    expected: EndMark,
+    /// The sum of all trailers.
+    expected: Trailer,
     /// Whether the file ends within an array of actors.
     pub(super) is_array_open: bool,
 }
@@ -48,9 +48,9 @@ impl CompletenessCheck {
     /// Counts a line that is not blank. It need not be a valid actor.
     pub(super) fn add(&mut self, line: &[u8]) {
         self.lines += 1;
-        let marks = marks_of(line).unwrap_or_default();
-        self.starts += u64::from(marks.export_start);
-        if let Some(end) = marks.export_end {
+        let delimiters = delimiters_of(line).unwrap_or_default();
+        self.starts += u64::from(delimiters.export_start);
+        if let Some(end) = delimiters.export_end {
             self.ends += 1;
             self.expected.count = self.expected.count.saturating_add(end.count);
             self.expected.missing.extend(end.missing);
@@ -61,7 +61,7 @@ impl CompletenessCheck {
         self.lines == 0
     }
 
-    /// Why the file is incomplete. None if it is complete, or has no marks.
+    /// Why the file is incomplete. None if it is complete, or has no delimiters.
     pub(crate) fn gap(&self) -> Option<String> {
         let (lines, count) = (self.lines, self.expected.count);
         if self.is_array_open {
@@ -80,23 +80,23 @@ impl CompletenessCheck {
     }
 }
 
-impl EndMark {
+impl Trailer {
     /// The missing nodes, for a message.
     pub(crate) fn names(&self) -> String {
         Vec::from_iter(self.missing.iter().map(String::as_str)).join(", ")
     }
 }
 
-fn marks_of(line: &[u8]) -> Option<Marks> {
+fn delimiters_of(line: &[u8]) -> Option<Delimiters> {
     #[derive(Deserialize)]
-    struct MarkedLine {
-        version: Marks,
+    struct DelimitedLine {
+        version: Delimiters,
     }
     // The substring search saves almost all lines a second parse.
     let line = str::from_utf8(line).ok();
     let line = line.filter(|line| line.contains("\"export_"))?;
-    let marked: MarkedLine = untyped::convert(&serde_json::from_str(line).ok()?).ok()?;
-    Some(marked.version)
+    let delimited: DelimitedLine = untyped::convert(&serde_json::from_str(line).ok()?).ok()?;
+    Some(delimited.version)
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn unmarked_sorted_concatenated_and_extended_files_are_complete() {
+    fn undelimited_sorted_concatenated_and_extended_files_are_complete() {
         for lines in [
             &[PLAIN, "no JSON"][..],
             &[FIRST, PLAIN, LAST],

@@ -16,7 +16,7 @@ use super::plan::Plan;
 
 /// One activation of an actor on one node.
 #[derive(Debug)]
-pub struct Server {
+pub struct Actor {
     pub gen_: Epoch,
     pub instance: u64,
     /// The mailbox. Direct calls, which bypassed the shard, have the token of their client.
@@ -63,7 +63,7 @@ pub fn log_in(backup: &[u8]) -> Vec<OpId> {
         .unwrap_or_default()
 }
 
-impl Server {
+impl Actor {
     pub fn start(gen_: Epoch, instance: u64, data: &[u8], ver: u64, plan: &Plan) -> Self {
         let backup = Backup::read(data, ver).expect("it is whole");
         Self {
@@ -200,7 +200,7 @@ impl Server {
     ) -> Ran {
         let reply = reply.write();
         let data = self.backup.write(request, &reply, change, timer, || now_ms);
-        let data = data.expect("the backup has room");
+        let data = data.expect("the backup fits");
         Ran::Done { reply, data }
     }
 

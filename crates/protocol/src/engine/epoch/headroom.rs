@@ -21,8 +21,8 @@
 //! - *A full member drops its surplus records before the barrier*, or a new member would not help:
 //!   see `slots/sweep.rs`.
 //!
-//! [`Room`] is the driver's latest memory status. [`Lost`] owns the members that were lost since
-//! this node last sent `Done`.
+//! [`Headroom`] is the driver's latest memory status. [`Lost`] owns the members that were lost
+//! since this node last sent `Done`.
 
 use super::layout::Layout;
 use crate::site::{self, Site};
@@ -31,7 +31,7 @@ use crate::view::View;
 
 /// Which members lack memory, and how much this shard may still take. The default sets no limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Room {
+pub struct Headroom {
     /// The members that passivate actors to save memory.
     pub short: Vec<NodeId>,
     /// The members on which no state may grow.
@@ -46,10 +46,10 @@ pub struct Room {
     pub for_updates: Option<usize>,
 }
 
-impl Room {
+impl Headroom {
     /// Converts both remaining amounts into absolute limits, for a shard that uses `bytes` now.
     pub(crate) fn above(mut self, bytes: usize) -> Self {
-        let limit = |room: usize| bytes.saturating_add(room);
+        let limit = |headroom: usize| bytes.saturating_add(headroom);
         (self.for_copies, self.for_updates) =
             (self.for_copies.map(limit), self.for_updates.map(limit));
         self
@@ -120,7 +120,7 @@ impl Lost {
 mod tests {
     //! Tests what a shard does when members lack memory.
 
-    use super::Room;
+    use super::Headroom;
     use crate::engine::tests::*;
     use crate::engine::{CallAnswer, Effect, Input, Ran};
     use crate::shard::{Backup, StateChange};
@@ -129,12 +129,12 @@ mod tests {
     /// Reports to the shard that these members refuse copies. So they are full, too.
     fn refuse(shard: &mut Fixture, names: &[&str]) -> Vec<Effect> {
         let ids = Vec::from_iter(names.iter().map(|name| id(name)));
-        let room = Room {
+        let headroom = Headroom {
             full: ids.clone(),
             refusing: ids,
-            ..Room::default()
+            ..Headroom::default()
         };
-        shard.step(Input::Room(Box::new(room)))
+        shard.step(Input::Headroom(Box::new(headroom)))
     }
 
     /// The owner a, whose keeper b is gone after these views. The next keeper c refuses copies.
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keeper_without_room_takes_only_the_keys_that_it_has() {
+    fn a_keeper_without_headroom_takes_only_the_keys_that_it_has() {
         let mut shard = Fixture::of("b@h");
         refuse(&mut shard, &["b@h"]);
         assert_eq!(shard.put("a@h", 1, 1, "1"), []);

@@ -15,7 +15,7 @@ use crate::protocol::engine::Request;
 use crate::protocol::shard::{FinalSnapshot, Input};
 use crate::protocol::types::{ActorKind, Epoch, Key, NodeId};
 use crate::runtime::actor::activation::Instance;
-use crate::runtime::actor::active::{ActiveServer, Served};
+use crate::runtime::actor::active::{ActiveActor, Served};
 use crate::runtime::actor::hosting::Hosting;
 use crate::runtime::actor::poison::attempt_context::Announce;
 use crate::runtime::jobs::tasks::NodeJobs;
@@ -23,7 +23,7 @@ use crate::runtime::this_node::ThisNode;
 
 use super::super::sleep::ClockGuard;
 use super::event_queue::BEGIN_MS;
-use super::port::{ServerOnNode, SimCalls, WorldCommand, WorldPort};
+use super::port::{ActorOnNode, SimCalls, WorldCommand, WorldPort};
 use super::tasks::{TaskId, Tasks};
 
 /// The actor types of a run.
@@ -34,7 +34,7 @@ pub(crate) struct SimTypes(BTreeMap<ActorKind, (&'static str, NewHost)>);
 type NewHost = Rc<dyn Fn() -> Host>;
 
 /// Activates an actor from its backup and version.
-type Host = Box<dyn Fn(Blob, u64) -> Box<dyn AnyServer>>;
+type Host = Box<dyn Fn(Blob, u64) -> Box<dyn AnyActor>>;
 
 impl SimTypes {
     /// Adds a type. Returns false if one of that name existed.
@@ -44,7 +44,7 @@ impl SimTypes {
     ) -> bool {
         let new_host = move || -> Host {
             let hosting = hosting();
-            Box::new(move |data, ver| Box::new(ActiveServer::new(Arc::clone(&hosting), data, ver)))
+            Box::new(move |data, ver| Box::new(ActiveActor::new(Arc::clone(&hosting), data, ver)))
         };
         self.0
             .insert(ActorKind::of(G::NAME), (G::NAME, Rc::new(new_host)))
@@ -56,8 +56,8 @@ impl SimTypes {
     }
 }
 
-/// An [`ActiveServer`] of any type.
-trait AnyServer {
+/// An [`ActiveActor`] of any type.
+trait AnyActor {
     fn handle<'a>(
         &'a mut self,
         instance: &'a Instance,
@@ -69,7 +69,7 @@ trait AnyServer {
     fn snapshot(&self, node: &ThisNode) -> Option<FinalSnapshot>;
 }
 
-impl<G: GenServer> AnyServer for ActiveServer<G> {
+impl<G: GenServer> AnyActor for ActiveActor<G> {
     fn handle<'a>(
         &'a mut self,
         instance: &'a Instance,
@@ -92,40 +92,40 @@ struct SimSlot {
     node: Rc<ThisNode>,
     queue: VecDeque<Request>,
     /// None while the task of a handler owns it.
-    server: Option<Box<dyn AnyServer>>,
+    actor: Option<Box<dyn AnyActor>>,
     task: Option<TaskId>,
 }
 
 /// A request that an actor has handled.
 pub(super) struct SimHandled {
-    pub(super) place: ServerOnNode,
+    pub(super) place: ActorOnNode,
     pub(super) gen_: Epoch,
     pub(super) served: Served,
 }
 
 /// The result of a handler's task, which also returns the actor.
-pub(super) struct HandlerResult(SimHandled, Box<dyn AnyServer>);
+pub(super) struct HandlerResult(SimHandled, Box<dyn AnyActor>);
 
 /// The actors of one run.
-pub(super) struct SimServers {
+pub(super) struct SimActors {
     port: Arc<WorldPort>,
     pub(super) types: SimTypes,
     /// Whether calls to other actors fail.
-    is_single_server: bool,
+    is_single_actor: bool,
     hosts: BTreeMap<(NodeId, ActorKind), Host>,
-    slots: BTreeMap<ServerOnNode, SimSlot>,
+    slots: BTreeMap<ActorOnNode, SimSlot>,
     pub(super) handlers: Tasks<'static, HandlerResult>,
     /// The jobs of each node, and the tasks of all.
     pub(super) jobs: BTreeMap<NodeId, Arc<NodeJobs>>,
     pub(super) job_tasks: Tasks<'static, ()>,
 }
 
-impl SimServers {
-    pub(super) fn new(port: &Arc<WorldPort>, types: SimTypes, is_single_server: bool) -> Self {
+impl SimActors {
+    pub(super) fn new(port: &Arc<WorldPort>, types: SimTypes, is_single_actor: bool) -> Self {
         Self {
             port: Arc::clone(port),
             types,
-            is_single_server,
+            is_single_actor,
             hosts: BTreeMap::new(),
             slots: BTreeMap::new(),
             handlers: Tasks::new(),
@@ -134,7 +134,7 @@ impl SimServers {
         }
     }
 
-    pub(super) fn start(&mut self, place: ServerOnNode, gen_: Epoch, data: Blob, ver: u64) {
+    pub(super) fn start(&mut self, place: ActorOnNode, gen_: Epoch, data: Blob, ver: u64) {
         self.stop(&place);
         let (id, kind) = (&place.0, place.1.kind());
         let host = self
@@ -142,7 +142,7 @@ impl SimServers {
             .entry((id.clone(), kind))
             .or_insert_with(&*self.types.0[&kind].1);
         let sim_calls = SimCalls::new(&self.port, Some(place.clone()));
-        let calls: Arc<dyn CallTransport> = match self.is_single_server {
+        let calls: Arc<dyn CallTransport> = match self.is_single_actor {
             true => Arc::new(StubTransport::at(BEGIN_MS)),
             false => Arc::new(sim_calls.clone()),
         };
@@ -154,21 +154,21 @@ impl SimServers {
                 ..ThisNode::new(id.name.clone(), calls)
             }),
             queue: VecDeque::new(),
-            server: Some(host(data, ver)),
+            actor: Some(host(data, ver)),
             task: None,
         };
         self.slots.insert(place, slot);
     }
 
     /// Stops an actor, even in the middle of a handler.
-    pub(super) fn stop(&mut self, place: &ServerOnNode) {
+    pub(super) fn stop(&mut self, place: &ActorOnNode) {
         if let Some(task) = self.slots.remove(place).and_then(|slot| slot.task) {
             self.handlers.abort(task);
         }
     }
 
     /// Stops an actor that its node no longer owns, with its jobs.
-    pub(super) fn give_up(&mut self, place: &ServerOnNode) {
+    pub(super) fn release(&mut self, place: &ActorOnNode) {
         self.stop(place);
         if let Some(jobs) = self.jobs.get(&place.0) {
             jobs.stop(&place.1);
@@ -176,7 +176,7 @@ impl SimServers {
     }
 
     pub(super) fn stop_all_of(&mut self, node: &NodeId) {
-        let places: Vec<ServerOnNode> = self
+        let places: Vec<ActorOnNode> = self
             .slots
             .keys()
             .filter(|(id, _)| id == node)
@@ -190,22 +190,22 @@ impl SimServers {
     }
 
     /// The generation of the actor, if it is active on that node.
-    pub(super) fn generation(&self, place: &ServerOnNode) -> Option<Epoch> {
+    pub(super) fn generation(&self, place: &ActorOnNode) -> Option<Epoch> {
         self.slots.get(place).map(|slot| slot.gen_)
     }
 
-    pub(super) fn is_busy(&self, place: &ServerOnNode) -> bool {
+    pub(super) fn is_busy(&self, place: &ActorOnNode) -> bool {
         self.slots
             .get(place)
             .is_some_and(|slot| slot.task.is_some() || !slot.queue.is_empty())
     }
 
-    pub(super) fn final_snapshot(&self, place: &ServerOnNode) -> Option<FinalSnapshot> {
+    pub(super) fn final_snapshot(&self, place: &ActorOnNode) -> Option<FinalSnapshot> {
         let slot = self.slots.get(place)?;
-        slot.server.as_ref()?.snapshot(&slot.node)
+        slot.actor.as_ref()?.snapshot(&slot.node)
     }
 
-    pub(super) fn queue(&mut self, place: &ServerOnNode, request: Request) {
+    pub(super) fn queue(&mut self, place: &ActorOnNode, request: Request) {
         let slot = self
             .slots
             .get_mut(place)
@@ -215,7 +215,7 @@ impl SimServers {
 
     /// Answers the deadlock probes in an actor's queue, and refuses the queued calls that the
     /// probes ask to abort.
-    pub(super) fn answer_probes(&mut self, place: &ServerOnNode) -> Vec<Input> {
+    pub(super) fn answer_probes(&mut self, place: &ActorOnNode) -> Vec<Input> {
         let mut answers = Vec::new();
         let Some(SimSlot {
             gen_,
@@ -254,12 +254,12 @@ impl SimServers {
     }
 
     /// Starts handling the oldest request and returns it, unless a handler is running.
-    pub(super) fn begin(&mut self, place: &ServerOnNode) -> Option<Request> {
+    pub(super) fn begin(&mut self, place: &ActorOnNode) -> Option<Request> {
         let slot = self
             .slots
             .get_mut(place)
             .filter(|slot| slot.task.is_none())?;
-        let (request, mut server) = (slot.queue.pop_front()?, slot.server.take()?);
+        let (request, mut actor) = (slot.queue.pop_front()?, slot.actor.take()?);
         let (place, gen_, node, begun) = (
             place.clone(),
             slot.gen_,
@@ -272,7 +272,7 @@ impl SimServers {
             let instance = Instance::new(place.1.clone(), gen_, 0);
             let at = place.clone();
             let announce = move |data| port.command(WorldCommand::Announce(at.clone(), gen_, data));
-            let mut handling = server.handle(&instance, &node, &request, &announce);
+            let mut handling = actor.handle(&instance, &node, &request, &announce);
             // A sleep on the actor's own clock shows that its handler waits for the simulation.
             let served = poll_fn(move |cx| {
                 let _clock = ClockGuard::enter(Arc::clone(&clock));
@@ -285,7 +285,7 @@ impl SimServers {
                     gen_,
                     served,
                 },
-                server,
+                actor,
             )
         })));
         Some(begun)
@@ -293,12 +293,12 @@ impl SimServers {
 
     /// Polls a handler. Returns its outcome if it has just finished.
     pub(super) fn poll(&mut self, task: TaskId) -> Option<SimHandled> {
-        let HandlerResult(handled, server) = self.handlers.poll(task)?;
+        let HandlerResult(handled, actor) = self.handlers.poll(task)?;
         let slot = self
             .slots
             .get_mut(&handled.place)
             .expect("a task ends with its slot");
-        (slot.server, slot.task) = (Some(server), None);
+        (slot.actor, slot.task) = (Some(actor), None);
         Some(handled)
     }
 

@@ -58,7 +58,7 @@ struct UnackedFrame {
 
 /// The send queue for one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct PeerQueue {
     /// The last sequence number given to a frame.
     number: u64,
     /// The acknowledgements that we owe for frames received from the peer.
@@ -84,7 +84,7 @@ pub(super) struct Outbox {
     bases: Bases,
 }
 
-impl Outbox {
+impl PeerQueue {
     /// Queues a message. If the peer does not take its answers, those beyond `bytes_max` are
     /// dropped, and the peer retransmits the requests that still matter.
     pub(super) fn push(&mut self, msg: Msg, bytes_max: usize) {
@@ -204,8 +204,8 @@ impl Outbox {
         was_in_flight && !self.is_in_flight()
     }
 
-    /// Clears the outbox, since the peer is disconnected. After a reconnect, the engine retransmits
-    /// the messages that are still needed.
+    /// Clears the peer queue, since the peer is disconnected. After a reconnect, the engine
+    /// retransmits the messages that are still needed.
     pub(super) fn disconnected(&mut self) {
         *self = Self {
             number: self.number,
@@ -361,14 +361,14 @@ impl Outbox {
 }
 
 /// Functions that only models need.
-impl Outbox {
+impl PeerQueue {
     /// The next answer or request, even if a frame is in flight.
     pub(super) fn next_message(&mut self) -> Option<Msg> {
         self.next_answer().or_else(|| self.next_request())
     }
 
     /// Counts ticks until the frame in flight times out. Returns whether there was one.
-    pub(super) fn give_up(&mut self) -> bool {
+    pub(super) fn time_out(&mut self) -> bool {
         (0..ACK_TIMEOUT_TICKS).any(|_| self.tick())
     }
 
@@ -392,59 +392,59 @@ mod tests {
         (Key::new(ActorKind(1), name), (false, Epoch(1), 1))
     }
 
-    fn acked(outbox: &mut Outbox, number: u64) -> Vec<SentCopy> {
-        outbox.acked(number, Planted::NONE)
+    fn acked(queue: &mut PeerQueue, number: u64) -> Vec<SentCopy> {
+        queue.acked(number, Planted::NONE)
     }
 
     #[test]
-    fn a_frame_that_was_given_up_counts_when_its_acknowledgement_comes() {
-        let mut outbox = Outbox::default();
-        outbox.sent(1, vec![put("a")]);
-        assert!((1..ACK_TIMEOUT_TICKS).all(|_| !outbox.tick()));
-        assert!(outbox.is_in_flight());
-        assert!(outbox.tick());
-        assert!(!outbox.is_in_flight() && !outbox.tick());
-        outbox.sent(2, vec![put("b")]);
-        assert!(outbox.is_in_flight());
-        assert_eq!(acked(&mut outbox, 1), [put("a")]);
-        assert_eq!(acked(&mut outbox, 1), []);
-        assert!(outbox.is_in_flight());
-        assert_eq!(acked(&mut outbox, 2), [put("b")]);
-        assert!(!outbox.is_in_flight());
+    fn a_frame_that_timed_out_counts_when_its_acknowledgement_comes() {
+        let mut queue = PeerQueue::default();
+        queue.sent(1, vec![put("a")]);
+        assert!((1..ACK_TIMEOUT_TICKS).all(|_| !queue.tick()));
+        assert!(queue.is_in_flight());
+        assert!(queue.tick());
+        assert!(!queue.is_in_flight() && !queue.tick());
+        queue.sent(2, vec![put("b")]);
+        assert!(queue.is_in_flight());
+        assert_eq!(acked(&mut queue, 1), [put("a")]);
+        assert_eq!(acked(&mut queue, 1), []);
+        assert!(queue.is_in_flight());
+        assert_eq!(acked(&mut queue, 2), [put("b")]);
+        assert!(!queue.is_in_flight());
     }
 
     #[test]
     fn only_the_last_frames_are_remembered() {
-        let mut outbox = Outbox::default();
+        let mut queue = PeerQueue::default();
         let frames = FRAMES_MAX as u64 + 1;
-        (1..=frames).for_each(|number| outbox.sent(number, vec![put("a")]));
-        assert_eq!(acked(&mut outbox, 1), []);
-        assert!((2..=frames).all(|number| acked(&mut outbox, number) == [put("a")]));
+        (1..=frames).for_each(|number| queue.sent(number, vec![put("a")]));
+        assert_eq!(acked(&mut queue, 1), []);
+        assert!((2..=frames).all(|number| acked(&mut queue, number) == [put("a")]));
     }
 
     #[test]
     fn what_a_client_waits_for_goes_before_repair_copies() {
         let key = |name: &str| Key::new(ActorKind(1), name);
-        let mut outbox = Outbox::default();
+        let mut queue = PeerQueue::default();
         for name in ["a", "b", "c"] {
-            outbox.copy(&key(name), false);
+            queue.copy(&key(name), false);
         }
-        outbox.copy(&key("b"), true);
-        outbox.copy(&key("b"), false);
-        outbox.copy(&key("d"), true);
-        let put = |outbox: &mut Outbox| outbox.puts.pop();
-        let repair = |outbox: &mut Outbox| outbox.repairs.pop();
-        assert_eq!(put(&mut outbox), Some(key("b")));
-        assert_eq!(repair(&mut outbox), Some(key("a")));
-        assert_eq!(put(&mut outbox), Some(key("d")));
-        assert_eq!(repair(&mut outbox), Some(key("c")));
-        assert!(!outbox.is_ready(true));
-        assert_eq!((put(&mut outbox), repair(&mut outbox)), (None, None));
+        queue.copy(&key("b"), true);
+        queue.copy(&key("b"), false);
+        queue.copy(&key("d"), true);
+        let put = |queue: &mut PeerQueue| queue.puts.pop();
+        let repair = |queue: &mut PeerQueue| queue.repairs.pop();
+        assert_eq!(put(&mut queue), Some(key("b")));
+        assert_eq!(repair(&mut queue), Some(key("a")));
+        assert_eq!(put(&mut queue), Some(key("d")));
+        assert_eq!(repair(&mut queue), Some(key("c")));
+        assert!(!queue.is_ready(true));
+        assert_eq!((put(&mut queue), repair(&mut queue)), (None, None));
     }
 
     #[test]
     fn a_request_that_is_tried_again_while_it_waits_is_queued_once_more_and_not_oftener() {
-        let mut outbox = Outbox::default();
+        let mut queue = PeerQueue::default();
         let forward = |again| Msg::Forward {
             key: Key::new(ActorKind(1), "a"),
             token: 7,
@@ -458,40 +458,40 @@ mod tests {
             },
         };
         for again in [false, true, true] {
-            outbox.push(forward(again), 0);
+            queue.push(forward(again), 0);
         }
-        let queued: Vec<Msg> = std::iter::from_fn(|| outbox.next_request()).collect();
+        let queued: Vec<Msg> = std::iter::from_fn(|| queue.next_request()).collect();
         assert_eq!(queued, [forward(false), forward(true)]);
-        outbox.push(forward(true), 0);
-        assert_eq!(outbox.next_request(), Some(forward(true)));
+        queue.push(forward(true), 0);
+        assert_eq!(queue.next_request(), Some(forward(true)));
     }
 
     #[test]
     fn a_queue_that_was_long_gives_its_memory_back_when_nothing_waits() {
-        let mut outbox = Outbox::default();
+        let mut queue = PeerQueue::default();
         let key = |number: usize| Key::new(ActorKind(1), number.to_string());
-        (0..1_000).for_each(|number| outbox.copy(&key(number), true));
-        outbox.tick();
-        assert!(!outbox.puts.is_empty());
-        while outbox.puts.pop().is_some() {}
-        outbox.sent(1, vec![put("a")]);
-        outbox.tick();
-        assert_eq!(outbox.asked.len() + outbox.requests.capacity(), 0);
-        assert_eq!(acked(&mut outbox, 1), [put("a")]);
+        (0..1_000).for_each(|number| queue.copy(&key(number), true));
+        queue.tick();
+        assert!(!queue.puts.is_empty());
+        while queue.puts.pop().is_some() {}
+        queue.sent(1, vec![put("a")]);
+        queue.tick();
+        assert_eq!(queue.asked.len() + queue.requests.capacity(), 0);
+        assert_eq!(acked(&mut queue, 1), [put("a")]);
     }
 
     #[test]
     fn what_was_sent_or_taken_in_under_another_view_counts_for_nothing() {
-        let mut outbox = Outbox::default();
-        outbox.sent(1, vec![put("a")]);
+        let mut queue = PeerQueue::default();
+        queue.sent(1, vec![put("a")]);
         let copies = KeptCopies::Kept { except: Vec::new() };
-        outbox.owe_ack(FrameAck { number: 7, copies });
-        outbox.clear();
-        assert_eq!(acked(&mut outbox, 1), []);
-        assert!(!outbox.is_in_flight());
+        queue.owe_ack(FrameAck { number: 7, copies });
+        queue.clear();
+        assert_eq!(acked(&mut queue, 1), []);
+        assert!(!queue.is_in_flight());
         let copies = KeptCopies::Void;
         assert_eq!(
-            outbox.acks_owed.pop_front(),
+            queue.acks_owed.pop_front(),
             Some(FrameAck { number: 7, copies })
         );
     }

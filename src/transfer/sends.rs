@@ -1,4 +1,4 @@
-//! The exported form of an actor's mailbox: its sends under way, and its marks.
+//! The exported form of an actor's send state: its sends under way, and its high-water marks.
 //!
 //! Epochs are not exported, since they mean nothing to another cluster. Neither is the floor: it
 //! guards against late messages, and none follows an actor into an import.
@@ -9,29 +9,29 @@ use serde::{Deserialize, Serialize};
 
 use super::type_names::{kind_of, name_of};
 use crate::protocol::blob::Blob;
-use crate::protocol::sends::{Mailbox, MarkOutcome, QueuedSend, SenderMark};
+use crate::protocol::sends::{HighWaterMark, QueuedSend, SendOutcome, SendState};
 use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
 
-/// The mailbox of an exported actor that has sends or marks.
+/// The send state of an exported actor that has sends or high-water marks.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct SavedMail {
+pub struct SavedSendState {
     /// Whether the actor is deleted, so that it has no state and no timers.
     pub is_deleted: bool,
     /// The id of its stream. 0 if it has never sent.
     pub stream: u64,
-    /// The number of its last send, which a receiver may still have a mark of.
+    /// The number of its last send, which a receiver may still have a high-water mark of.
     pub last: u64,
     /// In order for each receiver.
     pub sends: Vec<SavedSend>,
     /// One for each stream that may repeat a send.
-    pub marks: Vec<SavedMark>,
+    pub marks: Vec<SavedHighWaterMark>,
 }
 
-/// A send of a [`SavedMail`].
+/// A send of a [`SavedSendState`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SavedSend {
-    /// The type of the receiver, as in [`Saved::server`](super::Saved::server).
-    pub server: String,
+    /// The type of the receiver, as in [`Saved::actor_type`](super::Saved::actor_type).
+    pub actor_type: String,
     /// The key of the receiver.
     pub key: String,
     /// Its number in the stream.
@@ -44,11 +44,11 @@ pub struct SavedSend {
     pub or_else: Option<Blob>,
 }
 
-/// A mark of a [`SavedMail`]: the latest send that the actor has got from one stream.
+/// A high-water mark of a [`SavedSendState`]: the latest send received from one stream.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct SavedMark {
-    /// The type of the sender, as in [`Saved::server`](super::Saved::server).
-    pub server: String,
+pub struct SavedHighWaterMark {
+    /// The type of the sender, as in [`Saved::actor_type`](super::Saved::actor_type).
+    pub actor_type: String,
     /// The key of the sender.
     pub key: String,
     /// The stream of the sender.
@@ -59,23 +59,23 @@ pub struct SavedMark {
     pub outcome: String,
 }
 
-impl SavedMail {
-    /// The exported form of a mailbox. `types` has the names of the known types.
+impl SavedSendState {
+    /// The exported form of a send state. `types` has the names of the known types.
     pub(super) fn of(
-        mailbox: Mailbox,
+        send_state: SendState,
         is_deleted: bool,
         types: &BTreeMap<ActorKind, &str>,
     ) -> Self {
         let send = |it: QueuedSend| SavedSend {
-            server: name_of(it.to.kind(), types),
+            actor_type: name_of(it.to.kind(), types),
             key: it.to.name().to_owned(),
             number: it.number,
             made_ms: it.made_ms,
             call: it.call,
             or_else: it.or_else,
         };
-        let mark = |it: SenderMark| SavedMark {
-            server: name_of(it.from.kind(), types),
+        let mark = |it: HighWaterMark| SavedHighWaterMark {
+            actor_type: name_of(it.from.kind(), types),
             key: it.from.name().to_owned(),
             stream: it.stream,
             number: it.number,
@@ -83,33 +83,33 @@ impl SavedMail {
         };
         Self {
             is_deleted,
-            stream: mailbox.stream,
-            last: mailbox.last,
-            sends: mailbox.outbox.into_iter().map(send).collect(),
-            marks: mailbox.marks.into_iter().map(mark).collect(),
+            stream: send_state.stream,
+            last: send_state.last,
+            sends: send_state.outbox.into_iter().map(send).collect(),
+            marks: send_state.marks.into_iter().map(mark).collect(),
         }
     }
 
-    /// The mailbox for an import in this epoch. An error is a text for the user.
-    pub(crate) fn into_mailbox(self, epoch: Epoch) -> Result<Mailbox, String> {
+    /// The send state for an import in this epoch. An error is a text for the user.
+    pub(crate) fn into_stored(self, epoch: Epoch) -> Result<SendState, String> {
         if self.stream == 0 && !self.sends.is_empty() {
             return Err("it has sends, but no stream".to_owned());
         }
-        let mut mailbox = Mailbox {
+        let mut send_state = SendState {
             stream: self.stream,
             last: self.last,
-            ..Mailbox::default()
+            ..SendState::default()
         };
         let mut latest = BTreeMap::new();
         for send in self.sends {
-            let to = key_of(&send.server, &send.key)?;
+            let to = key_of(&send.actor_type, &send.key)?;
             if latest.insert(to.clone(), send.number).unwrap_or(0) >= send.number {
                 return Err(format!(
                     "the numbers of its sends to '{}' must rise, from at least 1",
                     send.key
                 ));
             }
-            mailbox.outbox.push(QueuedSend {
+            send_state.outbox.push(QueuedSend {
                 to,
                 number: send.number,
                 made_ms: send.made_ms,
@@ -120,11 +120,11 @@ impl SavedMail {
         }
         let mut streams = BTreeSet::new();
         for mark in self.marks {
-            let from = key_of(&mark.server, &mark.key)?;
+            let from = key_of(&mark.actor_type, &mark.key)?;
             if !streams.insert((from.clone(), mark.stream)) {
                 return Err(format!("it has one stream of '{}' twice", mark.key));
             }
-            mailbox.marks.push(SenderMark {
+            send_state.marks.push(HighWaterMark {
                 from,
                 stream: mark.stream,
                 number: mark.number,
@@ -132,36 +132,36 @@ impl SavedMail {
                 outcome: outcome_of(&mark.outcome)?,
             });
         }
-        Ok(mailbox)
+        Ok(send_state)
     }
 
     /// The approximate size in bytes.
     pub(super) fn approx_bytes(&self) -> usize {
         let of_sends = self.sends.iter().map(|it| {
             let or_else = it.or_else.as_ref().map_or(0, |call| call.len());
-            it.server.len() + it.key.len() + it.call.len() + or_else
+            it.actor_type.len() + it.key.len() + it.call.len() + or_else
         });
         let marks = self.marks.iter();
-        let of_marks = marks.map(|it| it.server.len() + it.key.len() + it.outcome.len());
+        let of_marks = marks.map(|it| it.actor_type.len() + it.key.len() + it.outcome.len());
         of_sends.chain(of_marks).map(|bytes| bytes + 32).sum()
     }
 }
 
-fn key_of(server: &str, key: &str) -> Result<Key, String> {
+fn key_of(actor_type: &str, key: &str) -> Result<Key, String> {
     Key::check(key).map_err(|reason| format!("bad key of a sender or a receiver: {reason}"))?;
-    Ok(KeyRef::new(kind_of(server), key).to_key())
+    Ok(KeyRef::new(kind_of(actor_type), key).to_key())
 }
 
-fn word_of(outcome: MarkOutcome) -> &'static str {
+fn word_of(outcome: SendOutcome) -> &'static str {
     match outcome {
-        MarkOutcome::Accepted => "accepted",
-        MarkOutcome::Refused => "refused",
-        MarkOutcome::Announced | MarkOutcome::Postponed => "announced",
+        SendOutcome::Accepted => "accepted",
+        SendOutcome::Refused => "refused",
+        SendOutcome::Announced | SendOutcome::Postponed => "announced",
     }
 }
 
-fn outcome_of(word: &str) -> Result<MarkOutcome, String> {
-    use MarkOutcome::{Accepted, Announced, Refused};
+fn outcome_of(word: &str) -> Result<SendOutcome, String> {
+    use SendOutcome::{Accepted, Announced, Refused};
     let mut outcomes = [Accepted, Refused, Announced].into_iter();
     let outcome = outcomes.find(|it| word_of(*it) == word);
     outcome.ok_or_else(|| "an outcome must be accepted, refused or announced".to_owned())

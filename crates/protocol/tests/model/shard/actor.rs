@@ -58,7 +58,7 @@ fn state_of(backup: &Backup) -> Val {
 
 /// A running actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Server {
+pub struct Actor {
     pub gen_: Epoch,
     pub queue: VecDeque<Request>,
     backup: Backup,
@@ -66,7 +66,7 @@ pub struct Server {
     waiting: Option<(u64, Request)>,
 }
 
-impl Server {
+impl Actor {
     pub fn start(gen_: Epoch, ver: u64, data: &[u8], planted: Planted) -> Self {
         let backup = Backup::read(data, ver).expect("a backup");
         Self {

@@ -50,7 +50,7 @@ const EVENT_STREAMS_MAX: usize = 10_000;
 /// event.
 const EVENT_PAUSE: Duration = Duration::from_millis(20);
 
-pub(super) struct ServersApi {
+pub(super) struct ActorsApi {
     node: Node,
     types: ExposedTypes,
     refuses_reused_keys: bool,
@@ -59,7 +59,7 @@ pub(super) struct ServersApi {
     event_streams: Arc<Semaphore>,
 }
 
-type ApiState = State<Arc<ServersApi>>;
+type ApiState = State<Arc<ActorsApi>>;
 
 /// An application's routes may add path parameters around ours, so ours are extracted by name.
 #[derive(Deserialize)]
@@ -69,7 +69,7 @@ struct TypePath {
 
 /// The actor that a request addresses.
 #[derive(Deserialize)]
-struct ServerPath {
+struct ActorPath {
     server_type: String,
     server_key: String,
 }
@@ -79,7 +79,7 @@ struct KeyQuery {
     key: Option<String>,
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for ServerPath {
+impl<S: Send + Sync> FromRequestParts<S> for ActorPath {
     type Rejection = Problem;
 
     async fn from_request_parts(request: &mut Parts, state: &S) -> Result<Self, Problem> {
@@ -125,9 +125,9 @@ struct CountQuery {
     _token: String,
 }
 
-/// Most calls and reads take the [fast path](ServersApi::respond_if_plain), and skip these routes.
+/// Most calls and reads take the [fast path](ActorsApi::respond_if_plain), and skip these routes.
 /// So a check for all requests belongs in the guard, not in a layer here.
-pub(super) fn routes(servers: Arc<ServersApi>) -> Router {
+pub(super) fn routes(actors: Arc<ActorsApi>) -> Router {
     Router::new()
         .route("/servers/{server_type}", get(list))
         .route(
@@ -140,10 +140,10 @@ pub(super) fn routes(servers: Arc<ServersApi>) -> Router {
         .route("/servers/{server_type}/{server_key}/history", get(history))
         .route("/counts/{server_type}", get(count))
         .route("/places/{server_type}", post(places))
-        .with_state(servers)
+        .with_state(actors)
 }
 
-impl ServersApi {
+impl ActorsApi {
     pub(super) fn new(node: &Node, types: ExposedTypes, refuses_reused_keys: bool) -> Arc<Self> {
         Arc::new(Self {
             node: node.clone(),
@@ -174,7 +174,7 @@ impl ServersApi {
     ) -> Result<Response, Problem> {
         let exposed = self.types.get(kind)?;
         let state = exposed.state(self.at(key, None), is_committed).await?;
-        Ok(answer(&state.ok_or_else(|| no_server(kind, key))?))
+        Ok(answer(&state.ok_or_else(|| no_actor(kind, key))?))
     }
 
     async fn call(
@@ -215,7 +215,7 @@ impl ServersApi {
 
 async fn read(
     State(s): ApiState,
-    of: ServerPath,
+    of: ActorPath,
     query: Result<Query<ReadQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     s.types.get(&of.server_type)?;
@@ -225,7 +225,7 @@ async fn read(
 
 async fn call(
     State(s): ApiState,
-    of: ServerPath,
+    of: ActorPath,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -235,7 +235,7 @@ async fn call(
 
 async fn cast(
     State(s): ApiState,
-    of: ServerPath,
+    of: ActorPath,
     headers: HeaderMap,
     body: Body,
 ) -> Result<StatusCode, Problem> {
@@ -247,7 +247,7 @@ async fn cast(
 
 async fn delete(
     State(s): ApiState,
-    of: ServerPath,
+    of: ActorPath,
     headers: HeaderMap,
 ) -> Result<StatusCode, Problem> {
     // A client that has used this key for a call must not get the deduplicated reply of that call.
@@ -255,7 +255,7 @@ async fn delete(
     let exposed = s.types.get(&of.server_type)?;
     match exposed.delete(s.at(&of.server_key, id)).await? {
         true => Ok(StatusCode::NO_CONTENT),
-        false => Err(no_server(&of.server_type, &of.server_key)),
+        false => Err(no_actor(&of.server_type, &of.server_key)),
     }
 }
 
@@ -327,7 +327,7 @@ async fn places(
     Ok(answer(&Vec::from_iter(places)))
 }
 
-async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem> {
+async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem> {
     let permit = Arc::clone(&s.streams).try_acquire_owned();
     let permit = permit.map_err(|_| Problem::busy("streams of changes"))?;
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
@@ -335,7 +335,7 @@ async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem
     let exposed = s.types.get(&of.server_type)?;
     exposed.state(s.at(&of.server_key, None), false).await?;
     let follower = Follower {
-        servers: Arc::clone(&s),
+        actors: Arc::clone(&s),
         of,
         seen: Version::default(),
         last_sent: None,
@@ -345,7 +345,7 @@ async fn changes(State(s): ApiState, of: ServerPath) -> Result<Response, Problem
     Ok(events::respond(frames))
 }
 
-async fn follow(State(s): ApiState, of: ServerPath, request: Parts) -> Result<Response, Problem> {
+async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Response, Problem> {
     let permit = Arc::clone(&s.event_streams).try_acquire_owned();
     let permit = permit.map_err(|_| Problem::busy("streams of events"))?;
     let exposed = s.types.get(&of.server_type)?;
@@ -353,7 +353,7 @@ async fn follow(State(s): ApiState, of: ServerPath, request: Parts) -> Result<Re
     events::follow(&s.node, events, &request, permit).await
 }
 
-async fn history(State(s): ApiState, of: ServerPath, uri: Uri) -> Result<Response, Problem> {
+async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
     events::page(exposed.events(s.at(&of.server_key, None)), &uri).await
 }
@@ -361,8 +361,8 @@ async fn history(State(s): ApiState, of: ServerPath, uri: Uri) -> Result<Respons
 /// One stream of changes, with backpressure: it reads only after the client has consumed the
 /// previous event, so nothing queues up for a slow client.
 struct Follower {
-    servers: Arc<ServersApi>,
-    of: ServerPath,
+    actors: Arc<ActorsApi>,
+    of: ActorPath,
     seen: Version,
     /// The state in the last event.
     last_sent: Option<Option<Value>>,
@@ -373,16 +373,16 @@ impl Follower {
     /// The next event. None ends the stream: the node is leaving, has stopped serving, or cannot
     /// read the state. The client's next request gets the reason.
     async fn next(&mut self) -> Option<Event> {
-        let servers = Arc::clone(&self.servers);
+        let actors = Arc::clone(&self.actors);
         tokio::select! {
             event = self.next_change() => event,
-            _ = servers.node.wait_for(|view| !view.status.answers()) => None,
+            _ = actors.node.wait_for(|view| !view.status.answers()) => None,
         }
     }
 
     async fn next_change(&mut self) -> Option<Event> {
-        let exposed = self.servers.types.get(&self.of.server_type).ok()?;
-        let at = self.servers.at(&self.of.server_key, None);
+        let exposed = self.actors.types.get(&self.of.server_type).ok()?;
+        let at = self.actors.at(&self.of.server_key, None);
         loop {
             if self.last_sent.is_some() {
                 sleep(EVENT_PAUSE).await;
@@ -426,7 +426,7 @@ fn key_reused() -> Problem {
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", detail)
 }
 
-fn no_server(kind: &str, key: &str) -> Problem {
+fn no_actor(kind: &str, key: &str) -> Problem {
     let detail = format!("there is no {kind} '{key}' yet");
     Problem::new(StatusCode::NOT_FOUND, "no_server", detail)
 }

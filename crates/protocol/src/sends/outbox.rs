@@ -1,7 +1,7 @@
-//! The mailbox of an actor: the *outbox* with its unsettled sends, and a *mark* for each sender
-//! that may still repeat a send. It is stored in the actor's backup, and outlives a deletion.
+//! The *send state* of an actor: the *outbox* with its unsettled sends, and a *high-water mark* for
+//! each sender that may still repeat a send. It is in the backup, and outlives a deletion.
 //!
-//! Rule: **Mailbox** (casts, timers, sends and jobs).
+//! Rule: **Outbox** (casts, timers, sends and jobs).
 //!
 //! - *Order.* A sender numbers its sends within its *stream*, a random id that tells it from an
 //!   earlier actor with its key. A receiver handles a send only if it has accepted the previous
@@ -24,7 +24,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::messages::{
-    Collect, Collected, Delivery, MailReply, MarkId, Receipt, ReceiptOutcome, SendBatch,
+    Collect, Collected, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch, SendReply,
 };
 use crate::blob::Blob;
 use crate::codec::UnknownFields;
@@ -47,8 +47,8 @@ const RECEIVER_SENDS_MAX: usize = 1_000;
 /// The most bytes of calls in an outbox for one receiver.
 pub const RECEIVER_BYTES_MAX: usize = 512 * 1024;
 
-/// The most marks of a receiver. Further senders wait.
-const MARKS_MAX: usize = 10_000;
+/// The most high-water marks of a receiver. Further senders wait.
+const HIGH_WATER_MARKS_MAX: usize = 10_000;
 
 /// The most sends in a batch.
 const BATCH_MAX: usize = 64;
@@ -62,14 +62,14 @@ const CROWDED_MARKS: usize = 256;
 /// The most bytes that a serialized send or mark takes, without its key and its calls.
 const ENTRY_BYTES: usize = 56;
 
-/// The mailbox of one actor.
+/// The send state of one actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Mailbox {
+pub struct SendState {
     /// The unsettled sends, in order for each receiver. This must be the first field, and `marks`
-    /// the second, for [`has_mail`](crate::snapshot::has_mail).
+    /// the second, for [`has_sends_or_marks`](crate::snapshot::has_sends_or_marks).
     pub outbox: Vec<QueuedSend>,
-    /// One mark for each stream that may repeat a send.
-    pub marks: Vec<SenderMark>,
+    /// One high-water mark for each stream that may repeat a send.
+    pub marks: Vec<HighWaterMark>,
     /// The id of this actor's stream. 0 before its first send.
     pub stream: u64,
     /// The number of its last send.
@@ -103,7 +103,7 @@ pub struct QueuedSend {
 
 /// The latest send that a receiver has got from one stream.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct SenderMark {
+pub struct HighWaterMark {
     /// The sender.
     pub from: Key,
     /// Its stream.
@@ -113,12 +113,12 @@ pub struct SenderMark {
     /// The epoch in which the mark was written.
     pub epoch: Epoch,
     /// What became of the send.
-    pub outcome: MarkOutcome,
+    pub outcome: SendOutcome,
 }
 
-/// The outcome that a mark records for its send.
+/// The outcome that a high-water mark records for its send.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum MarkOutcome {
+pub enum SendOutcome {
     /// Its handler has succeeded.
     Accepted,
     /// Its handler has refused or failed.
@@ -135,14 +135,14 @@ pub enum Screening {
     /// The receiver runs the handler, and commits a mark with the outcome.
     Handle,
     /// The receiver gives this reply, and changes nothing.
-    Reply(MailReply),
+    Reply(SendReply),
     /// The receiver cannot take the send now.
     Later,
 }
 
-/// The change that a request makes to its actor's mailbox.
+/// The change that a request makes to its actor's send state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub enum MailChange {
+pub enum SendChange {
     /// Nothing.
     #[default]
     None,
@@ -151,25 +151,25 @@ pub enum MailChange {
     /// The courier of this actor settles sends.
     Settle(Box<Settlement>),
     /// An import replaces the outbox and the marks.
-    Import(Box<Mailbox>),
+    Import(Box<SendState>),
     /// The import has ended.
     Resume,
 }
 
-/// See [`MailChange::Commit`].
+/// See [`SendChange::Commit`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Committed {
     /// The mark of the send that has arrived.
-    pub mark: Option<SenderMark>,
+    pub mark: Option<HighWaterMark>,
     /// The handler's sends. Each gets at least the number that it has here.
     pub sends: Vec<QueuedSend>,
     /// The id of the stream, if these are the actor's first sends. Not 0.
     pub stream: u64,
     /// The marks that are no longer needed.
-    pub forgotten: Vec<MarkId>,
+    pub forgotten: Vec<HighWaterMarkId>,
 }
 
-/// See [`MailChange::Settle`].
+/// See [`SendChange::Settle`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Settlement {
     /// The actor, which receives its own `or_else` calls.
@@ -184,9 +184,9 @@ pub struct Settlement {
 
 impl Committed {
     /// The change for a delivery with this outcome.
-    pub fn of(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> Self {
+    pub fn of(delivery: &Delivery, outcome: SendOutcome, epoch: Epoch) -> Self {
         Self {
-            mark: Some(SenderMark::of(delivery, outcome, epoch)),
+            mark: Some(HighWaterMark::of(delivery, outcome, epoch)),
             forgotten: delivery.forgotten.clone(),
             ..Self::default()
         }
@@ -200,9 +200,9 @@ impl QueuedSend {
     }
 }
 
-impl SenderMark {
+impl HighWaterMark {
     /// The mark of a delivery.
-    pub fn of(delivery: &Delivery, outcome: MarkOutcome, epoch: Epoch) -> Self {
+    pub fn of(delivery: &Delivery, outcome: SendOutcome, epoch: Epoch) -> Self {
         Self {
             from: delivery.from.clone(),
             stream: delivery.stream,
@@ -217,16 +217,16 @@ impl SenderMark {
     }
 }
 
-impl MailChange {
+impl SendChange {
     /// The change that only forgets these marks.
-    pub fn forget(forgotten: Vec<MarkId>) -> Self {
+    pub fn forget(forgotten: Vec<HighWaterMarkId>) -> Self {
         Self::Commit(Box::new(Committed {
             forgotten,
             ..Committed::default()
         }))
     }
 
-    /// Whether the mailbox stays as it is.
+    /// Whether the send state stays as it is.
     pub fn is_none(&self) -> bool {
         matches!(self, Self::None)
     }
@@ -236,30 +236,30 @@ impl MailChange {
         matches!(self, Self::Commit(it) if !it.sends.is_empty())
     }
 
-    /// By how many bytes the mailbox grows, at most.
+    /// By how many bytes the send state grows, at most.
     pub fn growth(&self) -> usize {
         match self {
             Self::None | Self::Settle(_) | Self::Resume => 0,
             Self::Commit(it) => weight(&it.sends, it.mark.as_slice()),
-            Self::Import(mailbox) => mailbox.weight(),
+            Self::Import(send_state) => send_state.weight(),
         }
     }
 }
 
-impl Mailbox {
+impl SendState {
     /// Whether a courier has something to do for this actor.
     pub fn is_pending(&self) -> bool {
         !self.outbox.is_empty() || !self.marks.is_empty()
     }
 
-    /// How many bytes the mailbox takes in a backup, at most.
+    /// How many bytes the send state takes in a backup, at most.
     pub fn weight(&self) -> usize {
         ENTRY_BYTES + weight(&self.outbox, &self.marks) + self.later.len()
     }
 
-    /// Whether the outbox has room for these sends. The handler of a send may use twice the limits,
-    /// so that two actors with full outboxes can still answer each other.
-    pub fn has_room(&self, sends: &[QueuedSend], handles_send: bool) -> bool {
+    /// Whether the outbox has capacity for these sends. The handler of a send may use twice the
+    /// limits, so that two actors with full outboxes can still answer each other.
+    pub fn has_capacity(&self, sends: &[QueuedSend], handles_send: bool) -> bool {
         let scale = 1 + usize::from(handles_send);
         let all = || self.outbox.iter().chain(sends);
         let (count, bytes) = (
@@ -285,29 +285,29 @@ impl Mailbox {
 
     /// Decides what the receiver does with a delivery.
     pub fn screen(&self, delivery: &Delivery, planted: Planted) -> Screening {
-        let decided = |outcome| Screening::Reply(MailReply::Decided(outcome));
+        let decided = |outcome| Screening::Reply(SendReply::Decided(outcome));
         let Delivery { number, after, .. } = delivery;
         let mark = self.mark_of(delivery);
         match mark {
             Some(mark) if *number < mark.number => return decided(ReceiptOutcome::Accepted),
             Some(mark) if *number == mark.number => match mark.outcome {
-                MarkOutcome::Accepted => return decided(ReceiptOutcome::Accepted),
-                MarkOutcome::Refused => {
+                SendOutcome::Accepted => return decided(ReceiptOutcome::Accepted),
+                SendOutcome::Refused => {
                     return decided(ReceiptOutcome::Refused("an earlier try failed".to_owned()));
                 }
-                MarkOutcome::Announced | MarkOutcome::Postponed => {}
+                SendOutcome::Announced | SendOutcome::Postponed => {}
             },
             Some(_) | None => {
-                let accepted = mark.filter(|it| it.outcome == MarkOutcome::Accepted);
+                let accepted = mark.filter(|it| it.outcome == SendOutcome::Accepted);
                 let is_next = after.is_none() || *after == accepted.map(|it| it.number);
                 if !is_next && !planted.has(Defect::SendOvertakes) {
-                    return Screening::Reply(MailReply::OutOfOrder);
+                    return Screening::Reply(SendReply::OutOfOrder);
                 }
             }
         }
         if mark.is_none() && *number <= self.floor && !planted.has(Defect::NoFloor) {
             decided(ReceiptOutcome::BelowFloor(self.floor))
-        } else if mark.is_none() && self.marks.len() >= MARKS_MAX {
+        } else if mark.is_none() && self.marks.len() >= HIGH_WATER_MARKS_MAX {
             Screening::Later
         } else {
             Screening::Handle
@@ -315,34 +315,34 @@ impl Mailbox {
     }
 
     /// The mark of a delivery's stream.
-    fn mark_of(&self, delivery: &Delivery) -> Option<&SenderMark> {
+    fn mark_of(&self, delivery: &Delivery) -> Option<&HighWaterMark> {
         let mut marks = self.marks.iter();
         marks.find(|it| it.is_of(&delivery.from, delivery.stream))
     }
 
     /// The reply to a delivery whose handler has succeeded.
-    pub fn acceptance(&self) -> MailReply {
+    pub fn acceptance(&self) -> SendReply {
         match self.marks.len() >= CROWDED_MARKS {
-            true => MailReply::AcceptedUrgently,
-            false => MailReply::Decided(ReceiptOutcome::Accepted),
+            true => SendReply::AcceptedUrgently,
+            false => SendReply::Decided(ReceiptOutcome::Accepted),
         }
     }
 
     /// The marks whose numbers are not `recent`. The courier of their sends may be lost.
-    pub fn old_marks(&self, recent: Range<u64>) -> impl Iterator<Item = &SenderMark> {
+    pub fn old_marks(&self, recent: Range<u64>) -> impl Iterator<Item = &HighWaterMark> {
         let marks = self.marks.iter().filter(|_| !self.is_paused);
         marks.filter(move |it| !recent.contains(&it.number))
     }
 
-    /// Answers a [`MailRequest::Query`](super::MailRequest::Query).
-    pub fn query(&self, receiver: &Key, stream: u64, number: u64) -> MailReply {
+    /// Answers a [`SendRequest::Query`](super::SendRequest::Query).
+    pub fn query(&self, receiver: &Key, stream: u64, number: u64) -> SendReply {
         let is_open = |it: &QueuedSend| it.number <= number && it.to == *receiver;
         if stream == self.stream && self.outbox.iter().any(is_open) {
-            MailReply::Unsettled
+            SendReply::Unsettled
         } else if stream != self.stream || number > self.last {
-            MailReply::NeverSent
+            SendReply::NeverSent
         } else {
-            MailReply::Settled
+            SendReply::Settled
         }
     }
 
@@ -388,7 +388,7 @@ impl Mailbox {
                 forgotten: Vec::new(),
             });
         }
-        let id = |mark: &SenderMark| MarkId {
+        let id = |mark: &HighWaterMark| HighWaterMarkId {
             from: mark.from.clone(),
             stream: mark.stream,
             number: mark.number,
@@ -405,17 +405,17 @@ impl Mailbox {
     }
 
     /// Applies a change.
-    pub fn apply(&mut self, change: MailChange) {
+    pub fn apply(&mut self, change: SendChange) {
         match change {
-            MailChange::None => {}
-            MailChange::Commit(committed) => self.commit(*committed),
-            MailChange::Settle(settlement) => {
+            SendChange::None => {}
+            SendChange::Commit(committed) => self.commit(*committed),
+            SendChange::Settle(settlement) => {
                 for receipt in &settlement.receipts {
                     self.settle(receipt, &settlement);
                 }
             }
-            MailChange::Import(imported) => self.import(*imported),
-            MailChange::Resume => self.is_paused = false,
+            SendChange::Import(imported) => self.import(*imported),
+            SendChange::Resume => self.is_paused = false,
         }
     }
 
@@ -476,7 +476,7 @@ impl Mailbox {
         }
     }
 
-    fn forget(&mut self, mut forgotten: Vec<MarkId>) {
+    fn forget(&mut self, mut forgotten: Vec<HighWaterMarkId>) {
         if forgotten.is_empty() {
             return;
         }
@@ -505,7 +505,7 @@ impl Mailbox {
     }
 }
 
-fn weight(sends: &[QueuedSend], marks: &[SenderMark]) -> usize {
+fn weight(sends: &[QueuedSend], marks: &[HighWaterMark]) -> usize {
     let of_sends = sends.iter().map(|it| it.to.name().len() + it.call_bytes());
     let of_marks = marks.iter().map(|it| it.from.name().len());
     of_sends.chain(of_marks).map(|it| it + ENTRY_BYTES).sum()

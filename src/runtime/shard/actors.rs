@@ -37,13 +37,13 @@ const DROP_STATE_FROM_BYTES: usize = 64 * 1024;
 const PAGE_TICKS: u32 = 50;
 
 /// The active actors of one shard.
-pub(super) struct Servers {
+pub(super) struct ActiveActors {
     shared: Arc<Shared>,
     shard: Arc<ShardHandle>,
     /// The shard's ractor actor.
     supervisor: ActorCell,
     /// The actors that have a ractor actor, by its id.
-    actors: HashMap<ActorId, Arc<Instance>>,
+    by_ractor_id: HashMap<ActorId, Arc<Instance>>,
     idle: IdleWheel,
     /// The pages that were activated lately, each with its tick.
     pages: VecDeque<(Key, u32)>,
@@ -69,14 +69,14 @@ pub(super) struct PassivationCandidate {
     early: bool,
 }
 
-impl Servers {
+impl ActiveActors {
     pub(super) fn new(shared: Arc<Shared>, shard: Arc<ShardHandle>, supervisor: ActorCell) -> Self {
         Self {
             idle: IdleWheel::new(shared.config.idle, Instant::now()),
             shared,
             shard,
             supervisor,
-            actors: HashMap::new(),
+            by_ractor_id: HashMap::new(),
             pages: VecDeque::new(),
             failed_starts: HashMap::new(),
             runnable: Vec::new(),
@@ -90,8 +90,8 @@ impl Servers {
 
     /// The actor of that generation, if it is active here.
     pub(super) fn get(&self, key: &Key, gen_: Epoch) -> Option<Arc<dyn Resident>> {
-        let server = self.shard.residents.get(key.borrowed());
-        server.filter(|server| server.instance().gen_ == gen_)
+        let actor = self.shard.residents.get(key.borrowed());
+        actor.filter(|actor| actor.instance().gen_ == gen_)
     }
 
     /// Starts an actor from `data`, its backup at version `ver`.
@@ -110,33 +110,34 @@ impl Servers {
         instance.set_bytes(data.len());
         instance.set_drops_state(self.exceed_memory_limit() && data.len() >= DROP_STATE_FROM_BYTES);
         *lock(&instance.traffic) = Traffic::new(self.ticks);
-        let server = hosted.start(Start {
+        let actor = hosted.start(Start {
             instance: Arc::new(instance),
             shard: Arc::clone(&self.shard),
             data,
             ver,
             supervisor: self.supervisor.clone(),
         });
-        if let Some(actor) = server.actor() {
-            self.actors.insert(actor, Arc::clone(server.instance()));
+        if let Some(ractor_actor) = actor.ractor_actor() {
+            self.by_ractor_id
+                .insert(ractor_actor, Arc::clone(actor.instance()));
         }
-        self.shard.residents.insert(server);
+        self.shard.residents.insert(actor);
     }
 
     /// Puts a call into an actor's queue. A task runs the queue after the shard's round.
     pub(super) fn queue(&mut self, key: &Key, gen_: Epoch, request: Request, lacks_copy: bool) {
-        let server = self.get(key, gen_);
-        let server = server.expect("a shard gives calls only to its active actors");
-        server.instance().set_lacks_copy(lacks_copy);
+        let actor = self.get(key, gen_);
+        let actor = actor.expect("a shard gives calls only to its active actors");
+        actor.instance().set_lacks_copy(lacks_copy);
         // An actor that has moved here counts as busy at once, or its former owner would send more
         // actors.
         if call::is_arrival(&request) {
-            let mut traffic = lock(&server.instance().traffic);
+            let mut traffic = lock(&actor.instance().traffic);
             traffic.history.arrive();
             traffic.set_busy(true, self.busy.entry(key.kind()).or_default());
         }
-        if server.queue(request) {
-            self.runnable.push(server);
+        if actor.queue(request) {
+            self.runnable.push(actor);
         }
     }
 
@@ -146,7 +147,7 @@ impl Servers {
     }
 
     /// Records that this node is leaving, and that no actor has a call or can get one. The shard
-    /// then gives up its actors without stopping them one by one. With a ractor actor for each,
+    /// then releases its actors without stopping them one by one. With a ractor actor for each,
     /// stopping would take longer than the handover. They end together with the shard's ractor
     /// actor, or with the process if that exits first. Until then they are unreachable: the shard
     /// is closed to clients, and its engine owns no key.
@@ -156,20 +157,20 @@ impl Servers {
 
     /// Stops the actor of that generation, if it is active here, because the shard no longer owns
     /// it.
-    pub(super) fn give_up(&mut self, key: &Key, gen_: Epoch) {
+    pub(super) fn release(&mut self, key: &Key, gen_: Epoch) {
         self.shared.jobs().stop(key);
         if !self.are_retired
-            && let Some(server) = self.get(key, gen_)
+            && let Some(actor) = self.get(key, gen_)
         {
-            self.stop(server.instance());
+            self.stop(actor.instance());
         }
     }
 
     /// Stops an active actor.
     pub(super) fn stop(&mut self, instance: &Arc<Instance>) {
-        if let Some(server) = self.shard.residents.remove(instance) {
+        if let Some(actor) = self.shard.residents.remove(instance) {
             // Even if its ractor actor has ended, a handler may still be suspended.
-            server.stop();
+            actor.stop();
             let kind = instance.key.kind();
             let hosted = self.shared.types.get(&kind);
             self.bytes -= hosted.map_or(0, |it| it.active_bytes()) + instance.bytes();
@@ -233,9 +234,9 @@ impl Servers {
         asked_at: Option<u32>,
         mut found: impl FnMut(&Arc<Instance>, Affinity),
     ) {
-        let (tick, has_room) = (self.ticks, !self.exceed_memory_limit());
+        let (tick, has_headroom) = (self.ticks, !self.exceed_memory_limit());
         self.shard.residents.visit(buckets, |instance| {
-            if has_room && instance.drops_state() {
+            if has_headroom && instance.drops_state() {
                 instance.set_drops_state(false);
             }
             let mut traffic = lock(&instance.traffic);
@@ -259,8 +260,8 @@ impl Servers {
     }
 
     /// Handles the exit of a ractor actor. Returns the activation that it represented, if any.
-    pub(super) fn actor_ended(&mut self, actor: ActorId) -> Option<Arc<Instance>> {
-        self.actors.remove(&actor)
+    pub(super) fn ractor_actor_ended(&mut self, ractor_actor: ActorId) -> Option<Arc<Instance>> {
+        self.by_ractor_id.remove(&ractor_actor)
     }
 
     /// Handles the exit of an actor. Returns the restart decision, or None if the shard itself
@@ -327,20 +328,20 @@ impl Servers {
     }
 
     fn candidate(&mut self, key: Key, early: bool) -> Option<PassivationCandidate> {
-        let Some(server) = self.shard.residents.get(key.borrowed()) else {
+        let Some(actor) = self.shard.residents.get(key.borrowed()) else {
             let gen_ = None;
             return Some(PassivationCandidate { key, gen_, early });
         };
-        let used = server.instance().used();
+        let used = actor.instance().used();
         if !early && !self.idle.has_expired(used) {
             self.idle.watch(key, used);
             return None;
         }
-        if server.has_work() {
+        if actor.has_work() {
             self.idle.retry(key, early);
             return None;
         }
-        let gen_ = Some(server.instance().gen_);
+        let gen_ = Some(actor.instance().gen_);
         Some(PassivationCandidate { key, gen_, early })
     }
 
