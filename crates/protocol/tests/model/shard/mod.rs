@@ -129,7 +129,7 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
         fates: &[Crash],
         ..CASTS
     };
-    holds(crash, &cases, 19_166);
+    holds(crash, &cases, 19_568);
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
@@ -146,7 +146,7 @@ fn casts_leave_in_order_despite_a_passivation_a_kill_and_a_lapse_of_the_lease() 
         lapses: 1,
         ..CASTS
     };
-    holds(cfg, &[], 7_324);
+    holds(cfg, &[], 9_906);
 }
 
 #[test]
@@ -155,13 +155,13 @@ fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
         fates: &[Crash],
         ..HANDLER
     };
-    holds(crash, &[HANDLER_WAITS], 14_441);
+    holds(crash, &[HANDLER_WAITS], 14_571);
     let kill = Cfg {
         kills: 1,
         lapses: 1,
         ..HANDLER
     };
-    holds(kill, &[HANDLER_WAITS], 1_833);
+    holds(kill, &[HANDLER_WAITS], 2_292);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_handler_stops_waiting_when_its_actor_moves() {
         fates: &[Leave],
         ..HANDLER
     };
-    holds(cfg, &[HANDLER_LEAVES], 19_472);
+    holds(cfg, &[HANDLER_LEAVES], 19_835);
 }
 
 #[test]
@@ -179,13 +179,13 @@ fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
         fates: &[Crash],
         ..TIMER
     };
-    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 16_163);
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 15_167);
     let join = Cfg {
         fates: &[Join],
         ticks: 1,
         ..TIMER
     };
-    holds(join, &[], 1_368);
+    holds(join, &[], 1_332);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
         kills: 1,
         ..TIMER
     };
-    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_096);
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_024);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn each_timer_of_an_actor_and_each_round_changes_the_state_once() {
         kills: 1,
         ..TIMERS
     };
-    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_329);
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_304);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn the_round_after_a_failed_one_comes_also_after_a_crash() {
         ticks: 1,
         ..TIMERS
     };
-    holds(crash, &[FIRES_TWICE], 5_773);
+    holds(crash, &[FIRES_TWICE], 5_755);
 }
 
 #[test]
@@ -225,12 +225,12 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
         passivations: 1,
         ..WATCHED
     };
-    holds(two_changes, &[NOTIFIED_REMOTELY], 22_410);
+    holds(two_changes, &[NOTIFIED_REMOTELY], 27_252);
     let two_watchers = Cfg {
         watchers: 2,
         ..WATCHED
     };
-    holds(two_watchers, &[NOTIFIED_REMOTELY], 2_840);
+    holds(two_watchers, &[NOTIFIED_REMOTELY], 3_212);
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn a_watcher_follows_its_actor_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[NOTIFIED_REMOTELY], 23_033);
+    holds(cfg, &[NOTIFIED_REMOTELY], 22_835);
 }
 
 #[test]
@@ -248,13 +248,13 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
         fates: &[Crash],
         ..HINTED
     };
-    holds(crash, &[HINT_RIGHT, HINT_GONE], 35_442);
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 33_517);
     let moved = Cfg {
         calls: &[Add, Add, Add, Add],
         passivations: 1,
         ..HINTED
     };
-    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_056);
+    holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_616);
 }
 
 /// Each planted defect of these rules violates a check.

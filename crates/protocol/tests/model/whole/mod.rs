@@ -134,7 +134,7 @@ fn a_crash_between_two_requests() {
     holds(
         &Cfg { budget, ..THREE },
         &[goals::ANSWERED, goals::RECOVERED],
-        75_984,
+        75_822,
     );
 }
 
@@ -178,7 +178,7 @@ fn both_sides_of_a_partition_are_asked() {
     holds(
         &Cfg { budget, ..THREE },
         &[goals::ANSWERED, goals::REJOINED],
-        34_374,
+        34_398,
     );
 }
 
@@ -194,7 +194,7 @@ fn the_survivor_of_two_goes_on_with_the_restarted_other() {
     holds(
         &Cfg { budget, ..TWO },
         &[goals::ANSWERED, goals::RECOVERED],
-        208_763,
+        222_037,
     );
 }
 
@@ -266,7 +266,7 @@ fn an_actor_is_passivated_between_two_requests_beside_a_crash() {
             ..THREE
         },
         &[goals::ANSWERED, goals::RECOVERED],
-        92_591,
+        93_614,
     );
 }
 
@@ -333,7 +333,7 @@ fn nodes_with_one_list_bootstrap_one_cluster() {
             ..LISTED
         },
         &[goals::RECOVERED],
-        20_432,
+        20_536,
     );
 }
 
