@@ -80,7 +80,7 @@ pub struct Cluster {
     builder: Box<dyn Fn(Config) -> NodeBuilder + Send + Sync>,
     incarnations: Mutex<Vec<TestNode>>,
     /// The files of the nodes. The last field, so that they are removed last.
-    files: Files,
+    files: NodeFiles,
 }
 
 impl Cluster {
@@ -101,7 +101,7 @@ impl Cluster {
         if nodes < 2 {
             return Err("a cluster has two nodes or more; 'NodeBuilder::solo' makes one that needs no other".into());
         }
-        let files = Files::create(nodes).map_err(|e| {
+        let files = NodeFiles::create(nodes).map_err(|e| {
             format!("no directory for the files of the test's nodes: {e}; see TMPDIR")
         })?;
         let cluster = Self {
@@ -400,13 +400,13 @@ fn run(
 
 /// The temporary directory of a cluster, and its IP address. All of 127.0.0.0/8 is loopback, so a
 /// random address keeps other programs off the cluster's ports.
-struct Files {
+struct NodeFiles {
     dir: PathBuf,
     ip: Ipv4Addr,
     nodes: usize,
 }
 
-impl Files {
+impl NodeFiles {
     fn create(nodes: usize) -> io::Result<Self> {
         let [a, b, c, ..] = rand::random::<u64>().to_be_bytes();
         let ip = Ipv4Addr::new(127, a.max(1), b, c.clamp(1, 254));
@@ -450,7 +450,7 @@ impl Files {
     }
 }
 
-impl Drop for Files {
+impl Drop for NodeFiles {
     fn drop(&mut self) {
         // Any leftovers are in the system's temporary directory.
         let _ = fs::remove_dir_all(&self.dir);

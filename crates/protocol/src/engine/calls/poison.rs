@@ -590,10 +590,10 @@ mod tests {
         // The actor's timer is due at time 5.
         shard.put("b@h", 2, 1, "\u{2}\u{3}\u{5}\0\0");
         install_upgraded(&mut shard, 3, &ALL[2..]);
-        shard.done_by(&["d@h", "e@h"]);
         install(&mut shard, 4, &ALL[2..]);
         let due = shard.engine.due_timers(5_000).pop();
-        assert_eq!(due.expect("the timer is due").dead, []);
+        // The barrier after the loss of b is incomplete, so that loss alone still counts.
+        assert_eq!(due.expect("the timer is due").dead, [NodeName::new("b@h")]);
     }
 
     #[test]
