@@ -379,6 +379,11 @@ impl Planted {
     pub const fn has(self, _: Defect) -> bool {
         false
     }
+
+    /// Always None.
+    pub const fn get(self) -> Option<Defect> {
+        None
+    }
 }
 
 #[cfg(not(debug_assertions))]
