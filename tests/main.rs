@@ -2,12 +2,12 @@
 //! they run in parallel.
 //!
 //! ```text
-//!   cargo test --test all                      all of them
+//!   cargo test --test all                      all but the slow ones
 //!   cargo test --test all system::processes::  those of one module
 //! ```
-//! The unit tests of single rules are beside those rules, in `src`. There are three other test
-//! executables: `rules` has the tests that must be deterministic, `budget` has a counting
-//! allocator, and `interleavings` has loom's locks.
+//! The unit tests of single rules are beside those rules, in `src`. There are two other test
+//! executables: `budget` has a counting allocator, and `interleavings` has loom's locks. The
+//! protocol crate has its own.
 
 mod actors;
 mod api;

@@ -115,7 +115,7 @@ pub(super) async fn watch_lease(shared: &Shared) -> Infallible {
             if !shared.lease.left().is_zero() {
                 leased_at = Instant::now();
             } else if leased_at.elapsed() >= LEASE_GRACE {
-                let count = jobs.stop_all(|_| true).len();
+                let count = jobs.stop_of_actors(|_| true).len();
                 warn!(node = %shared.name, count, "this node has no lease, and stops its jobs; they start again where their actors run");
             }
         }

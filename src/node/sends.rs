@@ -98,7 +98,7 @@ fn stuck_in(
 fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
     let types = shared.type_names();
     let failed = shared.disk.members(|it| it.is_failed);
-    let is_exporting = *shared.sends.paused().borrow();
+    let is_exporting = *shared.sends.watch_paused().borrow();
     let pause = pause(&shared.members.conditions(), &failed, is_exporting);
     move |pair| {
         let type_of = |key: &Key| types.get(&key.kind()).cloned();

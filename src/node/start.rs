@@ -373,7 +373,7 @@ fn create_runtime(
     platform.limit_waiting(&mut config);
     set_table_secret(rand::random());
     let shared = Arc::new_cyclic(|itself| {
-        let transport = Arc::new(NodeTransport::Inside(itself.clone()));
+        let transport = Arc::new(NodeTransport::Internal(itself.clone()));
         Shared::new(transport, id, cluster, config, types, planted)
     });
     platform.apply(&shared);

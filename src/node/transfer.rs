@@ -117,7 +117,7 @@ impl Node {
     async fn begin_pause(&self, id: u64) -> Vec<NodeName> {
         let until = self.shared.lease.now() + PAUSE_TIMEOUT;
         self.shared.sends.change_pause(|it| it.begin(id, until));
-        let mut pause = self.shared.sends.export_pause();
+        let mut pause = self.shared.sends.watch_export_pause();
         let _ = timeout(ECHO_TIMEOUT, pause.wait_for(|it| it.awaited().is_empty())).await;
         pause.borrow().awaited()
     }
@@ -195,7 +195,7 @@ impl Node {
 
     /// Checks that the sends have been paused since an export began.
     fn check_pause(&self, id: u64) -> Result<(), String> {
-        match self.shared.sends.export_pause().borrow().holds(id) {
+        match self.shared.sends.watch_export_pause().borrow().holds(id) {
             true => Ok(()),
             false => Err(format!(
                 "sends resumed before the export ended, so it would be inconsistent: its reader took no page for {} s, or its node or the cluster restarted or lost data",

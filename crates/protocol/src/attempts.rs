@@ -168,7 +168,7 @@ impl Evidence {
 impl Candidate {
     /// Whether its attempt must be durable before the handler runs. A message from before a cold
     /// start may have caused that, and the next one would roll the attempt back. No message causes
-    /// a graceful shutdown.
+    /// a graceful shutdown, but a solo node does not report one.
     pub fn needs_fsync(&self, conditions: &ClusterConditions) -> bool {
         let (epoch, loss_ms) = conditions.last_loss;
         let is_cold = conditions.rolled_back_at() >= epoch || conditions.members.len() == 1;

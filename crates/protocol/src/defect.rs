@@ -389,6 +389,14 @@ impl Planted {
 #[cfg(not(debug_assertions))]
 const _: () = assert!(size_of::<Planted>() == 0);
 
+/// The library may have debug assertions while this crate has none.
+#[cfg(not(debug_assertions))]
+impl From<Defect> for Planted {
+    fn from(defect: Defect) -> Self {
+        panic!("{defect:?} can be planted only in a build with debug assertions")
+    }
+}
+
 #[cfg(debug_assertions)]
 impl From<Defect> for Planted {
     fn from(defect: Defect) -> Self {

@@ -19,7 +19,7 @@ use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
 use rustyline::{
-    Cmd, CompletionType, ConditionalEventHandler, Config, Context, Event, EventContext,
+    Cmd, ColorMode, CompletionType, ConditionalEventHandler, Config, Context, Event, EventContext,
     EventHandler, Helper, KeyEvent, RepeatCount,
 };
 use statekeeper::door::Question;
@@ -64,6 +64,8 @@ impl Editor {
             .history_ignore_dups(true)
             .context("history")?
             .completion_type(CompletionType::List)
+            // Without colours the editor calls no highlighter, and the screen needs ours.
+            .color_mode(ColorMode::Forced)
             .build();
         let mut lines = LineEditor::with_config(config).context("the terminal cannot be used")?;
         let screen = Screen::default();

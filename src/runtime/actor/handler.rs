@@ -191,7 +191,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
     /// The result of the handler of a send or of a job's last call, which no client waits for. A
     /// refusal fails it for good, and so does a state that cannot be stored. If the state or the
     /// call cannot be deserialized, another release may still succeed.
-    pub(super) fn without_client<G: GenServer>(
+    pub(super) fn classify_unawaited<G: GenServer>(
         &self,
         call: &[u8],
         handled: Result<Done, CallFailure>,

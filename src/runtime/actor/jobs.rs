@@ -58,10 +58,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     };
                     let handled = self.try_request(hosting, at, (request, cx), input).await;
                     // The handler's own reply is discarded.
-                    self.without_client::<G>(call, handled).and_then(|done| {
-                        let reply = Done::answering(&JobReply::Gone)?.reply;
-                        Ok(Done { reply, ..done })
-                    })
+                    self.classify_unawaited::<G>(call, handled)
+                        .and_then(|done| {
+                            let reply = Done::answering(&JobReply::Gone)?.reply;
+                            Ok(Done { reply, ..done })
+                        })
                 }
                 None => replying(superseded()),
             },

@@ -163,7 +163,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     return (ran, Vec::new());
                 }
                 let handled = handled.unwrap_or_else(|why| Err(why.into()));
-                let handled = self.without_client::<G>(&delivery.call, handled);
+                let handled = self.classify_unawaited::<G>(&delivery.call, handled);
                 handled.map(|done| Done {
                     reply: send_state_of(&self.backup).acceptance().outcome(),
                     ..done

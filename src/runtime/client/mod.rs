@@ -163,7 +163,7 @@ pub(crate) enum NodeTransport {
     Client(Arc<Shared>),
     /// For handlers and the node's own tasks. It does not keep the node alive, and its calls run
     /// even while the node is leaving.
-    Inside(Weak<Shared>),
+    Internal(Weak<Shared>),
 }
 
 impl NodeTransport {
@@ -172,7 +172,7 @@ impl NodeTransport {
     fn node(&self) -> Result<Cow<'_, Arc<Shared>>, CallError> {
         match self {
             Self::Client(shared) => Ok(Cow::Borrowed(shared)),
-            Self::Inside(shared) => shared.upgrade().map(Cow::Owned).ok_or(CallError::Leaving),
+            Self::Internal(shared) => shared.upgrade().map(Cow::Owned).ok_or(CallError::Leaving),
         }
     }
 }
@@ -184,7 +184,7 @@ impl Calls for NodeTransport {
         request: Request,
         time_limit: Option<Duration>,
     ) -> Result<StartedCall, CallError> {
-        let (shared, is_handler) = (&*self.node()?, matches!(self, Self::Inside(_)));
+        let (shared, is_handler) = (&*self.node()?, matches!(self, Self::Internal(_)));
         let shard = match is_handler && shared.lifecycle.is_leaving() {
             true => &shared.shards[shard_of(key)],
             false => shared.shard_that_serves(shard_of(key))?,
@@ -242,7 +242,7 @@ impl Calls for NodeTransport {
     fn meter(&self, kind: ActorKind, name: &'static str) -> Option<&Meter> {
         match self {
             Self::Client(shared) => shared.stats.meters.get()?.of(kind, name),
-            Self::Inside(_) => None,
+            Self::Internal(_) => None,
         }
     }
 }

@@ -134,7 +134,7 @@ impl JobDriver {
             .await
     }
 
-    /// Asks for an attempt with the turns that keep other jobs and handlers from beginning theirs.
+    /// Asks for an attempt, and returns the turns that keep the attempts of jobs and handlers out.
     /// Without a turn the attempt begins anyway: only jobs that run long make others wait.
     async fn begin_isolated(&self) -> Result<(JobReply, [Option<AttemptTurn>; 2]), CallError> {
         let (handlers, transport) = (&self.attempts.isolation, &*self.transport);

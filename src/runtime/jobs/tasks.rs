@@ -191,7 +191,7 @@ impl NodeJobs {
     }
 
     /// Stops all jobs of these actors, and returns them. The actors' wake-ups start them again.
-    pub(crate) fn stop_all(&self, is_it: impl Fn(&Key) -> bool) -> Vec<Arc<JobTask>> {
+    pub(crate) fn stop_of_actors(&self, is_it: impl Fn(&Key) -> bool) -> Vec<Arc<JobTask>> {
         let (mut tasks, mut stopped) = (lock(&self.tasks), Vec::new());
         tasks.by_actor.retain(|key, of_actor| {
             stopped.extend(of_actor.extract_if(.., |_| is_it(key)));
@@ -205,7 +205,7 @@ impl NodeJobs {
     /// Stops all jobs for good, and returns them.
     pub(crate) fn close(&self) -> Vec<Arc<JobTask>> {
         lock(&self.tasks).is_closed = true;
-        self.stop_all(|_| true)
+        self.stop_of_actors(|_| true)
     }
 
     /// Waits until fewer jobs run than the limit. The tasks get their turns in order.

@@ -71,7 +71,8 @@ impl Shared {
         NodeLoad {
             memory: self.memory().usage(),
             actors: lock(&self.rebalancer).own().clone(),
-            pause: Some(self.sends.export_pause().borrow().report()).filter(|it| !is_default(it)),
+            pause: Some(self.sends.watch_export_pause().borrow().report())
+                .filter(|it| !is_default(it)),
             import_ms: self.stats.imports.report_ms(self.lease.now()),
         }
     }

@@ -561,7 +561,7 @@ mod tests {
         let (me, peer, cluster) = (member("a@h"), member("b@h"), ClusterId(1));
         let config = Config::new("a@h");
         let machine = Members::new(me.clone(), cluster, config.timings, config.backups, 1);
-        let transport = Arc::new(NodeTransport::Inside(Weak::new()));
+        let transport = Arc::new(NodeTransport::Internal(Weak::new()));
         let types = HashMap::new();
         let shared = Shared::new(transport, me.id, cluster, config, types, Planted::NONE);
         let shared = Arc::new(shared);

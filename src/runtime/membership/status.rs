@@ -57,7 +57,7 @@ impl MembersActor {
     pub(super) fn publish(&self, s: &mut MembersState) {
         let status = self.status(s);
         let mut now = info_of(&s.machine, status);
-        let disk_progress = s.machine.standings(self.shared.lease.now());
+        let disk_progress = s.machine.disk_progress(self.shared.lease.now());
         storage_driver::publish(&self.shared, now.epoch, disk_progress);
         self.record_waits(s);
         let (time, timings) = (self.shared.lease.now(), &self.shared.config.timings);

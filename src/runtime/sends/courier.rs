@@ -121,7 +121,7 @@ async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(
         let not_written = |error| format!("the disks have not confirmed it: {error}");
         durable.await.map_err(not_written)?;
     }
-    let mut paused = shared.sends.paused();
+    let mut paused = shared.sends.watch_paused();
     let resumed = timeout(PAUSE_WAIT_MAX, paused.wait_for(|it| !it)).await;
     let is_paused = |_| "sends are paused for an export".to_owned();
     resumed.map(drop).map_err(is_paused)

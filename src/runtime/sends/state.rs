@@ -36,11 +36,11 @@ impl NodeSends {
         });
     }
 
-    pub(crate) fn export_pause(&self) -> watch::Receiver<ExportPause> {
+    pub(crate) fn watch_export_pause(&self) -> watch::Receiver<ExportPause> {
         self.export_pause.subscribe()
     }
 
-    pub(crate) fn paused(&self) -> watch::Receiver<bool> {
+    pub(crate) fn watch_paused(&self) -> watch::Receiver<bool> {
         self.paused.subscribe()
     }
 

@@ -182,7 +182,7 @@ impl ActiveActors {
     /// Stops all actors, because the node begins a new incarnation.
     pub(super) fn clear(&mut self) {
         let is_own = |key: &Key| shard_of(key.borrowed()) == self.shard.index;
-        self.shared.jobs().stop_all(is_own);
+        self.shared.jobs().stop_of_actors(is_own);
         self.shard.residents.clear();
         self.idle.clear();
         self.busy.clear();

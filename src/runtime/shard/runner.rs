@@ -367,7 +367,7 @@ mod tests {
         let idlers: Arc<dyn HostedType> = Arc::new(Hosted::new(Idlers, true));
         let types = HashMap::from([(ActorKind::of(Idlers::NAME), idlers)]);
         let shared = Arc::new_cyclic(|itself| {
-            let transport = Arc::new(NodeTransport::Inside(itself.clone()));
+            let transport = Arc::new(NodeTransport::Internal(itself.clone()));
             Shared::new(
                 transport,
                 me.id.clone(),

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_without_client_messages_is_throttled_while_the_shard_has_clients() {
+    fn a_frame_classify_unawaited_messages_is_throttled_while_the_shard_has_clients() {
         assert_eq!(pace(0, 0, true).0, EXTRA_COPIES);
         assert_eq!(pace(0, 0, false).0, IDLE_COPIES);
     }

@@ -93,8 +93,8 @@ impl Schedule {
         self.0.iter().filter(|timer| !timer.name.is_empty())
     }
 
-    /// The first timer, if a request for the time `due`, made at `now`, fires it. Any later time
-    /// fires the unnamed timer, too.
+    /// The first timer, if a request for the time `due`, made at `now`, fires it. The unnamed
+    /// timer fires for any request once it is due.
     pub(super) fn fired_by(&self, due: u64, now: u64) -> Option<&StoredTimer> {
         let first = self.0.first()?;
         (first.due == due || first.name.is_empty() && first.due <= due.max(now)).then_some(first)

@@ -91,22 +91,22 @@ pub struct Member {
     /// Whether it takes part in [outages](crate::outage): it has a store, and is not solo.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_outages: bool,
-    /// A release flag.
+    /// The release flag of 0.2.9. It is always set.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub reports_load: bool,
-    /// A release flag.
+    /// The release flag of 0.2.14. It is always set.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_sends: bool,
-    /// A release flag.
+    /// The release flag of 0.2.15. It is always set.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_jobs: bool,
     /// The last incarnation of its previous process, if that has stopped gracefully.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub stopped_gracefully: Option<u64>,
-    /// A release flag.
+    /// The release flag of 0.2.17. It is always set.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub knows_delegation: bool,
-    /// A release flag.
+    /// The release flag of 0.2.17. It is always set.
     #[serde(default, skip_serializing_if = "codec::is_default")]
     pub joins_in_groups: bool,
     /// The [`PROTOCOL_LEVEL`] of its release.

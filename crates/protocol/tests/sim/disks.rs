@@ -294,7 +294,7 @@ impl Cluster {
         let Some(process) = self.processes.get(&p).filter(|_| is_due) else {
             return;
         };
-        let mut statuses = process.members.standings(process.clock(self.now));
+        let mut statuses = process.members.disk_progress(process.clock(self.now));
         statuses.retain(|it| it.node == process.id().name && it.behind.is_some());
         if let Some(own) = statuses.pop() {
             self.count("ticks with a failed disk");

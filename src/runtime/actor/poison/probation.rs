@@ -113,7 +113,8 @@ impl<S: Serialize + Send + 'static> Live<S> {
         if let Some(message) = Candidate::request(request) {
             self.begin_attempt::<G>(at, (request, cx), &message).await?;
         }
-        self.import::<G>(at, replaces, content)
+        let import = pin!(async { self.import::<G>(at, replaces, content) });
+        at.1.attempts.watch(import).await
     }
 
     /// Backs up an attempt of a message. Returns false if the message is not on probation.

@@ -226,6 +226,7 @@ fn a_change_to_a_source_of_either_crate_makes_the_program_stale() {
     let files = [
         ("src/lib.rs", true),
         ("crates/protocol/src/lib.rs", true),
+        ("crates/protocol/Cargo.toml", true),
         ("Cargo.toml", true),
         ("Cargo.lock", true),
         ("crates/protocol/tests/main.rs", false),

@@ -27,7 +27,10 @@ impl Terminal {
 
     fn run(sandbox: &Sandbox, name: &str, arguments: &[&str]) -> Self {
         let mut command: Command = sandbox.command(PROGRAM);
-        command.args(arguments).env("TERM", "xterm");
+        command
+            .args(arguments)
+            .env("TERM", "xterm")
+            .env("NO_COLOR", "1");
         let options = Options::new()
             .timeout_ms(Some(
                 u64::try_from(WAIT_TIMEOUT.as_millis()).expect("a minute"),

@@ -200,7 +200,7 @@ impl TrialRunner<'_> {
     pub(crate) fn install(&mut self, out: &mut dyn Effects) {
         let layout = &self.router.cx.layout;
         self.probation.hold(layout);
-        // These losses are no evidence, and must not become any after a rollback.
+        // These losses are no evidence, so after a rollback at most the last one counts.
         if !counts_deaths(self.router.cx) {
             self.probation.forget_losses();
         }

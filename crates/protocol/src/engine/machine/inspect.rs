@@ -124,8 +124,8 @@ impl Engine {
     }
 
     /// Clears the state that no later step depends on, provided that `key` is the only key. Two
-    /// shards that are equal afterwards behave alike. Only if `may_lack_memory` may a member ever
-    /// refuse copies.
+    /// shards that are equal afterwards behave alike. Pass `may_lack_memory` if a member may refuse
+    /// copies.
     #[doc(hidden)]
     pub fn forget_history(&mut self, key: &Key, may_lack_memory: bool) {
         self.cx.layout.forget_history(key);

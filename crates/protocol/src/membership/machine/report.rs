@@ -131,7 +131,7 @@ impl Members {
     }
 
     /// The checkpoint progress of each member. Empty if no member has a store.
-    pub fn standings(&self, now: Millis) -> Vec<DiskStatus> {
+    pub fn disk_progress(&self, now: Millis) -> Vec<DiskStatus> {
         self.disks
             .disk_statuses(now, &self.facts.me.id, self.facts.view.epoch)
     }

@@ -281,7 +281,7 @@ impl Cluster {
     /// The current epoch, if this node may make a durable call: see `runtime/client/durable.rs`.
     pub(super) fn begin_durable(&self, p: u64) -> Option<Epoch> {
         let process = self.processes.get(&p)?;
-        let statuses = process.members.standings(process.clock(self.now));
+        let statuses = process.members.disk_progress(process.clock(self.now));
         let all_work = !statuses.is_empty() && statuses.iter().all(|it| !it.is_failed);
         all_work.then_some(process.members.view().epoch)
     }
