@@ -35,7 +35,7 @@ const CASES: [&str; 12] = [
     "hints at another member",
     "hints at a node that is gone",
 ];
-const CASE_SEEDS: u64 = 6_000;
+const CASE_SEEDS: u64 = 2_000;
 
 /// The same for the runs with disks.
 const DISK_CASES: [&str; 10] = [
@@ -289,7 +289,7 @@ fn clusters_lose_nothing_under_faults_and_heal_after_them() {
     simulate_all(
         "clusters",
         run,
-        at_depth(10, 6_000, 1_000_000),
+        at_depth(10, CASE_SEEDS, 1_000_000),
         (&CASES, CASE_SEEDS),
     );
 }

@@ -344,8 +344,17 @@ impl Run {
         };
         cluster.log(|| format!("client {at} reads {:?}", seen.log));
         cluster.count("reads");
-        let verdict = cluster.checker.on_disk.reads(&seen, cluster.is_harmed);
+        let is_degraded = cluster
+            .processes
+            .values()
+            .any(|it| it.pressure.is_degraded());
+        let on_disk = &mut cluster.checker.on_disk;
+        let is_tentative = is_degraded && !on_disk.is_replicated(&seen);
+        let verdict = on_disk.reads(&seen, is_tentative, cluster.is_harmed);
         cluster.checker.judge(verdict);
+        if is_tentative {
+            return None;
+        }
         let view = cluster.processes.get(&asked.process)?.members.view();
         if !view.outages().is_empty() {
             *cluster.counts.entry("reads in an outage").or_default() += 1;

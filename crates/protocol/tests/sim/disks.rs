@@ -203,7 +203,9 @@ impl Cluster {
         match effect {
             Effect::Read | Effect::Clear { .. } | Effect::Checkpoint(_) => {
                 if matches!(effect, Effect::Checkpoint(_)) {
-                    self.checker.hung_disks.checkpoint_begins(p, self.now);
+                    // A paused process still learns of closed links, and may then request one.
+                    let runs_at = self.now.max(process.paused_until);
+                    self.checker.hung_disks.checkpoint_begins(p, runs_at);
                 }
                 process.writer.orders.push_back(effect);
                 if !std::mem::replace(&mut process.writer.is_scheduled, true) {

@@ -30,6 +30,13 @@ pub struct Pressure {
     awaits_disks: Option<Epoch>,
 }
 
+impl Pressure {
+    /// Whether a member is known to refuse copies.
+    pub fn is_degraded(&self) -> bool {
+        !self.refusing.is_empty()
+    }
+}
+
 /// One run without disks. In every third one, all other faults are injected as well.
 pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
     let mut cluster = new_cluster(seed, planted, traced);

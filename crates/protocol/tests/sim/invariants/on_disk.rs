@@ -3,6 +3,9 @@
 //! used twice. An acknowledged change is rolled back only when the nodes recover from disks that
 //! missed it. A call whose key was unavailable is not executed.
 //!
+//! A degraded cluster may let a client read a change that a keeper has refused, and that was never
+//! acknowledged. Such a read is *tentative*: it may be rolled back, but only with a reported loss.
+//!
 //! If a store was harmed, or an operator has acted, the disks may lose data. Then every member
 //! reports the loss until an operator accepts it. A node may report it a moment after another one
 //! has answered. So this invariant collects such losses, and checks them at the end.
@@ -31,6 +34,10 @@ pub struct OnDisk {
     floors: BTreeMap<usize, Seen>,
     /// For each key, the last state that was read, and the changes that were acknowledged since.
     acknowledged: BTreeMap<usize, Vec<Seen>>,
+    /// The writes that were acknowledged.
+    writes: BTreeSet<OpId>,
+    /// For each key, its last read, if that was tentative.
+    tentative: BTreeMap<usize, Seen>,
     /// Until when a disk may have missed what its node had in memory.
     missed_until: u64,
     /// The value of `missed_until` when the nodes last recovered from their disks.
@@ -59,6 +66,7 @@ impl OnDisk {
 
     /// A client's write or deletion is acknowledged.
     pub fn is_acknowledged(&mut self, change: Seen) {
+        self.writes.extend(&change.log);
         let changes = self.acknowledged.entry(change.key).or_default();
         changes.push(change);
     }
@@ -80,15 +88,28 @@ impl OnDisk {
         self.missed_until = self.missed_until.max(until);
     }
 
+    /// Whether a state ends with a write that was acknowledged, so that all keepers have it.
+    pub fn is_replicated(&self, seen: &Seen) -> bool {
+        seen.log.last().is_some_and(|op| self.writes.contains(op))
+    }
+
     /// Checks a read. `may_lose`: whether a store was harmed, or an operator has acted.
-    pub fn reads(&mut self, now: &Seen, may_lose: bool) -> Verdict {
+    pub fn reads(&mut self, now: &Seen, is_tentative: bool, may_lose: bool) -> Verdict {
         let Seen { key, at, log, .. } = now;
         if let Some(op) = log.iter().find(|op| self.rejected.contains(op)) {
             return Err(format!(
                 "disks: key {key} was unavailable, and has operation {op}"
             ));
         }
-        let acknowledged = self.acknowledged.insert(*key, vec![now.clone()]);
+        let tentative = self.tentative.remove(key);
+        let unreported = tentative.filter(|it| self.reported_at < Some(it.at));
+        let acknowledged = match is_tentative {
+            true => {
+                self.tentative.insert(*key, now.clone());
+                self.acknowledged.get(key).cloned()
+            }
+            false => self.acknowledged.insert(*key, vec![now.clone()]),
+        };
         let floor = self.floors.get(key);
         let lost =
             floor.and_then(|it| Some((it.at, self.lacks(now, it, log.starts_with(&it.log))?)));
@@ -99,7 +120,7 @@ impl OnDisk {
             Some(lost) => self.wrong.push(lost),
             None => {}
         }
-        let owed = acknowledged.iter().flatten();
+        let owed = acknowledged.iter().flatten().chain(&unreported);
         let mut owed = owed.filter(|it| it.at > self.excused_until && !may_lose);
         let lost =
             owed.find_map(|it| self.lacks(now, it, it.log.iter().all(|op| log.contains(op))));

@@ -42,7 +42,7 @@ pub struct PossibleLoss {
     /// By node: the members that it knows to have held all copies. These are the members at its
     /// last barrier, or those that admitted it.
     whole: BTreeMap<NodeId, BTreeSet<NodeId>>,
-    /// The nodes that have joined before a barrier, and seen none since. They do not know whether
+    /// The nodes that have joined, and seen no barrier since. They do not know whether
     /// the copies are on different machines.
     newcomers: BTreeSet<NodeId>,
     /// The machine of each member that ever ran.
@@ -96,7 +96,7 @@ impl PossibleLoss {
         }
         let witnessed = self.witnessed.entry(node.clone()).or_default();
         witnessed.extend(view.ids().cloned());
-        if before.is_none() && !view.vanished().is_empty() {
+        if before.is_none() {
             self.newcomers.insert(node.clone());
             witnessed.extend(view.vanished().iter().map(|(id, _)| id.clone()));
         }
