@@ -212,8 +212,9 @@ impl Machine {
 /// is repeated that many more times.
 fn named_echo(name: &'static str) -> CommandHandler {
     Arc::new(move |question| {
+        // Inside the async block, this pattern crashes the compiler of Rust 1.89.
+        let (Question::Run { line, .. } | Question::Complete { line }) = question;
         Box::pin(async move {
-            let (Question::Run { line, .. } | Question::Complete { line }) = question;
             if line == "slowly" {
                 sleep(2 * IDLE_TIMEOUT).await;
             }

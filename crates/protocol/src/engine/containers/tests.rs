@@ -122,8 +122,9 @@ proptest! {
                 _ => {
                     let by = tick.saturating_sub(u64::from(n % 3));
                     let taken = lagging.take(by);
-                    let due = naive.extract_if(.., |_, since| *since <= by);
-                    let due: Vec<Key> = due.map(|(key, _)| key).collect();
+                    let due = naive.iter().filter(|(_, since)| **since <= by);
+                    let due: Vec<Key> = due.map(|(key, _)| Key::clone(key)).collect();
+                    naive.retain(|_, since| *since > by);
                     prop_assert!(due.iter().all(|key| taken.contains(key)));
                     for key in due {
                         // The caller of `take` visits each key, and either lists it again or
