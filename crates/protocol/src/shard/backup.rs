@@ -541,6 +541,15 @@ impl Backup {
             .as_ref()
             .is_some_and(|it| it.has_unversioned_attempts);
         let is_changed = is_changed || ends_attempt;
+        // After any version, the home would fire a timer that is still due at its next tick.
+        if ends_attempt
+            && schedule.is_none()
+            && let Some(due) = requests::time_of(request.call())
+        {
+            schedule = self
+                .timers
+                .retried_later(due, now_ms().max(request.made_ms));
+        }
         let is_remembered = request.has_id() && !(is_read && is_long(reply.len()));
         let has_update = is_remembered || is_changed || end && self.has_unversioned_requests;
         let (state, makes_version) = match change {
@@ -839,6 +848,21 @@ mod tests {
             (after(499), after(500)),
             (Some(requests::timer(500, 600)), None)
         );
+
+        let request = requests::timer(500, 600);
+        backup.due_timer(&request);
+        backup.set_evidence(
+            &MessageId::Timer("retried".into(), 500),
+            Evidence::default(),
+            600,
+        );
+        assert!(
+            backup
+                .fail(&request, b"", FailureKind::Transient, || 600)
+                .is_some()
+        );
+        let timer = &backup.timers()[0];
+        assert_eq!((timer.due, timer.time()), (1_600, 500));
     }
 
     #[test]

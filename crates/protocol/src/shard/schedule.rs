@@ -143,6 +143,13 @@ impl Schedule {
         Ok(next)
     }
 
+    /// The schedule with its sole timer postponed, if that is still due at `due`.
+    pub(super) fn retried_later(&self, due: u64, now: u64) -> Option<Self> {
+        let mut next = matches!(&self.0[..], [timer] if timer.due == due).then(|| self.clone())?;
+        postpone(&mut next.0[0], now.saturating_add(RETRY_DELAY_MS));
+        Some(next)
+    }
+
     /// Removes the first timer. Returns it if it will fire again.
     fn fire(&mut self, outcome: TimerOutcome, now: u64) -> Option<StoredTimer> {
         let mut timer = self.0.remove(0);
