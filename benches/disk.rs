@@ -1,8 +1,8 @@
 //! Measures the cost of durability: CPU time per reward, memory, and a cold start from a million
 //! records.
 //!
-//! It compares pairs of clusters, without disks and with them: see `harness/pairs.rs`. The stores
-//! are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
+//! The benchmark compares pairs of clusters, without disks and with them: see `harness/pairs.rs`.
+//! The stores are in the directory for temporary files (`TMPDIR`), which should be on a real disk.
 //!
 //! With `--old`, the clusters without disks are of an earlier release. It takes the path that
 //! `cargo bench --no-run` prints in a clone of that release. If that has several benchmark targets,

@@ -22,7 +22,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// long.
 const CONFIRMATION: Duration = Duration::from_secs(1);
 
-/// What the processes of a fleet run. Each gets the words `KIND NAME SETTINGS`.
+/// The program and the kind of node that a fleet runs. Each process gets the words `KIND NAME
+/// SETTINGS`.
 #[derive(Clone, Default)]
 pub(crate) struct Role {
     kind: &'static str,

@@ -1,4 +1,4 @@
-//! What the actors, the jobs and the shards of a node share. A simulated node has this too.
+//! The state that the actors, the jobs and the shards of a real or simulated node share.
 
 use std::path::PathBuf;
 use std::sync::Arc;

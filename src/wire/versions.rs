@@ -127,7 +127,7 @@ pub(crate) struct IncompatibleRelease {
     ours: String,
     /// The release of the other side.
     pub(crate) theirs: String,
-    /// Which node to upgrade, and to which release.
+    /// The advice, which names the node to upgrade and the release that it needs.
     pub(crate) advice: String,
 }
 

@@ -57,7 +57,7 @@ struct Player {
     seen: Option<Seen>,
 }
 
-/// What the exports have shown of a player.
+/// The progress of a player, as the exports have shown it.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     /// The greatest version.

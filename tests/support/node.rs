@@ -303,7 +303,7 @@ impl Node {
         View::of(&self.lines("view"))
     }
 
-    /// What follows `key` in a line of the answer to a command.
+    /// The text after `key` in a line of the answer to a command.
     pub(crate) fn value(&self, command: &str, key: &str) -> Option<String> {
         let lines = self.lines(command);
         let value = lines.iter().find_map(|line| line.strip_prefix(key));

@@ -15,7 +15,7 @@ use crate::util::sync::lock;
 use crate::runtime::inbox::Inbox;
 use crate::runtime::inbox::messages::ToMembers;
 
-/// What the membership shares with the other tasks of its node.
+/// The state that the membership shares with the other tasks of its node.
 pub(crate) struct MembershipHandle {
     pub(crate) inbox: Arc<Inbox<ToMembers>>,
     /// The tick interval that the membership needs. None on a solo node without a disk.

@@ -6,8 +6,9 @@
 //! redirected it. The high-water mark of the evicted ids then passes it, although it was never
 //! executed. This window tells such a request from a late duplicate.
 //!
-//! It only refines the high-water mark: every evicted id is at or below its floor, or listed. So it
-//! needs no backup, and costs a write no bytes. The next activation has the mark as its floor.
+//! The window only refines the high-water mark: every evicted id is at or below its floor, or
+//! listed. So it needs no backup, and costs a write no bytes. The next activation has the mark as
+//! its floor.
 
 use std::collections::VecDeque;
 

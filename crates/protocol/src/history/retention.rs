@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A segment is closed at this fraction of a limit.
 pub(super) const SEGMENTS_PER_LIMIT: u64 = 16;
 
-/// Which events an actor keeps: see `History::RETENTION`. An event is
+/// The limits on the events that an actor keeps: see `History::RETENTION`. An event is
 /// dropped when any of the limits allows it.
 ///
 /// ```

@@ -33,7 +33,8 @@ pub(super) fn check(model: impl Searchable, states: usize) {
     check_within(model, states, at_depth(FIRST, usize::MAX, usize::MAX));
 }
 
-/// The same, with the states to visit. Only `usize::MAX` makes the search exhaustive.
+/// Like [`check`], but visits at most `states_max` states. Only `usize::MAX` makes the search
+/// exhaustive.
 pub(super) fn check_within(model: impl Searchable, states: usize, states_max: usize) {
     let checker = model.checker().threads(2).target_state_count(states_max);
     let checker = checker.finish_when(HasDiscoveries::AnyFailures);

@@ -1,4 +1,4 @@
-//! How nodes find each other, and form or join a cluster.
+//! The rules by which nodes find each other, and form or join a cluster.
 
 pub(super) mod admission;
 pub(super) mod bootstrap;

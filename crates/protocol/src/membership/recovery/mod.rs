@@ -1,4 +1,4 @@
-//! What may be lost when members vanish, and how a cluster restores from its stores.
+//! The rules for possible losses, for outages, and for a cold start from the stores.
 
 pub(super) mod cold_start;
 pub(super) mod copies;

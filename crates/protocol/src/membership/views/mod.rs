@@ -1,4 +1,4 @@
-//! How the members propose the next view, vote on it, and learn of it.
+//! The rules by which members propose the next view, vote on it, and learn of it.
 
 pub(super) mod desired_view;
 pub(super) mod gossip;
