@@ -24,6 +24,7 @@ use crate::error::StartError;
 use crate::protocol::membership::MembershipRecord;
 use crate::protocol::types::NodeName;
 use crate::util::advice::{for_io_error, move_aside};
+use crate::util::file_lock::LockFile;
 
 /// The environment variable that sets the data directory, for tests and for several clusters of one
 /// user.
@@ -51,7 +52,7 @@ pub(crate) struct Registry {
 /// previous process of that name left in the file.
 #[derive(Debug)]
 pub(crate) struct NameClaim {
-    file: File,
+    file: LockFile,
     path: PathBuf,
     before: Option<RegistryRecord>,
     memory: MembershipRecord,
@@ -207,6 +208,7 @@ impl Registry {
             .truncate(false)
             .mode(0o600)
             .open(&path)
+            .map(LockFile)
             .map_err(failed)?;
         for attempt in 1..=CLAIM_TRIES {
             match file.try_lock() {
@@ -271,7 +273,7 @@ impl Registry {
                 let name = file.file_name();
                 let name = name.to_str()?.strip_suffix(SUFFIX)?;
                 let name = names::valid(name).then(|| NodeName::new(name))?;
-                let file = open(&file.path())?;
+                let file = LockFile(open(&file.path())?);
                 let process = ProcessState::of(&file);
                 let record = record_of(&file);
                 Some(RegistryEntry {

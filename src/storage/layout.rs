@@ -15,6 +15,7 @@ use super::dir::{remove, rename, write_atomically};
 use super::error::{Error, at};
 use super::file::later_format;
 use crate::protocol::types::StoreId;
+use crate::util::file_lock::LockFile;
 
 const TITLE: &str = "statekeeper folder, format ";
 
@@ -78,7 +79,7 @@ impl Label {
 
 /// Whether a running node uses the `NAME.disk` at `dir`. This creates no file.
 pub(super) fn is_locked(dir: &Path) -> bool {
-    let lock = File::open(dir.join(LOCK));
+    let lock = File::open(dir.join(LOCK)).map(LockFile);
     lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 

@@ -7,7 +7,7 @@
 //! the cluster would wait for the stores of its members.
 
 use std::cmp::Reverse;
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -18,6 +18,7 @@ use super::files;
 use super::layout::{LABEL, LOCK, Label, RECORDS, delete_store};
 use super::restores::{check_unmixed, is_unknown_to_others};
 use crate::protocol::types::{NodeName, StoreId};
+use crate::util::file_lock::LockFile;
 
 /// The maximum number of store directories of one name.
 const STORE_DIRS_MAX: usize = 1_024;
@@ -36,8 +37,7 @@ pub(crate) struct StoreDir {
     dir: PathBuf,
     label: Label,
     is_label_written: bool,
-    /// The operating system releases the lock when the process ends, however it ends.
-    lock: File,
+    lock: LockFile,
 }
 
 impl StoreDir {
@@ -168,11 +168,11 @@ impl StoreDir {
 }
 
 /// Locks a store directory, and creates it if it does not exist.
-fn take_lock(dir: &Path, tries: u32) -> Result<File, Error> {
+fn take_lock(dir: &Path, tries: u32) -> Result<LockFile, Error> {
     create(dir)?;
     let path = dir.join(LOCK);
     let lock = private_file().truncate(false).open(&path);
-    let lock = lock.map_err(at("write", &path))?;
+    let lock = LockFile(lock.map_err(at("write", &path))?);
     for left in (0..tries).rev() {
         match lock.try_lock() {
             Ok(()) => break,
