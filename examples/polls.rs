@@ -121,7 +121,9 @@ async fn show(State(node): State<Node>, Path(name): Path<String>) -> Result<Stri
 async fn live(State(node): State<Node>, Path(name): Path<String>) -> impl IntoResponse {
     let answers = node.server::<Poll>(&name).follow(Call::Votes);
     let texts = answers.map_ok(|votes| format!("{:?}", votes.unwrap_or_default()));
-    Sse::new(texts.map_ok(|text| Event::default().data(text))).keep_alive(KeepAlive::new())
+    let events = Sse::new(texts.map_ok(|text| Event::default().data(text)));
+    let unbuffered = [("x-accel-buffering", "no")]; // or nginx would hold the events back
+    (unbuffered, events.keep_alive(KeepAlive::new()))
 }
 
 #[derive(Default, Deserialize)]

@@ -17,6 +17,10 @@ const TARGET: &str = "statekeeper::http";
 /// Anybody who reaches the port can cause them.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The statuses that have a series from the start. Prometheus sees no increase in the first value
+/// of a series.
+const ALWAYS_LISTED: [usize; 5] = [200, 429, 500, 503, 504];
+
 /// How long before its expiry a certificate raises the alarm, at most.
 const EXPIRY_NOTICE_S: u64 = 14 * DAY_S;
 const DAY_S: u64 = 24 * 60 * 60;
@@ -75,10 +79,12 @@ impl HttpStats {
         }
     }
 
-    /// Each status that has occurred, with its count. The one for success is always there.
+    /// Each status that has occurred or is always listed, with its count.
     pub fn responses(&self) -> impl Iterator<Item = (usize, u64)> {
         let counts = self.responses.iter().map(|count| count.load(Relaxed));
-        counts.enumerate().filter(|it| it.0 == 200 || it.1 > 0)
+        counts
+            .enumerate()
+            .filter(|it| ALWAYS_LISTED.contains(&it.0) || it.1 > 0)
     }
 
     /// Counts a connection that the server has closed, and logs it unless another was just logged.

@@ -11,7 +11,7 @@ use statekeeper::{BoxError, StartError};
 use tokio::runtime::Builder;
 
 use crate::app::builder::App;
-use crate::app::log::Log;
+use crate::app::log::{Log, log_panics};
 use crate::app::options::node::GUARDIAN;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::{Options, Task, usage};
@@ -114,6 +114,7 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
         if let Err(limit) = limits::check(options.threads) {
             return report(&anyhow!(limit), &log);
         }
+        log_panics();
         // tokio defaults to one worker per processor of the machine or its container.
         runtime = Builder::new_multi_thread();
         if let Some(threads) = options.threads {

@@ -59,7 +59,7 @@ pub(crate) async fn run(app: App, line: &CommandLine, log: &Log, has_shell: bool
         erlang,
         http,
     } = tokio::select! {
-        started = Box::pin(start(app, line, log)) => started?,
+        started = Box::pin(start(app, line, log, has_shell)) => started?,
         // The select has dropped `start` by now, which killed the children.
         signal = signals.any() => std::process::exit(signal.code()),
     };

@@ -26,7 +26,12 @@ pub(crate) struct RunningApp {
 }
 
 /// Dropping the future kills the other nodes of `--cluster`.
-pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<RunningApp> {
+pub(crate) async fn start(
+    app: App,
+    line: &CommandLine,
+    log: &Log,
+    has_shell: bool,
+) -> Result<RunningApp> {
     let options = &app.options;
     let name = options
         .name
@@ -56,7 +61,10 @@ pub(crate) async fn start(app: App, line: &CommandLine, log: &Log) -> Result<Run
             let listener = configured(Erlang::new(&node), app.erlang);
             erlang = Some(erlang::open(&options.erlang, listener).await?);
         }
-        let api = listener.as_ref().map(|it| it.api(&node)).transpose()?;
+        let api = listener
+            .as_ref()
+            .map(|it| it.api(&node, has_shell))
+            .transpose()?;
         anyhow::Ok((erlang, api))
     };
     let (erlang, api) = match listeners.await {

@@ -56,8 +56,8 @@ pub struct HttpAccess {
     pub site: String,
     /// The token, as a word for the system's shell.
     pub token: String,
-    /// The token, for a URL.
-    token_in_url: String,
+    /// The token, for a URL. If it must not be logged, this is its file.
+    token_in_url: Result<String, String>,
 }
 
 impl HttpListener {
@@ -135,13 +135,13 @@ impl HttpListener {
     }
 
     /// The HTTP API as the options configure it, without actor types.
-    pub(crate) fn api(&self, node: &Node) -> Result<(Http, HttpAccess)> {
-        let token = match &self.token {
-            Some(token) => token.clone(),
-            None => {
-                Token::read_or_create(node.data().context("no data directory")?.join(TOKEN_FILE))?
-            }
+    pub(crate) fn api(&self, node: &Node, has_shell: bool) -> Result<(Http, HttpAccess)> {
+        let file = match &self.options.token_file {
+            Some(file) => file.clone(),
+            None => node.data().context("no data directory")?.join(TOKEN_FILE),
         };
+        let token = self.token.clone();
+        let token = token.map_or_else(|| Token::read_or_create(&file), Ok)?;
         ensure!(
             self.metrics_token
                 .as_ref()
@@ -151,13 +151,12 @@ impl HttpListener {
         let has_tls = self.options.cert.is_some();
         let scheme = if has_tls { "https" } else { "http" };
         let site = format!("{scheme}://{}", reachable(self.addr, node));
-        // A cluster-wide token must not be logged, and the operator already has it.
-        let (in_url, in_line) = match &self.options.token_file {
-            Some(file) => (
-                "TOKEN".to_owned(),
-                format!("$(cat {})", for_sh(&file.to_string_lossy())),
-            ),
-            None => (token.as_str().to_owned(), token.as_str().to_owned()),
+        // The log of a service is kept, and has many readers. A cluster-wide token is never shown,
+        // since the operator already has it.
+        let (secret, file) = (token.as_str(), for_sh(&file.to_string_lossy()));
+        let (in_line, in_url) = match has_shell && self.token.is_none() {
+            true => (secret.to_owned(), Ok(escaped(secret))),
+            false => (format!("$(cat {file})"), Err(file)),
         };
         let mut api = Http::new(node, token).rate_max(self.options.rate_max);
         if let Some(token) = &self.metrics_token {
@@ -181,12 +180,16 @@ impl HttpListener {
 impl HttpAccess {
     /// The log lines with the addresses of the application's routes and of the dashboard.
     pub(crate) fn lines(&self, has_routes: bool) -> Vec<String> {
-        let (site, token) = (&self.site, &self.token_in_url);
+        let (site, token) = (&self.site, self.token_in_url.as_deref());
         let mount = if has_routes { MOUNT } else { "" };
         let own = has_routes.then(|| format!("the application: {site}/"));
         // Scripts read this line.
-        let dashboard = format!("the page: {site}{mount}/?token={token}");
-        own.into_iter().chain([dashboard]).collect()
+        let dashboard = format!(
+            "the page: {site}{mount}/?token={}",
+            token.unwrap_or("TOKEN")
+        );
+        let file = token.err().map(|file| format!("TOKEN is in {file}"));
+        own.into_iter().chain([dashboard]).chain(file).collect()
     }
 }
 
@@ -246,6 +249,12 @@ fn is_of_api(path: &str, types: &[&str]) -> bool {
         (Some("servers" | "counts" | "places"), Some(name)) => types.contains(&name),
         _ => false,
     }
+}
+
+/// A token as the value of a query parameter.
+fn escaped(token: &str) -> String {
+    let token = token.replace('+', "%2B");
+    token.replace('/', "%2F").replace('=', "%3D")
 }
 
 /// Host and port for a URL.

@@ -397,7 +397,7 @@ impl Follower {
             self.seen = version;
             if self.last_sent.as_ref() != Some(&state) {
                 let name = if state.is_some() { "state" } else { "absent" };
-                let text = serde_json::to_string(&state).ok()?;
+                let text = super::json::line(&state).ok()?;
                 self.last_sent = Some(state);
                 return Some(Event::default().event(name).data(text));
             }

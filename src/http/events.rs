@@ -44,6 +44,9 @@ struct PageQuery {
 struct StreamQuery {
     after: Option<Position>,
     last: Option<usize>,
+    /// The common polyfill of `EventSource` sends this in place of the header.
+    #[serde(default, rename = "lastEventId")]
+    last_event_id: String,
 }
 
 #[derive(Serialize)]
@@ -126,16 +129,17 @@ pub(super) async fn follow<E>(
 where
     E: Serialize + DeserializeOwned + Send + 'static,
 {
-    let Query(StreamQuery { after, last }) =
-        Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
-    let last = last.map(|it| checked("last", it)).transpose()?;
-    let resumed = request.headers.get("last-event-id");
-    let resumed = resumed.filter(|it| !it.is_empty()).map(|it| {
-        let parsed = it.to_str().unwrap_or_default().parse::<Position>();
+    let Query::<StreamQuery>(wanted) = Query::try_from_uri(&request.uri).map_err(Problem::bad)?;
+    let last = wanted.last.map(|it| checked("last", it)).transpose()?;
+    let header = request.headers.get("last-event-id");
+    let header = header.map_or(&[][..], |it| it.as_bytes());
+    let mut resumed = [header, wanted.last_event_id.as_bytes()].into_iter();
+    let resumed = resumed.find(|it| !it.is_empty()).map(|it| {
+        let parsed = String::from_utf8_lossy(it).parse::<Position>();
         parsed.map_err(|why| Problem::bad(format_args!("Last-Event-ID: {why}")))
     });
     // Always read once, so that a bad key or a node that does not serve gets an error status.
-    let known = resumed.transpose()?.or(after);
+    let known = resumed.transpose()?.or(wanted.after);
     let first = beginning(&events, last.filter(|_| known.is_none())).await?;
     let start = known.unwrap_or(first);
     let relay = EventRelay {
@@ -143,14 +147,15 @@ where
         events,
         last,
     };
-    // A client that reconnects before its first event must resume here too.
-    let opening = with_id(start).retry(RECONNECT_DELAY);
+    // A client that reconnects before its first event must resume here too. Firefox ignores the id
+    // of a frame without data.
+    let opening = with_data(with_id(start).event("start").retry(RECONNECT_DELAY), &start);
     let frames = stream::unfold((relay, permit), async |(mut relay, permit)| {
         Some((relay.next().await?, (relay, permit)))
     });
     let node = node.clone();
     let has_stopped = async move { node.wait_for(|view| !view.status.answers()).await };
-    let frames = stream::iter([opening]).chain(frames.take_until(has_stopped));
+    let frames = stream::iter(opening).chain(frames.take_until(has_stopped));
     Ok(respond(frames))
 }
 
@@ -202,7 +207,7 @@ fn with_id(position: Position) -> sse::Event {
 }
 
 fn with_data(frame: sse::Event, data: &impl Serialize) -> Option<sse::Event> {
-    Some(frame.data(serde_json::to_string(data).ok()?))
+    Some(frame.data(json::line(data).ok()?))
 }
 
 fn checked(name: &str, count: usize) -> Result<usize, Problem> {

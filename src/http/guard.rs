@@ -6,11 +6,12 @@
 //! page of another site that has obtained the token. No response has the CORS headers that would
 //! let such a page read it.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use axum::extract::Request;
+use axum::extract::{Query, Request};
 use axum::http::header::{
     AUTHORIZATION, CACHE_CONTROL, HOST, ORIGIN, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
@@ -76,10 +77,7 @@ impl Guard {
             let detail = "this HTTP API answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_host", detail));
         }
-        let is_ours = |origin: &str| {
-            let site = origin.split_once("://").map(|(_, site)| site);
-            site.is_some_and(|site| site.eq_ignore_ascii_case(host))
-        };
+        let is_ours = |origin: &str| is_same_site(origin, host);
         if request.headers.contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours) {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
@@ -87,13 +85,13 @@ impl Guard {
         let presented = presented_token(request).unwrap_or_default();
         // If both tokens are equal, the one with fewer rights applies.
         if let Some(token) = &self.metrics_token
-            && token.is(presented).await
+            && token.is(&presented).await
         {
             if request.uri.path() != metrics::PATH {
                 let detail = "this token can only read /metrics; use the node's other token";
                 return Err(Problem::forbidden(detail));
             }
-        } else if !self.token.is(presented).await {
+        } else if !self.token.is(&presented).await {
             let detail = "the token is missing or wrong; send 'Authorization: Bearer TOKEN', with the contents of the node's token file";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "no_token", detail));
         }
@@ -161,18 +159,31 @@ fn is_local(host: &str) -> bool {
     })
 }
 
+/// Whether an `Origin` names that host. A browser omits the default port of the scheme, but a proxy
+/// may add it to `Host`.
+fn is_same_site(origin: &str, host: &str) -> bool {
+    origin.split_once("://").is_some_and(|(scheme, site)| {
+        let default_port = if scheme == "https" { ":443" } else { ":80" };
+        let [site, host] = [site, host].map(|it| it.strip_suffix(default_port).unwrap_or(it));
+        site.eq_ignore_ascii_case(host)
+    })
+}
+
 /// The token that a request presents. A browser cannot set a header when it opens the dashboard or
 /// an event stream, so a `GET` or `HEAD` may carry the token in its query.
-fn presented_token(request: &Parts) -> Option<&str> {
+fn presented_token(request: &Parts) -> Option<Cow<'_, str>> {
     if let Some((scheme, token)) = header(request, &AUTHORIZATION).and_then(|it| it.split_once(' '))
         && scheme.eq_ignore_ascii_case("bearer")
     {
-        return Some(token.trim());
+        return Some(token.trim().into());
     }
-    let query = request.uri.query()?;
-    let only_reads = matches!(request.method, Method::GET | Method::HEAD);
-    let mut pairs = query.split('&').filter(|_| only_reads);
-    pairs.find_map(|pair| pair.strip_prefix("token="))
+    if !matches!(request.method, Method::GET | Method::HEAD) {
+        return None;
+    }
+    let Query::<Vec<(String, String)>>(pairs) = Query::try_from_uri(&request.uri).ok()?;
+    let (_, token) = pairs.into_iter().find(|(name, _)| name == "token")?;
+    // No token has a space, so that was a `+` which the client has not escaped.
+    Some(token.replace(' ', "+").into())
 }
 
 /// A rate limiter (GCRA, equivalent to a token bucket): each request reserves some time, and the

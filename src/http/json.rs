@@ -42,6 +42,18 @@ pub fn of_packed(bytes: &[u8]) -> Result<Value, String> {
     })
 }
 
+/// Serializes a value as one line of JSON. JSON allows three of Unicode's line breaks in a string,
+/// but Python and other readers end a line there. So these are escaped.
+pub fn line(value: &impl Serialize) -> serde_json::Result<String> {
+    let mut line = serde_json::to_string(value)?;
+    if !line.is_ascii() {
+        for line_break in ['\u{85}', '\u{2028}', '\u{2029}'] {
+            line = line.replace(line_break, &format!("\\u{:04x}", u32::from(line_break)));
+        }
+    }
+    Ok(line)
+}
+
 /// Serializes a value that was parsed from JSON to MessagePack.
 pub fn packed(value: Value) -> Result<Vec<u8>, String> {
     Ok(pack(&original(value)?))
@@ -177,7 +189,7 @@ mod tests {
     use super::*;
 
     fn text_of(value: &Value) -> String {
-        serde_json::to_string(&of_packed(&pack(value)).expect("it is whole")).expect("JSON has it")
+        line(&of_packed(&pack(value)).expect("it is whole")).expect("JSON has it")
     }
 
     fn bytes_of(text: &str) -> Result<Vec<u8>, String> {
@@ -234,6 +246,15 @@ mod tests {
             text_of(&value),
             r#"{"b":0.1,"a":{"$map":[[7,{"$bytes":"AQI="}]]}}"#
         );
+    }
+
+    #[test]
+    fn no_line_break_of_unicode_is_written_raw() {
+        let text = "ä\n\r\u{b}\u{c}\u{1c}\u{85}\u{2028}\u{2029}";
+        let value = Value::Map(vec![("\u{2028}".into(), text.into())]);
+        let expected = r#"{"\u2028":"ä\n\r\u000b\f\u001c\u0085\u2028\u2029"}"#;
+        assert_eq!(text_of(&value), expected);
+        assert_eq!(bytes_of(expected), Ok(pack(&value)));
     }
 
     #[test]

@@ -39,7 +39,8 @@ pub async fn respond<F, B>(
 where
     F: Future<Output = Response<B>>,
 {
-    if request.version() > Version::HTTP_11 {
+    let version = request.version();
+    if version > Version::HTTP_11 {
         return respond(request).await;
     }
     let (is_withheld, mut unread) = (request.headers().contains_key(EXPECT), None);
@@ -69,6 +70,8 @@ where
     if (!is_usable || node.is_some_and(sends_away)) && !status.is_informational() {
         let close = HeaderValue::from_static("close");
         response.headers_mut().insert(CONNECTION, close);
+        // hyper adds `keep-alive` to a response of HTTP/1.1 for a client of HTTP/1.0.
+        *response.version_mut() = version;
     }
     response
 }

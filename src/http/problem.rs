@@ -13,6 +13,8 @@ use serde::Serialize;
 use statekeeper::untyped::{self, Unanswered};
 use statekeeper::{CallError, Outcome, Position};
 
+use super::json;
+
 /// The length limit of a detail, in characters. A detail may echo the client's input.
 const DETAIL_MAX: usize = 2_000;
 
@@ -126,7 +128,7 @@ impl Problem {
             outcome: untyped::word(self.outcome),
             resume: self.resume,
         };
-        serde_json::to_string(&details).expect("JSON has texts and numbers")
+        json::line(&details).expect("JSON has texts and numbers")
     }
 }
 
@@ -196,7 +198,7 @@ pub(super) async fn no_method(method: Method) -> Problem {
 
 /// A successful response in JSON. It ends with a line break, for use in a terminal.
 pub(super) fn answer(value: &impl Serialize) -> Response {
-    let text = serde_json::to_string(value).expect("our answers have only what JSON has");
+    let text = json::line(value).expect("our answers have only what JSON has");
     let mut response = Response::new((text + "\n").into());
     // The spare capacity is for the headers that the guard and the server add.
     let headers = response.headers_mut();

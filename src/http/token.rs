@@ -79,7 +79,8 @@ impl Token {
     ///
     /// # Errors
     /// The file cannot be read, or is world-readable. Or it holds anything other than one or two
-    /// lines, each a word of 16 to 512 letters, digits and `-._~`.
+    /// lines, each a word of 16 to 512 letters, digits and `-._~+/`, which may end with `=`. These
+    /// are the characters of RFC 6750, and include base64.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, TokenError> {
         let path = path.as_ref().to_owned();
         match read(&path) {
@@ -88,7 +89,8 @@ impl Token {
         }
     }
 
-    /// The secret itself, from the first line that the file had when it was read. It is URL-safe.
+    /// The secret itself, from the first line that the file had when it was read. In a URL,
+    /// percent-encode any `+`, `/` and `=`.
     pub fn as_str(&self) -> &str {
         &self.secrets[0]
     }
@@ -182,14 +184,18 @@ fn read(path: &Path) -> Result<Vec<String>, String> {
     let text = String::from_utf8_lossy(&TextDecoder::whole(bytes)).into_owned();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let secrets = Vec::from_iter(lines.map(str::to_owned));
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._~".contains(c);
-    let is_valid =
-        |it: &String| (CHARS_MIN..=CHARS_MAX).contains(&it.len()) && it.chars().all(is_plain);
-    if !(1..=TOKENS_MAX).contains(&secrets.len()) || !secrets.iter().all(is_valid) {
+    if !(1..=TOKENS_MAX).contains(&secrets.len()) || !secrets.iter().all(|it| is_valid(it)) {
         return Err(format!(
-            "must have one word of {CHARS_MIN} to {CHARS_MAX} letters, digits and '-._~', or two such lines; \
+            "must have one word of {CHARS_MIN} to {CHARS_MAX} letters, digits and '-._~+/', with '=' only at its end, or two such lines; \
              if clients have the token already, copy it from another node; otherwise {making}"
         ));
     }
     Ok(secrets)
+}
+
+/// Whether a word is a bearer token of RFC 6750, section 2.1, and has a permitted length.
+fn is_valid(word: &str) -> bool {
+    let unpadded = word.trim_end_matches('=');
+    let is_permitted = |c: char| c.is_ascii_alphanumeric() || "-._~+/".contains(c);
+    unpadded.len() >= CHARS_MIN && word.len() <= CHARS_MAX && unpadded.chars().all(is_permitted)
 }

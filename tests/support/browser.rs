@@ -1,5 +1,6 @@
-//! Headless Chromium, for the tests of pages.
+//! Headless Chromium and Firefox, for the tests of pages.
 
+use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -10,7 +11,8 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use super::WAIT_TIMEOUT;
-use super::process::Res;
+use super::process::{KillOnDrop, Res};
+use super::sandbox::Sandbox;
 use super::skipped::skipped;
 
 /// A browser with one tab, driven over the DevTools protocol.
@@ -35,27 +37,7 @@ impl Browser {
     /// Opens a page, with the profile in `dir`, and waits until it has loaded.
     pub(crate) async fn open(dir: &Path, url: &str) -> Res<Self> {
         let mut command = Command::new("chromium");
-        command.args([
-            "--headless",
-            "--disable-gpu",
-            "--disable-quic",
-            "--no-first-run",
-            "--disable-sync",
-        ]);
-        command.args([
-            "--disable-background-networking",
-            "--disable-component-update",
-            "--remote-debugging-port=0",
-        ]);
-        if nix::unistd::Uid::effective().is_root() {
-            command.arg("--no-sandbox"); // Chromium does not start as root otherwise.
-        }
-        command.arg(format!("--user-data-dir={}", dir.display()));
-        command.arg(url);
-        let process = command
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
+        let process = headless(&mut command, dir).arg(url).spawn()?;
         let begun = Instant::now();
         let socket = loop {
             match driver(dir).await {
@@ -132,9 +114,56 @@ impl Drop for Browser {
     }
 }
 
+/// Opens a page in Chromium, without a driver. It accepts any certificate.
+pub(crate) fn chromium(sandbox: &Sandbox, url: &str) -> KillOnDrop {
+    let mut command = sandbox.command("chromium");
+    let command = headless(&mut command, &sandbox.path("browser"));
+    KillOnDrop::spawn(command.args(["--ignore-certificate-errors", url]))
+}
+
+/// Opens a page on loopback in Firefox, without a driver.
+pub(crate) fn firefox(sandbox: &Sandbox, url: &str) -> KillOnDrop {
+    // Firefox has many services. With these preferences they reach only a closed port.
+    let offline = [
+        ("network.dns.disabled", json!(true)),
+        ("network.proxy.allow_bypass", json!(false)),
+        ("network.proxy.failover_direct", json!(false)),
+        ("network.proxy.type", json!(1)),
+        ("network.proxy.socks", json!(sandbox.addr(1).ip())),
+        ("network.proxy.socks_port", json!(1)),
+    ];
+    let lines = offline.map(|(name, value)| format!("user_pref({name:?}, {value});\n"));
+    let profile = sandbox.path("browser");
+    fs::create_dir(&profile).expect("a directory");
+    fs::write(profile.join("user.js"), lines.concat()).expect("a file");
+    let mut command = sandbox.command("firefox-esr");
+    command.args(["--headless", "--no-remote", "--profile"]);
+    command.arg(profile).arg(url);
+    KillOnDrop::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()))
+}
+
+/// Adds the options of a Chromium without a window, whose profile is in `dir`.
+pub(crate) fn headless<'a>(chromium: &'a mut Command, dir: &Path) -> &'a mut Command {
+    chromium.args([
+        "--headless",
+        "--disable-gpu",
+        "--disable-quic",
+        "--no-first-run",
+        "--disable-sync",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--remote-debugging-port=0",
+    ]);
+    if nix::unistd::Uid::effective().is_root() {
+        chromium.arg("--no-sandbox"); // Chromium does not start as root otherwise.
+    }
+    chromium.arg(format!("--user-data-dir={}", dir.display()));
+    chromium.stdout(Stdio::null()).stderr(Stdio::null())
+}
+
 /// Connects to the browser with that profile directory.
 async fn driver(dir: &Path) -> Res<WebSocketStream<MaybeTlsStream<TcpStream>>> {
-    let address = std::fs::read_to_string(dir.join("DevToolsActivePort"))?;
+    let address = fs::read_to_string(dir.join("DevToolsActivePort"))?;
     let (port, path) = address.split_once('\n').ok_or("no path yet")?;
     Ok(connect_async(format!("ws://127.0.0.1:{port}{path}"))
         .await?

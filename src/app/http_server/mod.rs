@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use socket2::SockRef;
 use statekeeper::Node;
 use statekeeper::http_stats::CloseReason;
 use tokio::net::TcpListener;
@@ -48,7 +49,7 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// | --- | --- |
 /// | [2,048 connections](Self::connections_max) | the oldest one is closed, unless it has presented the token of the HTTP API or is a WebSocket |
 /// | seven eighths of them for those two kinds | a further one can be closed like any other; a further WebSocket gets the status 503 |
-/// | 32 KiB in the head of a request | the status 431 |
+/// | 32 KiB and 100 headers in the head of a request | the status 431 |
 /// | 10 s for a TLS handshake, 65 min for the next head, 30 s without reading | the connection is closed |
 ///
 /// The size of a body and the time of a handler are up to the service. So is a WebSocket: close
@@ -80,8 +81,11 @@ pub struct HttpServer {
 }
 
 impl HttpServer {
-    /// A server for plain HTTP on that listener.
+    /// A server for plain HTTP on that listener. It raises the listener's backlog to the system's
+    /// limit, so that many clients can reconnect at once.
     pub fn new(listener: TcpListener) -> Self {
+        // Without this, the connections beyond tokio's backlog of 128 only wait for a second.
+        let _ = SockRef::from(&listener).listen(i32::MAX);
         Self {
             listener,
             tls: None,

@@ -11,6 +11,8 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::http::json;
+
 /// The JSON formatter. The one in `tracing-subscriber` would link `serde_json` into every
 /// application that uses this crate with its default features.
 pub(super) struct Json;
@@ -42,7 +44,7 @@ impl JsonFields {
         ] {
             self.0.insert(name.to_owned(), value.into());
         }
-        format!("{}\n", Value::Object(self.0))
+        json::line(&self.0).expect("the fields are JSON") + "\n"
     }
 }
 

@@ -1,7 +1,8 @@
 //! Logging setup. The log goes to stderr, or above the prompt while a line is being edited.
-//! `json.rs` formats it for `--log-format json`.
+//! `json.rs` formats it for `--log-format json`, and `panics.rs` adds panics to it.
 
 mod json;
+mod panics;
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -14,6 +15,8 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::app::options::{Level, LogFormat};
+
+pub(crate) use panics::log_panics;
 
 /// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
 /// blocks.

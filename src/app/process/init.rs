@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use nix::sys::signal::{Signal, kill};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
+use rustix::process::{WaitOptions, wait};
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::timeout;
 
@@ -102,13 +102,14 @@ async fn next(signals: &mut [(Signal, unix::Signal)]) -> Signal {
 /// child still runs.
 fn reap(node: Pid, code: &mut Option<u8>) -> bool {
     loop {
-        match waitpid(None, Some(WaitPidFlag::WNOHANG)) {
-            Ok(WaitStatus::StillAlive) => return true,
-            Ok(WaitStatus::Exited(pid, status)) if pid == node => *code = Some(status as u8),
-            Ok(WaitStatus::Signaled(pid, by, _)) if pid == node => {
-                *code = Some((KILLED + by as i32) as u8);
+        // nix's `waitpid` fails for a child that a real-time signal has killed.
+        match wait(WaitOptions::NOHANG) {
+            Ok(None) => return true,
+            Ok(Some((pid, status))) if pid.as_raw_nonzero().get() == node.as_raw() => {
+                let killed = status.terminating_signal().map(|by| KILLED + by);
+                *code = killed.or(status.exit_status()).map(|it| it as u8);
             }
-            Ok(_) => {}
+            Ok(Some(_)) => {}
             Err(_) => return false,
         }
     }

@@ -135,7 +135,8 @@ pub(super) fn write(saved: Saved, delimiters: Delimiters, to: &mut Vec<u8>) -> R
             delimiters,
         },
     };
-    serde_json::to_writer(&mut *to, &line).map_err(|error| error.to_string())?;
+    let line = json::line(&line).map_err(|error| error.to_string())?;
+    to.extend(line.as_bytes());
     to.push(b'\n');
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Kept-alive connections: after a refusal, during a drain, and in the metrics.
 
 use std::future::pending;
-use std::io::Write;
-use std::net::{SocketAddr, TcpStream};
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use axum::Router;
@@ -86,12 +86,10 @@ fn a_large_body_gets_its_refusal_and_need_not_be_sent() {
 fn a_draining_node_answers_and_closes_each_connection() {
     let (runtime, node) = start_solo(Node::builder("solo").drain(WAIT_TIMEOUT));
     let api = Api::open(&runtime, &node, |it| it);
+    let own = own_server(&runtime, &node);
     let pooled = [
         (connect(api.0), post("/servers/account/a", r#"{"Add": 1}"#)),
-        (
-            connect(own_server(&runtime, &node)),
-            Request::new("GET /own"),
-        ),
+        (connect(own), Request::new("GET /own")),
     ];
     for (socket, request) in &pooled {
         assert_eq!(ending(request.send_on(socket)), (200, false));
@@ -100,6 +98,53 @@ fn a_draining_node_answers_and_closes_each_connection() {
     wait_until("it drains", || api.ask("GET /readyz").0 == 503);
     for (socket, request) in &pooled {
         assert_eq!(ending(request.send_on(socket)), (200, true));
+    }
+    let mut socket = connect(own);
+    let old = b"GET /own HTTP/1.0\r\nConnection: keep-alive\r\n\r\n";
+    socket.write_all(old).expect("a request");
+    let mut response = String::new();
+    socket.read_to_string(&mut response).expect("a response");
+    assert!(
+        response.contains("connection: close\r\n") && !response.contains("keep-alive"),
+        "{response}"
+    );
+}
+
+#[test]
+fn hundreds_of_clients_connect_before_the_server_accepts_one() {
+    let runtime = Runtime::new().expect("a runtime");
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
+    let server = HttpServer::new(listener.expect("a port"));
+    let addr = server.local_addr().expect("a port");
+    // A closed connection keeps its place in the backlog.
+    for number in 0..500 {
+        let connected = TcpStream::connect_timeout(&addr, Duration::from_secs(20));
+        assert!(connected.is_ok(), "client {number}: {connected:?}");
+    }
+}
+
+#[test]
+fn a_client_that_half_closes_gets_its_reply_from_a_retry() {
+    let (_runtime, _node, api) = solo(|it| it);
+    let add = post("/servers/account/a", r#"{"Add": 1}"#).header("idempotency-key", "1");
+    let mut socket = connect(api.0);
+    let request = add.head() + r#"{"Add": 1}"#;
+    socket.write_all(request.as_bytes()).expect("a request");
+    socket.shutdown(Shutdown::Write).expect("a half-close");
+    socket.read_to_end(&mut Vec::new()).expect("its end");
+    let reply = add.send(api.0).and_then(|mut it| it.text());
+    assert_eq!(reply.expect("a reply"), "1\n");
+}
+
+#[test]
+fn a_request_may_have_a_hundred_headers() {
+    let (runtime, node) = start_solo(Node::builder("solo"));
+    let own = own_server(&runtime, &node);
+    // The request has four headers of its own.
+    for (further, status) in [(96, 200), (97, 431)] {
+        let add = |request: Request, number| request.header(&format!("x{number}"), "1");
+        let request = (0..further).fold(Request::new("GET /own"), add);
+        assert_eq!(ending(request.send(own)).0, status);
     }
 }
 
@@ -111,6 +156,9 @@ fn what_the_server_refuses_or_closes_is_counted() {
         let name = format!("statekeeper_http_{name}");
         wait_until(&name, || metric(&api, &name) == Some(count));
     };
+    for status in [429, 500, 503, 504] {
+        counts(&format!(r#"responses_total{{status="{status}"}}"#), 0.0);
+    }
     let mut garbage = connect(own);
     garbage
         .write_all(b"\x16\x03\x01 hello\r\n\r\n")

@@ -1,13 +1,27 @@
 //! The history of an actor over HTTP: pages, streams that resume, and the dashboard.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::http::request::Parts;
+use axum::response::Html;
+use axum::routing::{get, post};
+use futures_util::StreamExt;
 use serde_json::{Value, json};
 use statekeeper::{Answer, Context, GenServer, History, Node, ReplyTo, Retention};
+use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
 use super::{Api, MOUNT, Three, described, problem, start_solo};
 use crate::actors::{Res, steady};
-use crate::support::browser::Browser;
+use crate::support::browser::{self, Browser};
 use crate::support::http::{Request, Response, TOKEN};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::Sandbox;
+use crate::support::{WAIT_TIMEOUT, has};
 
 /// Emits the numbers of a call, and keeps five events.
 struct Feed;
@@ -66,7 +80,7 @@ impl Source {
         described::check(&request, &response, &Value::Null);
         let id = id.to_owned();
         let mut source = Self { response, id };
-        assert_eq!(source.next(), "", "the first frame has only the id");
+        assert_eq!(source.next(), "start");
         source
     }
 
@@ -164,6 +178,73 @@ fn a_stream_resumes_on_another_node_after_its_last_id() {
     emit(&b, &[3, 4]);
     Source::open(&c, "?last=9", &first.id).has(&["3", "4"]);
     Source::open(&c, "?last=0", &idle.id).has(&["3", "4"]);
+}
+
+#[test]
+fn a_polyfill_resumes_with_a_parameter_in_place_of_the_header() {
+    let (_runtime, api) = solo();
+    emit(&api, &[1, 2, 3]);
+    let mut source = Source::open(&api, "?lastEventId=", "");
+    let [first, second] = ["1", "2"].map(|event| {
+        source.has(&[event]);
+        source.id.clone()
+    });
+    let query = format!("?after=0&last=9&lastEventId={first}");
+    Source::open(&api, &query, "").has(&["2", "3"]);
+    Source::open(&api, &query, &second).has(&["3"]);
+    let refused = api.ask("GET /servers/feed/a/events?lastEventId=2");
+    problem(refused, (400, "bad_request", "not_done"));
+}
+
+/// A page that reports its events to the server, so that it needs no driver.
+const PAGE: &str = "<script>new EventSource('/live?last=0').onmessage =
+    event => fetch('/seen/' + JSON.parse(event.data).event, { method: 'POST' })</script>";
+
+/// The first stream ends after its opening frame, and an event is emitted before the second begins.
+fn misses_no_event_between_two_connections(browser: fn(&Sandbox, &str) -> KillOnDrop) {
+    let (runtime, node) = start_solo(Node::builder("solo").register(Feed));
+    let (connections, (seen, events)) = (Arc::new(AtomicU64::new(0)), mpsc::channel());
+    let live = async move |request: Parts| {
+        let (feed, number) = (node.server::<Feed>("a"), connections.fetch_add(1, Relaxed));
+        if number == 1 {
+            feed.call(|to| (vec![1], to)).await.expect("an event");
+        }
+        let response = statekeeper::http::event_stream(&node, feed.events(), &request).await;
+        if number == 1 {
+            feed.call(|to| (vec![2], to)).await.expect("an event");
+        }
+        // The second stream ends with the first event that it has.
+        let frames = if number == 0 { 1 } else { 2 };
+        response.map(|body| Body::from_stream(Body::new(body).into_data_stream().take(frames)))
+    };
+    let report = async move |Path::<u64>(event)| seen.send(event).unwrap_or_default();
+    let routes = Router::new()
+        .route("/", get(async || Html(PAGE)))
+        .route("/live", get(live))
+        .route("/seen/{event}", post(report));
+    let sandbox = Sandbox::new();
+    let listener = runtime.block_on(TcpListener::bind(sandbox.addr(0)));
+    let listener = listener.expect("a port");
+    let url = format!("http://{}/", listener.local_addr().expect("a port"));
+    runtime.spawn(axum::serve(listener, routes).into_future());
+    let _browser = browser(&sandbox, &url);
+    assert_eq!(events.recv_timeout(WAIT_TIMEOUT), Ok(1));
+}
+
+#[test]
+#[ignore = "slow"]
+fn firefox_resumes_a_stream_that_has_ended_before_its_first_event() {
+    if has("firefox-esr") {
+        misses_no_event_between_two_connections(browser::firefox);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn chromium_resumes_a_stream_that_has_ended_before_its_first_event() {
+    if has("chromium") {
+        misses_no_event_between_two_connections(browser::chromium);
+    }
 }
 
 #[test]

@@ -95,6 +95,43 @@ fn behind_a_proxy_any_host_counts_and_still_no_other_origin() {
 }
 
 #[test]
+fn the_default_port_of_an_origin_may_be_in_the_host() {
+    let (_runtime, _node, api) = solo(|it| it.any_host());
+    for (origin, host, status) in [
+        ("https://game.example", "game.example:443", 200),
+        ("http://game.example", "game.example:80", 200),
+        ("https://game.example", "game.example:80", 403),
+        ("http://game.example", "game.example:443", 403),
+        ("https://game.example:8443", "game.example:443", 403),
+    ] {
+        let request = add().header("origin", origin).header("host", host);
+        assert_eq!(api.answer(&request).0, status, "{origin} at {host}");
+    }
+}
+
+#[test]
+fn a_token_in_base64_works_in_the_header_and_in_the_query() {
+    const BASE64: &str = "AAAA+BBBB/CCCC~DDDD==";
+    let dir = tempfile::tempdir().expect("a directory");
+    let (file, (runtime, node)) = (dir.path().join("token"), start_solo(Node::builder("solo")));
+    write_token(&file);
+    fs::write(&file, BASE64).expect("a file");
+    let token = Token::read(&file).expect("a token");
+    let api = Api::with_token(&runtime, &node, token, |it| it);
+    let request = add().header("authorization", &format!("Bearer {BASE64}"));
+    assert_eq!(api.answer(&request).0, 200);
+    for (token, status) in [
+        (BASE64, 200),
+        ("AAAA%2BBBBB%2fCCCC%7EDDDD%3D%3D", 200),
+        ("AAAA+BBBB/CCCC~DDDD", 401),
+    ] {
+        let request = Request::new(&format!("GET /counts/account?token={token}"));
+        let answer = api.answer(&request.without("authorization"));
+        assert_eq!(answer.0, status, "{token}");
+    }
+}
+
+#[test]
 fn a_client_that_asks_too_often_is_told_to_wait_and_a_balancer_is_not() {
     let (_runtime, _node, api) = solo(|it| it.rate_max(1));
     wait_until("a request is refused", || api.answer(&add()).0 == 429);
@@ -122,6 +159,8 @@ fn a_token_is_made_once_for_its_user_alone_and_a_weak_or_open_one_is_refused() {
         "",
         "short",
         "two words of some length",
+        "padding=in-the-middle",
+        "a===============",
         &"x".repeat(100_000),
     ] {
         fs::write(&file, weak).expect("a file");

@@ -73,6 +73,20 @@ fn in_a_container_a_crash_is_reported_too_and_a_signal_reaches_the_node() {
 }
 
 #[test]
+fn a_container_ends_when_a_real_time_signal_has_killed_its_node() {
+    if let Err(reason) = can_contain() {
+        return skipped("a node as process 1, which needs root", &reason);
+    }
+    let cluster = Cluster::start_with(Sandbox::lenient(), 2, Spec::in_container);
+    let a = cluster.take("a");
+    let [_, node] = a.init_and_node();
+    let mut kill = cluster.sandbox.command("sh");
+    kill.args(["-c", &format!("kill -40 {node}")]);
+    assert!(kill.status().expect("a shell").success());
+    assert_eq!(a.wait_for_end().code(), Some(128 + 40));
+}
+
+#[test]
 fn the_survivor_of_two_is_alone_and_goes_on_with_any_other_node() {
     let cluster = start_with_long_lease(2);
     let player = cluster.player_on("a", "b");

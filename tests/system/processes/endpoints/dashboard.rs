@@ -10,6 +10,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{WebSocket, client};
 
+use crate::support::browser::headless;
 use crate::support::cluster::Cluster;
 use crate::support::http::{Request, TOKEN, http_addr, with_http};
 use crate::support::process::KillOnDrop;
@@ -316,21 +317,7 @@ impl Drop for Browser {
 fn start_chromium(sandbox: &Sandbox) -> (KillOnDrop, WebSocket<TcpStream>) {
     let dir = sandbox.path("browser");
     let mut command = sandbox.command("chromium");
-    command.args([
-        "--headless",
-        "--disable-gpu",
-        "--no-first-run",
-        "--disable-background-networking",
-        "--disable-component-update",
-        "--remote-debugging-port=0",
-        "--window-size=1280,900",
-    ]);
-    if nix::unistd::Uid::effective().is_root() {
-        command.arg("--no-sandbox"); // Chromium does not start as root otherwise.
-    }
-    command.arg(format!("--user-data-dir={}", dir.display()));
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    let process = KillOnDrop::spawn(&mut command);
+    let process = KillOnDrop::spawn(headless(&mut command, &dir).arg("--window-size=1280,900"));
     let socket = wait_for("the browser takes a driver", || {
         let address = fs::read_to_string(dir.join("DevToolsActivePort")).ok()?;
         let (port, path) = address.split_once('\n')?;

@@ -3,14 +3,17 @@
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use crate::support::cluster::Cluster;
-use crate::support::http::{Request, SITE, TOKEN, http_addr, make_certificate, sample, with_http};
+use crate::support::http::{
+    Request, SITE, TOKEN, http_addr, make_certificate, sample, with_http, write_token,
+};
 use crate::support::node::{Node, Spec};
+use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox};
 use crate::support::{has, wait_for, wait_until};
 
@@ -89,6 +92,49 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
         ask("GET /servers/player/player1"),
         (200, json!({"points": 5}))
     );
+}
+
+#[test]
+fn a_service_logs_the_file_of_its_token_and_a_shell_shows_the_token() {
+    let sandbox = Sandbox::lenient();
+    let (file, addr) = (
+        sandbox.path("run/http-token"),
+        sandbox.addr(21580).to_string(),
+    );
+    write_token(&file);
+    fs::write(&file, "AAAA+BBBB/CCCC+DDDD=").expect("a file");
+    let shown = sandbox.run(&["a", "--http", &addr], "nodes\n");
+    shown.assert_stderr(0, "/?token=AAAA%2BBBBB%2FCCCC%2BDDDD%3D\n");
+
+    let mut service = sandbox.command(PROGRAM);
+    service.args(["b", "--http", &addr]).stdin(Stdio::null());
+    let _service = KillOnDrop::spawn(service.stderr(sandbox.open_log("b")));
+    let reward = logged(&sandbox, "b", "a reward: ");
+    assert_eq!(
+        logged(&sandbox, "b", "TOKEN is in "),
+        file.to_string_lossy()
+    );
+    assert!(!sandbox.log("b").contains("AAAA"));
+    if has("curl") {
+        // The node is alone, but it has accepted the token.
+        assert!(sh(&reward).contains("not_serving"));
+    }
+}
+
+#[test]
+fn no_json_has_a_raw_line_separator() {
+    const KEY: &str = "a%E2%80%A8b";
+    let cluster = pair(|_, spec| spec);
+    let text = |request: Request| {
+        let response = request.send(http_addr(&cluster.sandbox, "a"));
+        response.and_then(|mut it| it.text()).expect("a response")
+    };
+    let missing = text(Request::new(&format!("GET /servers/player/{KEY}")));
+    text(Request::new(&format!("POST /servers/player/{KEY}")).json(r#"{"Reward": 1}"#));
+    let export = cluster.sandbox.eval("a", "export -").stdout;
+    for json in [missing, text(Request::new("GET /servers/player")), export] {
+        assert!(json.contains(r"a\u2028b") && json.is_ascii(), "{json}");
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod installed;
 mod limits;
 pub(crate) mod logging;
 mod options;
+mod panics;
 mod services;
 mod signals;
 pub(crate) mod starting;
