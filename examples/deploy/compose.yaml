@@ -1,40 +1,35 @@
-# Several nodes behind one service name. In this directory:
+# Three nodes behind a load balancer, on one machine. In this directory:
 #
 #   (umask 077; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
 #   docker compose up --wait
 #   docker compose exec game statekeeper --remsh app
 #
-# Other services of this file reach the nodes at http://game:21580, with the token. In your own
-# project, name .env in .gitignore and in .dockerignore.
+# Clients call http://127.0.0.1:8080 with the token, or http://balancer:8080 from other services of
+# this file. In your own project, name .env in .gitignore and in .dockerignore.
+#
+# .env may also set NODES, their number; MEMORY, the limit of each; and PUBLISH, the address of the
+# load balancer. docs/deploy.md has the commands to scale, upgrade, back up and restore.
 #
 # 'docker compose down' and 'up' lose nothing: the actors are in the volume, which only
-# 'down --volumes' deletes. So for a new release, 'up --detach --build' is enough, if a short
-# downtime is acceptable. For a rolling upgrade without downtime, add two new containers first:
-#
-#   docker compose build
-#   docker compose up --detach --no-recreate --scale game=5
-#
-# Then 'docker stop' and 'docker rm' the three old ones, one at a time, and run the last line again
-# with game=3. Before each stop:
-#
-#   docker exec NEW_CONTAINER statekeeper --remsh app --eval wait_safe
-#
-# For a full shutdown, use 'docker compose stop'. After 'stop_all', Docker restarts the nodes.
+# 'down --volumes' deletes. For a full shutdown, use 'docker compose stop'. After 'stop_all', Docker
+# restarts the nodes.
 #
 # podman-compose needs two changes:
 #
 # - Secrets cannot come from the environment. Create 'cookie' and 'token' with
 #   'openssl rand -hex 32 | podman secret create NAME -', and write {external: true} in the last two
-#   lines. Write their modes as "0400", with the quotes.
+#   lines. Write their modes as "0440", with the quotes.
 # - Set BUILDAH_FORMAT=docker, or the build drops the settings of the health check.
 #
-# Swarm does rolling updates by itself. It needs three changes:
+# Swarm does rolling updates by itself. It needs four changes:
 #
-# - There, 'game' is one virtual address for all nodes, so connect to app@tasks.STACK_game, with the
-#   name of your stack. Not to tasks.game: while no node runs, that is looked up on the internet.
+# - There, 'game' is one virtual address for all nodes, so write tasks.STACK_game in '--connect'
+#   and in SERVICE, with the name of your stack. Not tasks.game: while no node runs, that is looked
+#   up on the internet.
+# - Swarm publishes a port on all addresses. Delete 'ports', or let the load balancer terminate TLS.
 # - Secrets cannot come from the environment: create them with 'docker secret create', and write
-#   {external: true} in the last two lines.
-# - Delete 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
+#   {external: true} in the last two lines. Give both 'gid: "65532"' in place of 'group_add'.
+# - Delete the nodes' 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
 #   under that name, and kills the others.
 #
 # Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
@@ -48,9 +43,8 @@ services:
     # The node is its own init. Another one would end the guardian before it reports a crash.
     init: false
     # Each container is a new node with a new name. So no list can name them, and the cluster
-    # bootstraps when all 3 are there. With a smaller number, two clusters could form (split brain).
-    # Change the number when you scale up or down for good.
-    command: ["app", "--connect", "app@game", "--begin-with", "3", "--cookie-file", "/run/secrets/cookie"]
+    # bootstraps when all are there. With a smaller number, two clusters could form (split brain).
+    command: ["app", "--connect", "app@game", "--begin-with", "${NODES:-3}", "--cookie-file", "/run/secrets/cookie"]
     environment:
       # Plain HTTP: anyone who can eavesdrop on the network of these containers sees the token. So
       # publish none of their ports, only that of a proxy that terminates TLS. Between the machines
@@ -61,9 +55,10 @@ services:
       STATEKEEPER_HTTP_TOKEN_FILE: /run/secrets/token
       # An Idempotency-Key that comes again with another call gets 422.
       STATEKEEPER_HTTP_REFUSE_REUSED_KEYS: "true"
-    secrets:
-      - {source: cookie, uid: "65532", mode: 0o400}
-      - {source: token, uid: "65532", mode: 0o400}
+    # The secrets belong to root and its group. With a 'uid' here, many releases of Docker refuse to
+    # create the container: "getent unable to find entry".
+    secrets: [{source: cookie, mode: 0o440}, {source: token, mode: 0o440}]
+    group_add: ["0"]
     # The replicas share the volume. Each takes a store in it that no running replica uses, so a new
     # container continues with the data of an old one.
     volumes: ["data:/var/lib/statekeeper"]
@@ -76,10 +71,28 @@ services:
       test: ["CMD", "wget", "-q", "-Y", "off", "-O", "-", "http://127.0.0.1:21580/readyz"]
     restart: unless-stopped
     deploy:
-      replicas: 3
+      replicas: ${NODES:-3}
+      # The limit is the node's memory budget. Without one, each node would count on all the memory
+      # of the machine.
+      resources: {limits: {memory: "${MEMORY:-1g}"}}
       # Swarm does not wait until all copies are in place. The delay leaves time for that repair:
       # raise it if 'wait_safe' takes longer.
       update_config: {parallelism: 1, order: start-first, delay: 30s}
+
+  balancer:
+    image: docker.io/library/haproxy:lts-alpine
+    environment: {SERVICE: game}
+    configs: [{source: haproxy, target: /usr/local/etc/haproxy/haproxy.cfg}]
+    # This is plain HTTP too. For clients on other machines, bind TLS in haproxy.cfg.
+    ports: ["${PUBLISH:-127.0.0.1:8080}:8080"]
+    healthcheck:
+      test: ["CMD", "wget", "-q", "-Y", "off", "-O", "-", "http://127.0.0.1:8080/readyz"]
+      interval: 5s
+      start_period: 1h
+    restart: unless-stopped
+
+configs:
+  haproxy: {file: haproxy.cfg}
 
 volumes:
   data: {}

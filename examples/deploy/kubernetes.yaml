@@ -1,17 +1,21 @@
 # Before the first 'kubectl apply -f kubernetes.yaml':
 #
 #   kubectl create secret generic app-cookie --from-literal=cookie=$(openssl rand -hex 32)
-#   kubectl create secret generic app-token --from-literal=token=$(openssl rand -hex 16)
-#   kubectl create secret generic app-metrics-token --from-literal=token=$(openssl rand -hex 16)
+#   for secret in app-token app-metrics-token; do
+#       token=$(openssl rand -hex 16)
+#       kubectl create secret generic $secret --from-literal=token=$token --from-literal=accepted=$token
+#   done
 #
 # Clients get app-token, never the cookie, and connect to http://game-http:21580. Prometheus gets
-# app-metrics-token: see servicemonitor.yaml.
+# app-metrics-token: see servicemonitor.yaml. Both read the key 'token'. The nodes read 'accepted',
+# which has two lines while you rotate the token.
 #
 # In a new cluster, rename the headless service 'game', for example to 'game-nodes': in its own
 # metadata, in 'serviceName' and in 'args'. '.game' is a public top-level domain, so while a pod is
 # missing, the others look up its name on the internet. A StatefulSet cannot change 'serviceName'.
 #
-# A change of the pods, such as a new image, takes effect when you run rollout.sh.
+# A change of the pods, such as a new image, takes effect when you run rollout.sh. Run it also
+# between the drains of two machines: it returns when all replicas are in place.
 #
 # For a full shutdown, scale to 0, and later back to the same number: the actors are in the
 # volumes. For the same reason the pods have no preStop hook with 'leave', which empties a volume.
@@ -94,23 +98,22 @@ spec:
             - {name: STATEKEEPER_DATA, value: /var/lib/statekeeper/nodes}
             # Plain HTTP: anyone who can eavesdrop on the pod network sees the token. Terminate TLS
             # at an Ingress, and encrypt that network if you do not trust it. Or set
-            # STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give both probes 'scheme: HTTPS'.
+            # STATEKEEPER_HTTP_CERT and STATEKEEPER_HTTP_KEY, and give the probes 'scheme: HTTPS'.
             # For IPv6, write "[::]:21580", and set STATEKEEPER_LISTEN to "[::]:21500".
             - {name: STATEKEEPER_HTTP, value: "0.0.0.0:21580"}
             - {name: STATEKEEPER_HTTP_PROXY, value: "true"}
-            - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/token}
-            - {name: STATEKEEPER_HTTP_METRICS_TOKEN_FILE, value: /etc/statekeeper-metrics/token}
+            - {name: STATEKEEPER_HTTP_TOKEN_FILE, value: /etc/statekeeper-http/accepted}
+            - {name: STATEKEEPER_HTTP_METRICS_TOKEN_FILE, value: /etc/statekeeper-metrics/accepted}
             # An Idempotency-Key that comes again with another call gets 422.
             - {name: STATEKEEPER_HTTP_REFUSE_REUSED_KEYS, value: "true"}
           ports: [{name: http, containerPort: 21580}]
-          # A pod has started when all copies are in place, and on disk. So the drain of a machine
-          # waits for that before it evicts the next pod, and stalls while a disk accepts no writes.
-          # The command times out after a minute; a waiting node must not be killed for that. The
-          # other probes begin after this one, so they cannot kill a node that reads its store.
+          # A pod has started when its node has read its store, however long that takes. The other
+          # probes begin after this one. No probe may judge the whole cluster, as 'wait_safe' does:
+          # one full volume would then keep every restarted pod out of the service.
           startupProbe:
-            exec: {command: [statekeeper, --remsh, app, --eval, wait_safe]}
+            httpGet: {path: /healthz, port: http}
             periodSeconds: 2
-            timeoutSeconds: 70
+            timeoutSeconds: 7
             failureThreshold: 1000000
           # A node is ready if it serves, and is not shutting down.
           readinessProbe:

@@ -1,9 +1,9 @@
-# Lets the Prometheus Operator scrape the pods of kubernetes.yaml. In their namespace:
+# Lets the Prometheus Operator scrape the pods of kubernetes.yaml, and alert. In their namespace:
 #
 #   kubectl apply -f servicemonitor.yaml
 #
-# Add the labels that the 'serviceMonitorSelector' of your Prometheus asks for. With
-# kube-prometheus-stack, that is 'release: NAME_OF_THE_HELM_RELEASE'.
+# Add the labels that the 'serviceMonitorSelector' and the 'ruleSelector' of your Prometheus ask
+# for. With kube-prometheus-stack, that is 'release: NAME_OF_THE_HELM_RELEASE'.
 
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
@@ -17,3 +17,23 @@ spec:
       interval: 15s
       # This token can read nothing but the metrics.
       authorization: {credentials: {name: app-metrics-token, key: token}}
+      # The alerts name this job. By default it would have the name of the service. A second cluster
+      # needs a job and alerts of its own.
+      relabelings: [{targetLabel: job, replacement: statekeeper}]
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata: {name: game, labels: {app: game}}
+spec:
+  groups:
+    - name: statekeeper
+      rules:
+        - alert: StatekeeperAlarm
+          expr: statekeeper_alarm == 1
+        - alert: StatekeeperNodeDown
+          expr: up{job="statekeeper"} == 0
+          for: 1m
+        # A node without an address, such as a pending pod, is no target. 3 is your number of nodes.
+        - alert: StatekeeperNodeMissing
+          expr: (count(up{job="statekeeper"}) or vector(0)) < 3
+          for: 1m

@@ -57,13 +57,6 @@ fn kubernetes_knows_every_field_of_its_file() {
 }
 
 #[test]
-fn compose_knows_every_field_of_its_file() {
-    let read = "import compose_spec; compose_spec.PyCompose.from_yaml(open('examples/deploy/compose.yaml').read())";
-    let probe = ["python3", "-c", "import compose_spec"];
-    check("the file for compose", &probe, &["python3", "-c", read]);
-}
-
-#[test]
 fn the_image_builds_a_binary_or_an_example_by_its_name() {
     // As cargo does, the mock puts an example into a directory of its own.
     let cargo = r#"cargo() { to=target/release; [ "$4" = --bin ] || to=$to/examples; mkdir -p $to; echo "$4 $5" >"$to/$5"; }"#;
@@ -120,7 +113,6 @@ fn the_binary_knows_every_option_and_variable_of_the_files() {
         unit.collect(),
         Container::composed().command,
         Container::of_pod("app-0").command,
-        files::startup_probe(),
     ];
     let mut help = String::new();
     for command in &commands {

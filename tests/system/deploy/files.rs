@@ -72,7 +72,8 @@ impl Container {
     /// A container of the compose file.
     pub(super) fn composed() -> Self {
         let service = service();
-        let mut container = Self::new(words(&service["command"]));
+        let command = words(&service["command"]).into_iter();
+        let mut container = Self::new(command.map(|it| it.replace("${NODES:-3}", "3")).collect());
         let variables = service["environment"].as_object().expect("a map").iter();
         let variables = variables.map(|(name, value)| format!("{name}={}", word(value)));
         container.variables.extend(variables);
@@ -118,11 +119,6 @@ pub(super) fn composed_health_check() -> Vec<String> {
     test[1..].to_vec()
 }
 
-/// The startup probe, which Kubernetes runs beside a pod's node until the pod has started.
-pub(super) fn startup_probe() -> Vec<String> {
-    words(&pod()["startupProbe"]["exec"]["command"])
-}
-
 /// The URL of that Kubernetes probe, for a pod with that address.
 pub(super) fn probe_url(probe: &str, address: Ipv4Addr) -> String {
     let get = &pod()[probe]["httpGet"];
@@ -138,14 +134,20 @@ pub(super) fn clients_port() -> u64 {
     pod_port(&resource("Service", "game-http")["spec"]["ports"][0]["targetPort"])
 }
 
-/// The URL that Prometheus scrapes on that host, and the name of the secret with its token.
-pub(super) fn scrape(host: &str) -> (String, String) {
-    let endpoint = &resource("ServiceMonitor", "game")["spec"]["endpoints"][0];
+/// The URL that Prometheus scrapes on that host, and the secret and the key with its token.
+pub(super) fn scrape(host: &str) -> (String, [String; 2]) {
+    let endpoint = &endpoint();
     let service = resource("Service", "game");
     let port = named(&service["spec"]["ports"], &endpoint["port"]);
     let (port, path) = (pod_port(&port["targetPort"]), word(&endpoint["path"]));
-    let secret = word(&endpoint["authorization"]["credentials"]["name"]);
-    (format!("http://{host}:{port}{path}"), secret.to_owned())
+    let secret = &endpoint["authorization"]["credentials"];
+    let secret = ["name", "key"].map(|field| word(&secret[field]).to_owned());
+    (format!("http://{host}:{port}{path}"), secret)
+}
+
+/// The settings with which Prometheus scrapes the pods.
+pub(super) fn endpoint() -> Value {
+    resource("ServiceMonitor", "game")["spec"]["endpoints"][0].clone()
 }
 
 /// The name of each secret that the pods mount, and its directory.

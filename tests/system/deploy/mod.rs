@@ -7,16 +7,19 @@
 //!      └─────────┼────────┘
 //!             machine            a root, a name, processes and a cable: namespaces (need root)
 //! ```
+//! `docker/` runs the image and the compose file in a real engine.
 
 mod checkers;
 mod clients;
 mod containers;
 mod dashboard;
+mod docker;
 mod files;
 mod machine;
 mod pods;
 mod policies;
 mod probes;
+mod prometheus;
 mod rollout;
 mod systemd;
 
@@ -132,22 +135,18 @@ fn lose_whole_and_start_again(platform: &dyn Platform) {
 
 /// Waits until all nodes serve.
 fn all_serve(platform: &dyn Platform) {
-    all_pass(
-        platform,
-        &["statekeeper", "status", "app"].map(str::to_owned),
-    );
+    all_pass(platform, &["status", "app"]);
 }
 
 /// Waits until each node reports that the next one may be stopped.
 fn all_are_safe(platform: &dyn Platform) {
-    all_pass(platform, &files::startup_probe());
+    all_pass(platform, &["--remsh", "app", "--eval", "wait_safe"]);
 }
 
-fn all_pass(platform: &dyn Platform, check: &[String]) {
-    let arguments: Vec<&str> = check[1..].iter().map(String::as_str).collect();
+fn all_pass(platform: &dyn Platform, arguments: &[&str]) {
     for node in platform.names() {
-        wait_until(&format!("{node} passes {check:?}"), || {
-            let mut check = platform.beside(&node, &arguments).expect("it runs");
+        wait_until(&format!("{node} passes {arguments:?}"), || {
+            let mut check = platform.beside(&node, arguments).expect("it runs");
             check.stdout(Stdio::null()).stderr(Stdio::null());
             check.status().expect("it starts").success()
         });
@@ -193,27 +192,6 @@ fn pods_have_their_players_after_a_full_shutdown() {
     }
 }
 
-/// The rolling update that the compose file shows leaves five stores in the volume, and the
-/// members' stores are not the first three.
-#[test]
-#[ignore = "slow"]
-fn after_a_rolling_update_containers_find_the_stores_of_the_members() {
-    let Some(containers) = Containers::new() else {
-        return;
-    };
-    (0..3).for_each(|_| containers.start());
-    all_serve(&containers);
-    let old = containers.names();
-    (0..2).for_each(|_| containers.start());
-    for node in old {
-        all_are_safe(&containers);
-        containers.stop(&node);
-    }
-    containers.start();
-    all_are_safe(&containers);
-    stop_whole_and_start_again(&containers);
-}
-
 #[test]
 #[ignore = "slow"]
 fn machines_with_systemd_go_through_a_year_without_a_loss() {
@@ -239,14 +217,6 @@ fn systemd_starts_a_node_again_that_hangs_and_no_other() {
         restarts("host2").as_deref() == Some("1")
     });
     assert_eq!(restarts("host1").as_deref(), Some("0"));
-}
-
-#[test]
-#[ignore = "slow"]
-fn containers_behind_one_name_go_through_a_year_without_a_loss() {
-    if let Some(containers) = Containers::new() {
-        simulate_a_year(&containers);
-    }
 }
 
 #[test]

@@ -15,6 +15,8 @@ const STARTS_MAX: usize = 13;
 pub(super) struct Pods {
     machines: Machines,
     started: AtomicUsize,
+    /// A further `NAME=VALUE` for the first pod.
+    pub(super) variable_of_first: Option<&'static str>,
 }
 
 impl Pods {
@@ -25,16 +27,17 @@ impl Pods {
                 format!("{address} {name}.game game\n")
             })?,
             started: AtomicUsize::new(0),
+            variable_of_first: None,
         })
     }
 }
 
-/// The key and the value of a secret that the top of the file creates.
-pub(super) fn secret(name: &str) -> (&'static str, &'static str) {
+/// The keys and the value of a secret that the top of the file creates.
+pub(super) fn secret(name: &str) -> (&'static [&'static str], &'static str) {
     match name {
-        "app-cookie" => ("cookie", COOKIE),
-        "app-token" => ("token", TOKEN),
-        "app-metrics-token" => ("token", "the-token-of-prometheus"),
+        "app-cookie" => (&["cookie"], COOKIE),
+        "app-token" => (&["token", "accepted"], TOKEN),
+        "app-metrics-token" => (&["token", "accepted"], "the-token-of-prometheus"),
         _ => panic!("no secret is called {name}"),
     }
 }
@@ -44,17 +47,20 @@ impl Platform for Pods {
         let running = self.names();
         let mut names = (0..).map(|number| format!("app-{number}"));
         let name = names.find(|name| !running.contains(name)).expect("a name");
-        let container = Container::of_pod(&name);
+        let mut container = Container::of_pod(&name);
+        let further = self.variable_of_first.filter(|_| name == "app-0");
+        container.variables.extend(further.map(str::to_owned));
         let root = self.machines.sandbox.path(&name);
         write_names(&root, "");
         let volume = root.join("var/lib/statekeeper");
         fs::create_dir_all(&volume).expect("a volume");
         // Mounts belong to root, and to the group of the pod.
         for (name, directory) in files::secret_mounts() {
-            let (key, value) = secret(&name);
-            let file = format!(".{directory}/{key}");
-            write(&root, &file, value);
-            give(&root.join(file), 0, container.user, 0o440);
+            let (keys, value) = secret(&name);
+            for file in keys.iter().map(|key| format!(".{directory}/{key}")) {
+                write(&root, &file, value);
+                give(&root.join(file), 0, container.user, 0o440);
+            }
         }
         give(&volume, 0, container.user, 0o2770);
         let cable = self.started.fetch_add(1, Ordering::Relaxed);

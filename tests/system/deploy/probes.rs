@@ -5,8 +5,9 @@ use super::containers::Containers;
 use super::files::{self, UNIT};
 use super::pods::{self, Pods};
 use super::systemd::Systemd;
-use super::{Platform, all_serve};
+use super::{Platform, all_serve, answer};
 use crate::support::http::TOKEN;
+use crate::support::sandbox::run;
 use crate::support::{has, wait_until};
 
 /// The commands that probe the first node, on its machine.
@@ -63,13 +64,44 @@ fn a_pod_that_waits_for_others_is_alive_but_not_ready() {
     first_node_is_alive_before_it_is_ready(&pods, &probes);
 }
 
+/// Kubernetes routes to a pod when its startup probe and then its readiness probe have passed.
+#[test]
+#[ignore = "slow"]
+fn with_one_full_volume_all_pods_return_to_the_service() {
+    let Some(mut pods) = Pods::new().filter(|_| has("curl")) else {
+        return;
+    };
+    pods.variable_of_first = Some("STATEKEEPER_DISK_MAX=1M");
+    (0..3).for_each(|_| pods.start());
+    all_serve(&pods);
+    let name = "long".repeat(60);
+    let rewards = (0..7_000).map(|number| format!("reward_player {name}{number} 1\n"));
+    let shell = pods.beside("app-1", &["--remsh", "app", "--concurrent"]);
+    run(shell.expect("it runs"), &String::from_iter(rewards));
+    let is_full = || answer(&pods, "app-0", "alarms").contains("disk_full");
+    wait_until("the volume is full", is_full);
+
+    for node in pods.names() {
+        pods.stop(&node);
+        pods.start();
+        let machines = pods.machines().machines();
+        let (_, address) = machines.iter().find(|it| it.0 == node).expect("it runs");
+        for probe in ["startupProbe", "readinessProbe"] {
+            let request = curl(&files::probe_url(probe, *address));
+            wait_until(probe, || passes(&pods, &node, &request));
+        }
+    }
+    wait_until("the volume is still full", is_full);
+    assert_eq!(answer(&pods, "app-2", &format!("points {name}0")), "1\n");
+}
+
 #[test]
 fn prometheus_reads_the_metrics_of_a_pod_that_is_not_ready_and_nothing_else() {
     let Some(pods) = Pods::new().filter(|_| has("curl")) else {
         return;
     };
     pods.start();
-    let (url, secret) = files::scrape(&pods.machines().address(0).to_string());
+    let (url, [secret, _]) = files::scrape(&pods.machines().address(0).to_string());
     let reads = |url: &str, secret: &str| {
         let mut request = curl(url);
         request.extend(["--oauth2-bearer", pods::secret(secret).1].map(str::to_owned));

@@ -32,7 +32,7 @@ const AROUND_NGINX: &str = "daemon off; master_process off; pid nginx.pid; event
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const PLAIN_PORT: u16 = 8080;
-const TLS_PORT: u16 = 8443;
+pub(super) const TLS_PORT: u16 = 8443;
 const DNS_PORT: u16 = 8053;
 
 /// How many clients generate the load.
@@ -41,7 +41,7 @@ const CLIENTS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+pub(super) enum Kind {
     Nginx,
     Haproxy,
 }
@@ -250,16 +250,26 @@ fn follow_without_nodes(kind: Kind) {
 }
 
 /// A running load balancer. It logs to the sandbox.
-struct Balancer {
-    addr: SocketAddr,
+pub(super) struct Balancer {
+    pub(super) addr: SocketAddr,
     _process: KillOnDrop,
 }
 
 impl Balancer {
-    fn start(kind: Kind, sandbox: &Sandbox, upstreams: [impl ToString; 3]) -> Self {
+    pub(super) fn start(kind: Kind, sandbox: &Sandbox, upstreams: [impl ToString; 3]) -> Self {
+        Self::with_timeout(kind, sandbox, upstreams, "20s")
+    }
+
+    /// Starts a load balancer that closes an idle response after that time.
+    pub(super) fn with_timeout(
+        kind: Kind,
+        sandbox: &Sandbox,
+        upstreams: [impl ToString; 3],
+        timeout: &str,
+    ) -> Self {
         make_certificate(sandbox);
         let (addr, dir) = (sandbox.addr(PLAIN_PORT), sandbox.path(""));
-        let mut config = kind.config(sandbox);
+        let mut config = replaced(&kind.config(sandbox), "20s", timeout);
         for (number, upstream) in (1..).zip(upstreams) {
             config = replaced(&config, &format!("host{number}:21580"), upstream);
         }
@@ -295,7 +305,7 @@ impl Balancer {
         }
     }
 
-    fn send(&self, request: &Request) -> Response {
+    pub(super) fn send(&self, request: &Request) -> Response {
         request.send(self.addr).expect("the balancer answers")
     }
 
@@ -322,7 +332,7 @@ impl Kind {
     }
 
     /// Whether it and the tests' tools are installed. If not, the test is reported as skipped.
-    fn is_installed(self) -> bool {
+    pub(super) fn is_installed(self) -> bool {
         let is_missing = |program: &&str| Command::new(program).arg("-h").output().is_err();
         let missing = [self.program(), "openssl", "curl"]
             .into_iter()
@@ -361,7 +371,10 @@ impl Kind {
 
 /// A proxy in front of a node's HTTP API. When the node answers a `POST`, the proxy closes the
 /// connection instead, and counts that.
-fn lose_answers(sandbox: &Sandbox, upstream: SocketAddr) -> (SocketAddr, Arc<AtomicU64>) {
+pub(super) fn lose_answers(
+    sandbox: &Sandbox,
+    upstream: SocketAddr,
+) -> (SocketAddr, Arc<AtomicU64>) {
     let listener = TcpListener::bind(sandbox.addr(0)).expect("a port");
     let (addr, lost) = (
         listener.local_addr().expect("its address"),

@@ -3,4 +3,5 @@
 mod balancers;
 mod dashboard;
 mod erlang;
+mod own_routes;
 mod web;

@@ -1,0 +1,104 @@
+//! Clients that call through a load balancer. Each rewards its own player, one point at a time, and
+//! retries with the same idempotency key until it has the reply. So every reply must equal the
+//! number of its rewards.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use crate::support::clients::ClientLoop;
+use crate::support::http::Request;
+use crate::support::{wait_for, wait_until};
+
+/// How many clients there are. With so many, each node owns some of their players.
+const CLIENTS: usize = 12;
+/// The pause between two requests of one client, since all tests share the machine.
+const PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct HttpLedger {
+    balancer: SocketAddr,
+    bearer: String,
+    /// The acknowledged rewards of each client.
+    rewards: [AtomicU64; CLIENTS],
+    /// How many requests have had another response than 200, or none.
+    failures: AtomicU64,
+}
+
+impl HttpLedger {
+    pub(super) fn new(balancer: SocketAddr, token: &str) -> Self {
+        Self {
+            balancer,
+            bearer: format!("Bearer {token}"),
+            rewards: Default::default(),
+            failures: AtomicU64::new(0),
+        }
+    }
+
+    /// Runs the clients before, during and after `step`, and checks all totals. Returns how many
+    /// requests have failed.
+    pub(super) fn through(&self, step: impl FnOnce()) -> u64 {
+        let calling = &ClientLoop::default();
+        let await_progress = || {
+            let before = self.acknowledged();
+            calling.wait_until("each client makes progress", || {
+                let mut both = self.acknowledged().into_iter().zip(before);
+                both.all(|(now, before)| now >= before + 5)
+            });
+        };
+        let clients = (0..CLIENTS).map(|client| move || calling.repeat(|| self.reward(client)));
+        calling.run(clients, || {
+            await_progress();
+            self.failures.store(0, Relaxed);
+            step();
+            await_progress();
+        });
+        assert_eq!(self.totals(), self.acknowledged());
+        self.failures.load(Relaxed)
+    }
+
+    pub(super) fn acknowledged(&self) -> [u64; CLIENTS] {
+        self.rewards.each_ref().map(|it| it.load(Relaxed))
+    }
+
+    /// The points that the cluster has for each client.
+    pub(super) fn totals(&self) -> [u64; CLIENTS] {
+        std::array::from_fn(|client| {
+            let read = Request::new(&format!("GET /servers/player/client{client}"));
+            wait_for("a total", || self.ask(&read)?["points"].as_u64())
+        })
+    }
+
+    /// Takes the rewards after these totals back, as a restore does.
+    pub(super) fn roll_back(&self, totals: [u64; CLIENTS]) {
+        let rewards = self.rewards.iter().zip(totals);
+        rewards.for_each(|(rewards, total)| rewards.store(total, Relaxed));
+    }
+
+    fn reward(&self, client: usize) -> Duration {
+        let total = self.rewards[client].load(Relaxed) + 1;
+        let reward = Request::new(&format!("POST /servers/player/client{client}"))
+            .header("idempotency-key", &total.to_string())
+            .json(r#"{"Reward": 1}"#);
+        wait_until("a client is answered", || {
+            let Some(reply) = self.ask(&reward) else {
+                return false;
+            };
+            assert_eq!(reply["Ok"], total, "client{client}: lost, or given twice");
+            true
+        });
+        self.rewards[client].store(total, Relaxed);
+        PAUSE
+    }
+
+    /// The body of the response. None if the client should retry.
+    fn ask(&self, request: &Request) -> Option<serde_json::Value> {
+        let request = request.clone().header("authorization", &self.bearer);
+        let response = request.send(self.balancer);
+        match response.and_then(|mut it| Ok((it.status, it.json()?))) {
+            Ok((200, body)) => return Some(body),
+            Ok((502..=504, _)) | Err(_) => self.failures.fetch_add(1, Relaxed),
+            Ok(other) => panic!("{} has got {other:?}", request.target),
+        };
+        None
+    }
+}

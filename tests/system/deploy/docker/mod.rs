@@ -1,0 +1,143 @@
+//! Builds the image and runs the compose file in a real Docker engine, with the commands of the
+//! manual. Clients with a ledger call through the load balancer all the time.
+
+mod ledger;
+mod project;
+
+use self::ledger::HttpLedger;
+use self::project::Project;
+use crate::support::http::sample;
+use crate::support::wait_until;
+
+#[test]
+#[ignore = "needs Docker with Compose"]
+fn the_compose_file_loses_and_repeats_nothing() {
+    let Some(project) = &Project::new() else {
+        return;
+    };
+    assert!(project.follow_manual("Start").ends_with(r#"{"Ok":5}"#));
+    let token = project.sh(". ./.env; echo $TOKEN");
+    let ledger = HttpLedger::new(project.addr(), &token);
+    each_node_has_the_budget_of_its_container(project, &token);
+    let through = |what: &str, step: &dyn Fn()| {
+        eprintln!("next: {what}");
+        ledger.through(|| {
+            step();
+            all_are_safe(project);
+        })
+    };
+    let without_failure = |what: &str, step: &dyn Fn()| {
+        assert_eq!(through(what, step), 0, "requests have failed in {what}");
+    };
+    let compose = |code: &str| through(code, &|| drop(project.sh(code)));
+
+    let nodes = project.nodes();
+    through("a kill", &|| {
+        project.sh(&format!("docker kill {}", nodes[0]));
+        await_members(project, &nodes[1], 2);
+        project.sh(&format!("docker start {}", nodes[0]));
+    });
+    without_failure("a restart", &|| {
+        project.sh(&format!("docker restart {}", nodes[1]));
+    });
+    through("a new address", &|| {
+        reconnect(project, &nodes[2], &nodes[0])
+    });
+    compose("docker compose stop; docker compose start");
+
+    without_failure("scaling up", &|| scale(project, 4));
+    compose("docker compose down; docker compose up --wait");
+    without_failure("scaling down", &|| scale(project, 3));
+    without_failure("a rolling upgrade", &|| upgrade(project));
+    // The volume now has more stores than members.
+    compose("docker compose stop; docker compose start");
+    compose("docker compose up --wait --force-recreate");
+
+    let before = ledger.acknowledged();
+    let mut after = before;
+    ledger.through(|| {
+        project.follow_manual("Back up");
+        after = ledger.acknowledged();
+    });
+    project.follow_manual("Restore");
+    let restored = ledger.totals();
+    for (client, total) in restored.iter().enumerate() {
+        // An export may have one reward whose reply was still under way.
+        let exported = before[client]..=after[client] + 1;
+        assert!(exported.contains(total), "{total} is not in {exported:?}");
+    }
+    ledger.roll_back(restored);
+    assert_eq!(ledger.through(|| ()), 0);
+    let volumes = format!("docker volume ls --quiet --filter name={}", project.name);
+    assert_eq!(project.sh(&volumes).lines().count(), 2, "the old one stays");
+}
+
+fn each_node_has_the_budget_of_its_container(project: &Project, token: &str) {
+    for node in project.nodes() {
+        let url = format!("http://127.0.0.1:21580/metrics?token={token}");
+        let metrics = project.sh(&format!("docker exec {node} wget -q -O - '{url}'"));
+        let budget = sample(&metrics, "statekeeper_memory_max_bytes");
+        assert_eq!(budget, Some(f64::from(1 << 30)));
+    }
+    assert!(!project.sh("docker compose logs").contains(token));
+}
+
+/// Disconnects a node until the others have evicted it, and connects it with another address.
+fn reconnect(project: &Project, node: &str, other: &str) {
+    let (name, network) = (&project.name, format!("{}_default", project.name));
+    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
+    let address = || project.sh(&format!("docker inspect --format '{format}' {node}"));
+    let before = address();
+    project.sh(&format!("docker network disconnect {network} {node}"));
+    await_members(project, other, 2);
+    // Another container takes the old address meanwhile.
+    project.sh(&format!(
+        "other=$(docker run --detach --network {network} localhost/{name}/busybox busybox sleep 600)
+        docker network connect --alias game {network} {node}
+        docker rm --force $other"
+    ));
+    assert_ne!(address(), before);
+}
+
+fn scale(project: &Project, count: usize) {
+    project.sh(&format!(
+        "sed -i /^NODES=/d .env; echo NODES={count} >>.env"
+    ));
+    project.follow_manual("Scale");
+    assert_eq!(project.nodes().len(), count);
+}
+
+fn upgrade(project: &Project) {
+    let old = project.nodes();
+    project.sh("echo RELEASE=2 >>.env");
+    project.follow_manual("Replace");
+    let new = project.nodes();
+    assert!(new.len() == old.len() && new.iter().all(|it| !old.contains(it)));
+    for node in new {
+        let release = format!("docker inspect --format '{{{{.Config.Labels.release}}}}' {node}");
+        assert_eq!(project.sh(&release), "2");
+    }
+}
+
+/// Waits until each running node is a member, and the next one may be stopped.
+fn all_are_safe(project: &Project) {
+    let nodes = project.nodes();
+    for node in &nodes {
+        await_members(project, node, nodes.len());
+        wait_until("it is safe", || eval(project, node, "wait_safe").is_ok());
+    }
+}
+
+fn await_members(project: &Project, node: &str, count: usize) {
+    wait_until(&format!("{node} has {count} members"), || {
+        let view = eval(project, node, "view").unwrap_or_default();
+        let members = view.lines().find_map(|it| it.strip_prefix("members: "));
+        members.is_some_and(|it| it.split(' ').count() == count)
+    });
+}
+
+fn eval(project: &Project, node: &str, command: &str) -> Result<String, String> {
+    project.try_sh(&format!(
+        "docker exec {node} statekeeper --remsh app --eval {command}"
+    ))
+}

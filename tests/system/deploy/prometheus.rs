@@ -1,0 +1,170 @@
+//! A real Prometheus scrapes real nodes, with the job, the token and the alerts of
+//! `servicemonitor.yaml`. The test takes the place of the operator, and of the kubelet that mounts
+//! the secret.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::files::{self, Container};
+use super::machine::write;
+use crate::support::cluster::Cluster;
+use crate::support::http::{Request, http_addr, with_http, write_token};
+use crate::support::process::KillOnDrop;
+use crate::support::sandbox::Sandbox;
+use crate::support::{has, wait_until};
+
+const PORT: u16 = 9090;
+const TOKENS: [&str; 2] = ["the-old-token-of-prometheus", "the-new-token-of-prometheus"];
+
+fn rules() -> Value {
+    files::resource("PrometheusRule", "game")["spec"].clone()
+}
+
+/// The key of the secret from which the nodes read the metrics token.
+fn key_of_nodes() -> String {
+    let variables = Container::of_pod("app-0").variables;
+    let file = |it: &String| {
+        let path = it.strip_prefix("STATEKEEPER_HTTP_METRICS_TOKEN_FILE=")?;
+        Some(Path::new(path).file_name()?.to_str()?.to_owned())
+    };
+    variables.iter().find_map(file).expect("a token file")
+}
+
+fn key_of_prometheus() -> String {
+    let (_, [_, key]) = files::scrape("");
+    key
+}
+
+/// Sets a key of the secret.
+fn set_secret(sandbox: &Sandbox, key: &str, value: &str) {
+    let draft = sandbox.path("draft");
+    write_token(&draft);
+    fs::write(&draft, value).expect("a file");
+    fs::rename(draft, sandbox.path(&format!("secret-{key}"))).expect("a file");
+}
+
+struct Prometheus<'a> {
+    sandbox: &'a Sandbox,
+    _process: KillOnDrop,
+}
+
+impl<'a> Prometheus<'a> {
+    fn start(sandbox: &'a Sandbox) -> Self {
+        let (endpoint, root) = (files::endpoint(), sandbox.path(""));
+        let relabelings = endpoint["relabelings"].as_array().into_iter().flatten();
+        let relabelings = relabelings
+            .map(|it| json!({"target_label": it["targetLabel"], "replacement": it["replacement"]}));
+        let config = json!({
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": ["rules.yaml"],
+            "scrape_configs": [{
+                // The operator names the job after the service.
+                "job_name": "game",
+                "metrics_path": endpoint["path"],
+                "authorization": {"credentials_file": format!("secret-{}", key_of_prometheus())},
+                "file_sd_configs": [{"files": ["targets.json"]}],
+                "relabel_configs": Vec::from_iter(relabelings),
+            }],
+        });
+        write(&root, "prometheus.yaml", &config.to_string());
+        let rules = rules().to_string().replace(r#""1m""#, r#""1s""#);
+        write(&root, "rules.yaml", &rules);
+        let mut command = sandbox.command("prometheus");
+        command.current_dir(root);
+        command.args(["--config.file=prometheus.yaml", "--storage.tsdb.path=tsdb"]);
+        command.arg(format!("--web.listen-address={}", sandbox.addr(PORT)));
+        let _process = KillOnDrop::spawn(command.stderr(sandbox.open_log("prometheus")));
+        Self { sandbox, _process }
+    }
+
+    /// Makes these nodes the pods that have an address.
+    fn discover(&self, nodes: &[&str]) {
+        let targets = Vec::from_iter(nodes.iter().map(|it| http_addr(self.sandbox, it)));
+        let targets = json!([{ "targets": targets }]).to_string();
+        write(&self.sandbox.path(""), "targets.json", &targets);
+    }
+
+    /// The series of a query. Empty while Prometheus starts.
+    fn query(&self, query: &str) -> Vec<Value> {
+        let request = Request::new(&format!("GET /api/v1/query?query={query}"));
+        let response = request.send(self.sandbox.addr(PORT));
+        let body = response.and_then(|mut it| it.json()).unwrap_or_default();
+        let series = body["data"]["result"].as_array();
+        series.cloned().unwrap_or_default()
+    }
+
+    /// Waits until three nodes have each been scraped three more times, and checks that no scrape
+    /// has ever failed.
+    #[track_caller]
+    fn scrapes_all(&self) {
+        let scrapes = || {
+            let counts = self.query("sum(count_over_time(up[1h]))");
+            counts.first()?["value"][1].as_str()?.parse::<u64>().ok()
+        };
+        let before = scrapes().unwrap_or(0);
+        wait_until("it scrapes", || scrapes() >= Some(before + 9));
+        assert_eq!(self.query("min_over_time(up[1h])==1").len(), 3);
+    }
+
+    /// Waits until these are the alerts about nodes that fire.
+    #[track_caller]
+    fn fires(&self, expected: &[&str]) {
+        let expected = BTreeSet::from_iter(expected.iter().copied());
+        wait_until(&format!("the alerts are {expected:?}"), || {
+            let alerts = self.query(r#"ALERTS{alertstate="firing"}"#);
+            let names = alerts
+                .iter()
+                .flat_map(|it| it["metric"]["alertname"].as_str());
+            BTreeSet::from_iter(names.filter(|it| *it != "StatekeeperAlarm")) == expected
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn prometheus_scrapes_through_a_rotation_and_alerts_on_a_lost_node() {
+    if !has("prometheus") {
+        return;
+    }
+    let (sandbox, [old, new]) = (Sandbox::lenient(), TOKENS);
+    let (of_nodes, of_prometheus) = (key_of_nodes(), key_of_prometheus());
+    set_secret(&sandbox, &of_nodes, old);
+    set_secret(&sandbox, &of_prometheus, old);
+    let cluster = Cluster::start_in(sandbox, 3, |sandbox, spec| {
+        let file = sandbox.path(&format!("secret-{of_nodes}"));
+        let spec = with_http(sandbox, spec).option("--http-drain", "0");
+        spec.option("--http-metrics-token-file", &file.to_string_lossy())
+    });
+    let prometheus = Prometheus::start(&cluster.sandbox);
+    prometheus.discover(&["a", "b", "c"]);
+    prometheus.scrapes_all();
+    prometheus.fires(&[]);
+    let unavailable = r#"statekeeper_http_responses_total{status="503"}==0"#;
+    assert_eq!(prometheus.query(unavailable).len(), 3);
+
+    for (key, value) in [
+        (&of_nodes, &*format!("{old}\n{new}\n")),
+        (&of_prometheus, new),
+        (&of_nodes, new),
+    ] {
+        set_secret(&cluster.sandbox, key, value);
+        prometheus.scrapes_all();
+    }
+
+    cluster.kill9("c");
+    prometheus.fires(&["StatekeeperNodeDown"]);
+    prometheus.discover(&["a", "b"]);
+    prometheus.fires(&["StatekeeperNodeMissing"]);
+}
+
+#[test]
+fn the_manual_shows_the_alerts_of_the_file() {
+    let manual = include_str!("../../../docs/monitoring.md");
+    let (_, block) = manual.split_once("```yaml\n").expect("the rules");
+    let (block, _) = block.split_once("```").expect("their end");
+    let shown: Value = serde_yaml_ng::from_str(block).expect("YAML");
+    assert_eq!(shown, rules());
+}
