@@ -94,7 +94,7 @@ fn report_or_skip(ran: Result<Report, String>) -> Option<Report> {
 #[test]
 fn whatever_happens_no_answer_contradicts_another() {
     let name = std::env::var("CHAOS_RUN").ok();
-    let seconds = at_depth(10, 300, 3_600);
+    let seconds = at_depth(10, 180, 3_600);
     runs(Duration::from_secs(seconds), RUN_SECONDS, name.as_deref());
 }
 

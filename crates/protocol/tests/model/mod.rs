@@ -1,5 +1,5 @@
-//! Model checks of the shipped protocol. From `TEST_DEPTH=merge` on, each asserts its number of
-//! states. A search for a planted defect runs until it finds one; long ones are ignored as slow.
+//! Model checks of the shipped protocol. A search that visits all states asserts their number.
+//! A search for a planted defect runs until it finds one; long ones are ignored as slow.
 
 mod attempts;
 mod data;

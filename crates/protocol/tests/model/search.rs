@@ -10,6 +10,18 @@ use crate::support::depth::at_depth;
 /// How many states a search visits at `TEST_DEPTH=quick`.
 pub(super) const FIRST: usize = 3_000;
 
+/// The bound of a search in a model of whole nodes that has so many `states`. Each of those states
+/// is expensive, so only `TEST_DEPTH=nightly` visits all of a large model.
+pub(super) fn affordable(states: usize, states_max: usize) -> usize {
+    const LARGE: usize = 150_000;
+    let merge = if states > LARGE {
+        LARGE / 3
+    } else {
+        usize::MAX
+    };
+    states_max.min(at_depth(merge, merge, usize::MAX))
+}
+
 /// A model that the checker can search and report on.
 pub(super) trait Searchable:
     Model<State: Hash + Clone + PartialEq + Debug + Send + Sync, Action: Clone + PartialEq + Debug>

@@ -30,7 +30,7 @@ use std::time::Instant;
 use crate::model::data::harness::checks::{ARRIVES, READABLE, arrives, is_readable, recovers};
 use crate::model::data::harness::net::Set;
 use crate::model::data::harness::world::{Action, Cfg, World};
-use crate::model::search::selected;
+use crate::model::search::{affordable, selected};
 use crate::support::depth::at_depth;
 use stateright::{Checker, Expectation, HasDiscoveries, Model, Path};
 
@@ -173,6 +173,7 @@ fn holds(cfg: &Cfg, states: usize) {
 /// Asserts that the visited states keep every invariant. If all states are visited, also asserts
 /// their number.
 fn holds_within(cfg: &Cfg, states: usize, states_max: usize) {
+    let states_max = affordable(states, states_max);
     let explored = explore(cfg, states_max, |_| true);
     if let Some((check, path)) = explored.violated {
         let last = path.last_state().clone();

@@ -5,7 +5,7 @@ mod harness;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::model::search::selected;
+use crate::model::search::{affordable, selected};
 use crate::model::whole::harness::choices::Action;
 use crate::model::whole::harness::world::{Budget, Cfg, World, checks, goals};
 use crate::support::depth::at_depth;
@@ -90,6 +90,7 @@ fn holds(cfg: &Cfg, goals: &[&str], states: usize) {
 /// Asserts that every visited state passes every check. If the search is exhaustive, also asserts
 /// the goals and the state count.
 fn holds_within(cfg: &Cfg, goals: &[&str], states: usize, states_max: usize) {
+    let states_max = affordable(states, states_max);
     let explored = explore(cfg, states_max, &checks::ALL);
     if let Some((check, path)) = explored.violated {
         let last = path.last_state().clone();
