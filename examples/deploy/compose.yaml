@@ -1,6 +1,6 @@
 # Three nodes behind a load balancer, on one machine. In this directory:
 #
-#   (umask 077; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
+#   (umask 077; set -C; printf 'COOKIE=%s\nTOKEN=%s\n' $(openssl rand -hex 32) $(openssl rand -hex 16) >.env)
 #   docker compose up --wait
 #   docker compose exec game statekeeper --remsh app
 #
@@ -34,6 +34,9 @@
 #
 # Each machine of a swarm has a volume of its own. So after a full shutdown, each machine needs as
 # many replicas as it had before.
+
+# Stops at once if a secret is missing. Delete this if the secrets are external.
+x-required: ["${COOKIE:?create .env as the top of compose.yaml shows}", "${TOKEN:?set it in .env}"]
 
 services:
   game:
@@ -87,8 +90,9 @@ services:
     ports: ["${PUBLISH:-127.0.0.1:8080}:8080"]
     healthcheck:
       test: ["CMD", "wget", "-q", "-Y", "off", "-O", "-", "http://127.0.0.1:8080/readyz"]
+      # 'up --wait' fails for an unhealthy container, so an outage of the nodes must not count.
       interval: 5s
-      start_period: 1h
+      retries: 720
     restart: unless-stopped
 
 configs:

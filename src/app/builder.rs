@@ -121,8 +121,8 @@ impl App {
     }
 
     /// Spawns a task on each node when that has started, which may be before it serves. The task
-    /// ends with the process. If it returns or panics earlier, the node continues without it. A
-    /// panic is logged as an error, as is that of any other task or route.
+    /// ends with the process. If it returns or panics earlier, the node continues without it.
+    /// [`main`](crate::app::main) logs a panic as an error.
     pub fn spawn<F>(mut self, task: impl FnOnce(Node) -> F + 'static) -> Self
     where
         F: Future<Output = ()> + Send + 'static,

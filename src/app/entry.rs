@@ -11,7 +11,7 @@ use statekeeper::{BoxError, StartError};
 use tokio::runtime::Builder;
 
 use crate::app::builder::App;
-use crate::app::log::{Log, log_panics};
+use crate::app::log::Log;
 use crate::app::options::node::GUARDIAN;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::{Options, Task, usage};
@@ -64,7 +64,8 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 ///
 /// The process starts copies of itself: the guardian, the other nodes of `--cluster`, and the node
 /// if the process is the first one of a container. So `main` should do nothing else before, except
-/// to install a `tracing` subscriber of your own.
+/// to install a `tracing` subscriber of your own. Without one, each panic outside an actor is one
+/// line of the log, with the level ERROR. With one, panics go to the panic hook as usual.
 ///
 /// Your parser must use clap 4. Later releases add flags and variables to [`Options`], so give
 /// yours names that are specific to your application.
@@ -114,7 +115,6 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
         if let Err(limit) = limits::check(options.threads) {
             return report(&anyhow!(limit), &log);
         }
-        log_panics();
         // tokio defaults to one worker per processor of the machine or its container.
         runtime = Builder::new_multi_thread();
         if let Some(threads) = options.threads {

@@ -1,5 +1,6 @@
 //! Starts the node of an application, with its listeners, and with `--cluster` the other nodes.
 
+use std::io::{self, IsTerminal};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -55,6 +56,8 @@ pub(crate) async fn start(
     // Count calls even without the HTTP API: another node's dashboard shows them, too.
     node.count_calls();
 
+    // A service manager may give a node a pipe as its input. Scripts read the log of `--cluster`.
+    let is_attended = has_shell && (io::stderr().is_terminal() || options.cluster.is_some());
     let listeners = async {
         let mut erlang = None;
         if options.erlang.is_on {
@@ -63,7 +66,7 @@ pub(crate) async fn start(
         }
         let api = listener
             .as_ref()
-            .map(|it| it.api(&node, has_shell))
+            .map(|it| it.api(&node, is_attended))
             .transpose()?;
         anyhow::Ok((erlang, api))
     };

@@ -56,8 +56,10 @@ pub struct HttpAccess {
     pub site: String,
     /// The token, as a word for the system's shell.
     pub token: String,
-    /// The token, for a URL. If it must not be logged, this is its file.
-    token_in_url: Result<String, String>,
+    /// The token, for a URL.
+    token_in_url: String,
+    /// The token's file, if the log must not show the token.
+    token_file: Option<String>,
 }
 
 impl HttpListener {
@@ -134,8 +136,9 @@ impl HttpListener {
         let _ = self.task.await;
     }
 
-    /// The HTTP API as the options configure it, without actor types.
-    pub(crate) fn api(&self, node: &Node, has_shell: bool) -> Result<(Http, HttpAccess)> {
+    /// The HTTP API as the options configure it, without actor types. `is_attended` says that a
+    /// user reads the log at once.
+    pub(crate) fn api(&self, node: &Node, is_attended: bool) -> Result<(Http, HttpAccess)> {
         let file = match &self.options.token_file {
             Some(file) => file.clone(),
             None => node.data().context("no data directory")?.join(TOKEN_FILE),
@@ -154,9 +157,9 @@ impl HttpListener {
         // The log of a service is kept, and has many readers. A cluster-wide token is never shown,
         // since the operator already has it.
         let (secret, file) = (token.as_str(), for_sh(&file.to_string_lossy()));
-        let (in_line, in_url) = match has_shell && self.token.is_none() {
-            true => (secret.to_owned(), Ok(escaped(secret))),
-            false => (format!("$(cat {file})"), Err(file)),
+        let (in_line, token_in_url, token_file) = match is_attended && self.token.is_none() {
+            true => (secret.to_owned(), escaped(secret), None),
+            false => (format!("$(cat {file})"), "TOKEN".to_owned(), Some(file)),
         };
         let mut api = Http::new(node, token).rate_max(self.options.rate_max);
         if let Some(token) = &self.metrics_token {
@@ -171,7 +174,8 @@ impl HttpListener {
         let access = HttpAccess {
             site,
             token: in_line,
-            token_in_url: in_url,
+            token_in_url,
+            token_file,
         };
         Ok((api, access))
     }
@@ -180,15 +184,12 @@ impl HttpListener {
 impl HttpAccess {
     /// The log lines with the addresses of the application's routes and of the dashboard.
     pub(crate) fn lines(&self, has_routes: bool) -> Vec<String> {
-        let (site, token) = (&self.site, self.token_in_url.as_deref());
+        let (site, token) = (&self.site, &self.token_in_url);
         let mount = if has_routes { MOUNT } else { "" };
         let own = has_routes.then(|| format!("the application: {site}/"));
         // Scripts read this line.
-        let dashboard = format!(
-            "the page: {site}{mount}/?token={}",
-            token.unwrap_or("TOKEN")
-        );
-        let file = token.err().map(|file| format!("TOKEN is in {file}"));
+        let dashboard = format!("the page: {site}{mount}/?token={token}");
+        let file = self.token_file.iter().map(|it| format!("TOKEN is in {it}"));
         own.into_iter().chain([dashboard]).chain(file).collect()
     }
 }

@@ -77,7 +77,7 @@ impl Guard {
             let detail = "this HTTP API answers only under 'localhost' or an IP address; behind a proxy, start the node with --http-proxy (Http::any_host)";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_host", detail));
         }
-        let is_ours = |origin: &str| is_same_site(origin, host);
+        let is_ours = |origin: &str| is_same_origin(origin, host);
         if request.headers.contains_key(ORIGIN) && !header(request, &ORIGIN).is_some_and(is_ours) {
             let detail = "pages of other sites may not use this HTTP API; a proxy must pass on the header Host as it is";
             return Err(Problem::new(StatusCode::FORBIDDEN, "other_origin", detail));
@@ -161,7 +161,7 @@ fn is_local(host: &str) -> bool {
 
 /// Whether an `Origin` names that host. A browser omits the default port of the scheme, but a proxy
 /// may add it to `Host`.
-fn is_same_site(origin: &str, host: &str) -> bool {
+fn is_same_origin(origin: &str, host: &str) -> bool {
     origin.split_once("://").is_some_and(|(scheme, site)| {
         let default_port = if scheme == "https" { ":443" } else { ":80" };
         let [site, host] = [site, host].map(|it| it.strip_suffix(default_port).unwrap_or(it));

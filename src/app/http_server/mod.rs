@@ -84,7 +84,7 @@ impl HttpServer {
     /// A server for plain HTTP on that listener. It raises the listener's backlog to the system's
     /// limit, so that many clients can reconnect at once.
     pub fn new(listener: TcpListener) -> Self {
-        // Without this, the connections beyond tokio's backlog of 128 only wait for a second.
+        // If this fails, a client that finds the backlog full is delayed by a second.
         let _ = SockRef::from(&listener).listen(i32::MAX);
         Self {
             listener,

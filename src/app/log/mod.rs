@@ -16,8 +16,6 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::app::options::{Level, LogFormat};
 
-pub(crate) use panics::log_panics;
-
 /// The bound on lines queued for the line editor. Further lines are dropped, so that logging never
 /// blocks.
 const WAITING_MAX: usize = 1_000;
@@ -40,7 +38,8 @@ impl Log {
     /// (`is_standalone`) and has no interactive shell, the default also logs the nodes that join
     /// and leave. `own` is the name of the application's crate.
     ///
-    /// If the application has installed a subscriber already, that one stays.
+    /// If the application has installed a subscriber already, that one stays. Otherwise panics are
+    /// logged too.
     pub(crate) fn start(
         own: &str,
         level: Option<Level>,
@@ -73,10 +72,14 @@ impl Log {
             // Such errors would go to stderr, but writing to stderr is what has failed.
             .log_internal_errors(false)
             .with_writer(log.clone());
-        let _ = match format {
+        let installed = match format {
             LogFormat::Text => subscriber.try_init(),
             LogFormat::Json => subscriber.event_format(json::Json).try_init(),
         };
+        // The application's subscriber may panic itself, which inside the hook would abort.
+        if installed.is_ok() {
+            panics::log_panics();
+        }
         log
     }
 

@@ -14,7 +14,7 @@ const TARGET: &str = "statekeeper::panic";
 
 /// Makes each panic one ERROR line. If the log's filter drops that line, the previous hook prints
 /// the panic. A hook that the application has installed runs in either case.
-pub(crate) fn log_panics() {
+pub(super) fn log_panics() {
     let previous = panic::take_hook();
     // The first call has put the default hook back.
     let is_default = ptr::eq(&*previous, &*panic::take_hook());

@@ -75,7 +75,7 @@ impl Platform for Containers {
         let user = self.container.user;
         for (file, secret) in [("run/secrets/cookie", COOKIE), ("run/secrets/token", TOKEN)] {
             write(&root, file, secret);
-            give(&root.join(file), user, user, 0o400);
+            give(&root.join(file), 0, user, 0o440);
         }
         give(&root.join("home/nonroot"), user, user, 0o700);
         self.mount_volume(&root);

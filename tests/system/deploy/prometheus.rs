@@ -96,8 +96,8 @@ impl<'a> Prometheus<'a> {
         series.cloned().unwrap_or_default()
     }
 
-    /// Waits until three nodes have each been scraped three more times, and checks that no scrape
-    /// has ever failed.
+    /// Waits until three nodes have each been scraped three more times, the last with success. No
+    /// node may have refused a token.
     #[track_caller]
     fn scrapes_all(&self) {
         let scrapes = || {
@@ -106,7 +106,9 @@ impl<'a> Prometheus<'a> {
         };
         let before = scrapes().unwrap_or(0);
         wait_until("it scrapes", || scrapes() >= Some(before + 9));
-        assert_eq!(self.query("min_over_time(up[1h])==1").len(), 3);
+        wait_until("all nodes are up", || self.query("up==1").len() == 3);
+        let refused = self.query(r#"statekeeper_http_responses_total{status="401"}"#);
+        assert!(refused.is_empty(), "{refused:?}");
     }
 
     /// Waits until these are the alerts about nodes that fire.

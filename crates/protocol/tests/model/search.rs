@@ -10,8 +10,8 @@ use crate::support::depth::at_depth;
 /// How many states a search visits at `TEST_DEPTH=quick`.
 pub(super) const FIRST: usize = 3_000;
 
-/// The bound of a search in a model of whole nodes that has so many `states`. Each of those states
-/// is expensive, so only `TEST_DEPTH=nightly` visits all of a large model.
+/// The bound of a search in a model that has so many expensive `states`. Only
+/// `TEST_DEPTH=nightly` visits all states of a large one.
 pub(super) fn affordable(states: usize, states_max: usize) -> usize {
     const LARGE: usize = 150_000;
     let merge = if states > LARGE {

@@ -73,14 +73,16 @@ impl Project {
             let text = text.replace(original, &format!("localhost/{name}/{stand_in}"));
             fs::write(project.file(file), text).expect("a file");
         }
-        // No DNS query leaves the project. A busy machine must not cost a node its lease.
+        // No DNS query leaves the project. A busy machine must not cost a node its lease. The
+        // containers of an interrupted test must not return after a reboot.
         let changes = json!({"name": name, "services": {
-            "balancer": {"dns": "127.0.0.1"},
+            "balancer": {"dns": "127.0.0.1", "restart": "no"},
             "game": {
                 "dns": "127.0.0.1",
+                "restart": "no",
                 "image": format!("localhost/{name}/game"),
                 "build": {"labels": {"release": "${RELEASE:-1}"}},
-                "environment": {"STATEKEEPER_LEASE": "4000", "STATEKEEPER_SUSPICION": "6000"},
+                "environment": {"STATEKEEPER_LEASE": "8000", "STATEKEEPER_SUSPICION": "10000"},
             },
         }});
         fs::write(project.file("compose.override.yaml"), changes.to_string()).expect("a file");
@@ -151,7 +153,8 @@ impl Drop for Project {
         let name = &self.name;
         // The test has its result already, so an error here is only printed.
         let removed = self.try_sh(&format!(
-            "docker ps --all --quiet --filter label={name} | xargs -r docker rm --force
+            "set +e
+            docker ps --all --quiet --filter label={name} | xargs -r docker rm --force
             docker network ls --quiet --filter name={name} | xargs -r docker network rm
             docker volume ls --quiet --filter name={name} | xargs -r docker volume rm
             docker image prune --all --force --filter label={name}"

@@ -95,7 +95,7 @@ fn a_cluster_opens_the_http_api_by_itself_and_its_lines_work() {
 }
 
 #[test]
-fn a_service_logs_the_file_of_its_token_and_a_shell_shows_the_token() {
+fn a_service_logs_only_the_file_of_its_token() {
     let sandbox = Sandbox::lenient();
     let (file, addr) = (
         sandbox.path("run/http-token"),
@@ -103,8 +103,10 @@ fn a_service_logs_the_file_of_its_token_and_a_shell_shows_the_token() {
     );
     write_token(&file);
     fs::write(&file, "AAAA+BBBB/CCCC+DDDD=").expect("a file");
-    let shown = sandbox.run(&["a", "--http", &addr], "nodes\n");
+    let shown = sandbox.run(&["--cluster=2", "--keep", "--http", &addr], "nodes\n");
     shown.assert_stderr(0, "/?token=AAAA%2BBBBB%2FCCCC%2BDDDD%3D\n");
+    let piped = sandbox.run(&["a", "--http", &addr], "nodes\n");
+    assert!(piped.stderr.contains("?token=TOKEN") && !piped.stderr.contains("AAAA"));
 
     let mut service = sandbox.command(PROGRAM);
     service.args(["b", "--http", &addr]).stdin(Stdio::null());

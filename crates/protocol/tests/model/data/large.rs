@@ -1,4 +1,5 @@
-//! The configurations whose states only `TEST_DEPTH=nightly` visits in full.
+//! The configurations with many concurrent events. Below `TEST_DEPTH=nightly`, only their first
+//! states are visited.
 
 use super::*;
 
