@@ -393,7 +393,7 @@ fn everything_that_fits() {
                 ..one
             },
             THREE,
-            1_774_067,
+            1_894_547,
         ),
         (
             Budget {
