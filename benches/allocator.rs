@@ -1,7 +1,8 @@
-//! The global allocator: mimalloc, as in the binary, or one that counts allocations.
+//! The global allocator: mimalloc, as in the binary; the system's, as in most programs; or one that
+//! counts allocations.
 //!
-//! Counting costs time, since all threads contend for the same counters. So a variable chooses the
-//! allocator at compile time. When it changes, cargo rebuilds only this program.
+//! Counting costs time, since all threads contend for the same counters. So variables choose the
+//! allocator at compile time. When they change, cargo rebuilds only this program.
 
 use std::alloc::System;
 use std::process::Command;
@@ -13,12 +14,17 @@ use stats_alloc::StatsAlloc;
 pub(crate) const SWITCH: &str = "STATEKEEPER_BENCH_COUNTS";
 pub(crate) const IS_COUNTING: bool = option_env!("STATEKEEPER_BENCH_COUNTS").is_some();
 
+/// If this variable is set during the build, the system allocator is used.
+const IS_SYSTEM: bool = option_env!("STATEKEEPER_BENCH_SYSTEM_ALLOCATOR").is_some();
+
+type Chosen = Switches<IS_COUNTING, IS_SYSTEM>;
+
 #[global_allocator]
-static ALLOCATOR: <Counting<IS_COUNTING> as Choice>::Allocator = Counting::<IS_COUNTING>::NEW;
+static ALLOCATOR: <Chosen as Choice>::Allocator = Chosen::NEW;
 
 /// The number of allocations so far, if they are counted.
 pub(crate) fn count() -> Option<usize> {
-    Counting::<IS_COUNTING>::count(&ALLOCATOR)
+    Chosen::count(&ALLOCATOR)
 }
 
 /// The command that builds this program with the counting allocator, and runs the benchmark
@@ -40,26 +46,29 @@ pub(crate) fn counting_build() -> Command {
     cargo
 }
 
-/// Maps a constant to a type, since `cfg` cannot read a variable.
+/// Maps constants to a type, since `cfg` cannot read a variable.
 trait Choice {
     type Allocator;
     const NEW: Self::Allocator;
 
-    fn count(allocator: &Self::Allocator) -> Option<usize>;
-}
-
-struct Counting<const IS_ON: bool>;
-
-impl Choice for Counting<false> {
-    type Allocator = MiMalloc;
-    const NEW: MiMalloc = MiMalloc;
-
-    fn count(_: &MiMalloc) -> Option<usize> {
+    fn count(_: &Self::Allocator) -> Option<usize> {
         None
     }
 }
 
-impl Choice for Counting<true> {
+struct Switches<const IS_COUNTING: bool, const IS_SYSTEM: bool>;
+
+impl Choice for Switches<false, false> {
+    type Allocator = MiMalloc;
+    const NEW: MiMalloc = MiMalloc;
+}
+
+impl Choice for Switches<false, true> {
+    type Allocator = System;
+    const NEW: System = System;
+}
+
+impl<const IS_SYSTEM: bool> Choice for Switches<true, IS_SYSTEM> {
     type Allocator = StatsAlloc<System>;
     #[allow(clippy::declare_interior_mutable_const, reason = "one static uses it")]
     const NEW: StatsAlloc<System> = StatsAlloc::system();

@@ -15,7 +15,7 @@ use crate::app::log::Log;
 use crate::app::options::node::GUARDIAN;
 use crate::app::options::parser::CommandLine;
 use crate::app::options::{Options, Task, usage};
-use crate::app::process::{init, job, limits};
+use crate::app::process::{allocator, init, job, limits};
 use crate::app::shell::{self, print_error};
 use crate::app::{lifecycle, subcommands};
 
@@ -62,10 +62,11 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// connect to a database. It also runs for `replay` and `help COMMAND`. It does not run for
 /// `status`, `--remsh` and the other tools, and they work without your required flags.
 ///
-/// The process starts copies of itself: the guardian, the other nodes of `--cluster`, and the node
-/// if the process is the first one of a container. So `main` should do nothing else before, except
-/// to install a `tracing` subscriber of your own. Without one, each panic outside an actor is one
-/// line of the log, with the level ERROR. With one, panics go to the panic hook as usual.
+/// The process re-executes itself once, to [configure its allocator](statekeeper::guide::memory).
+/// It also starts copies of itself: the guardian, the other nodes of `--cluster`, and the node if
+/// the process is the first one of a container. So `main` should do nothing else before, except to
+/// install a `tracing` subscriber of your own. Without one, each panic outside an actor is one line
+/// of the log, with the level ERROR. With one, panics go to the panic hook as usual.
 ///
 /// Your parser must use clap 4. Later releases add flags and variables to [`Options`], so give
 /// yours names that are specific to your application.
@@ -99,6 +100,9 @@ fn run(line: &CommandLine, own_crate: &str, setup: Setup<'_>) -> ExitCode {
     };
     if !options.export_stores.is_empty() {
         return subcommands::export_stores(&options.export_stores);
+    }
+    if options.starts_node() {
+        allocator::configure();
     }
     statekeeper::set_program(usage::program());
     let is_init = options.starts_node() && !options.node.no_guardian && init::is_first_process();

@@ -89,7 +89,6 @@ pub mod internal {
     pub use super::options::RestartMethod;
     pub use super::options::usage::program;
     pub use super::process::executable::file as executable;
-    pub use super::process::job::block as block_signal;
     pub use super::shell::execute::SHOWN_MAX;
     pub use super::web::HttpAccess;
     pub use crate::http::Switches;

@@ -34,7 +34,7 @@ pub(crate) fn is_in_background() -> bool {
 
 /// Blocks a signal, so that it neither suspends nor kills this process. Threads that already run
 /// still receive it.
-pub fn block(signal: Signal) {
+pub(crate) fn block(signal: Signal) {
     // This fails only for a signal that does not exist.
     let _ = SigSet::from(signal).thread_block();
 }

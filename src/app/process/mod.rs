@@ -7,8 +7,10 @@
 //! | `limits.rs` | checks the limits on open files and threads |
 //! | `systemd.rs` | notifies systemd of readiness and status, and feeds its watchdog |
 //! | `init.rs` | acts as the init process of a container |
+//! | `allocator.rs` | configures the memory allocator |
 //! | `executable.rs` | the path of this executable, for child processes |
 
+pub(crate) mod allocator;
 pub(crate) mod executable;
 pub(crate) mod init;
 pub(crate) mod job;

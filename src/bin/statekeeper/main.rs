@@ -6,9 +6,7 @@
 //! | `shell/` | the shell commands about players |
 //! | `erlang.rs` | the players in Erlang |
 //! | `drill/` | a failover drill, which kills a node while players are rewarded |
-//! | `allocator.rs` | mimalloc and its configuration |
 
-mod allocator;
 mod drill;
 mod erlang;
 mod players;
@@ -44,6 +42,10 @@ use crate::app::internal::{Demo, quoted};
 use crate::app::{App, Options};
 use crate::players::Player;
 
+/// The binary allocates many small states and messages, which most allocators are slow at.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// Starts a node with its shell: stateful actors whose state survives their node.
 #[derive(clap::Parser)]
 #[command(name = "statekeeper", version)]
@@ -66,7 +68,6 @@ const DEMO: Demo = Demo {
 };
 
 fn main() -> ExitCode {
-    allocator::reexec_with_reclaim();
     app::main(async |Args { options }| {
         players::set_durable(options.is_durable());
         drill::victim::record_start(options.restart_method());

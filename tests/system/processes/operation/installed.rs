@@ -9,8 +9,9 @@ use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{Ended, PROGRAM, Sandbox, run};
 use crate::support::wait_for;
 
-/// The allocator option that the binary needs to release the memory of passivated players.
-const OPTION: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
+/// The options that let the allocators reuse the memory of other threads.
+const MIMALLOC: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
+const GLIBC: &str = "MALLOC_ARENA_MAX";
 
 /// Runs a line as a user would who has installed the binary in a private directory.
 fn typed(sandbox: &Sandbox, line: &str, input: &str) -> Ended {
@@ -49,22 +50,28 @@ fn an_installed_program_needs_no_variable_and_names_itself_as_it_is_typed() {
 #[test]
 fn a_node_gives_its_allocator_the_option_that_it_needs_and_stays_the_same_process() {
     let sandbox = Sandbox::lenient();
-    for (given, used) in [(None, "-1"), (Some("0"), "0")] {
+    for (option, given, used) in [
+        (MIMALLOC, None, "-1"),
+        (MIMALLOC, Some("0"), "0"),
+        (GLIBC, None, "1"),
+        (GLIBC, Some("4"), "4"),
+    ] {
         let mut node = sandbox.command(PROGRAM);
         node.args(["a", "--no-shell"])
-            .envs(given.map(|value| (OPTION, value)))
+            .envs(given.map(|value| (option, value)))
             .stderr(Stdio::null());
         let node = KillOnDrop::spawn(&mut node);
         let of_node = |file: &str| {
             let path = format!("/proc/{}/{file}", node.0.id());
             fs::read_to_string(path).unwrap_or_default()
         };
-        let option = wait_for("the option", || {
-            let variables = of_node("environ");
-            let mut variables = variables.split('\0');
-            variables.find_map(|it| Some(it.strip_prefix(OPTION)?.to_owned()))
+        let variables = wait_for("the options", || {
+            Some(of_node("environ")).filter(|it| it.contains(MIMALLOC) && it.contains(GLIBC))
         });
-        assert_eq!(option, format!("={used}"));
+        assert!(
+            variables.contains(&format!("{option}={used}\0")),
+            "{variables}"
+        );
         assert_eq!(of_node("cmdline"), format!("{PROGRAM}\0a\0--no-shell\0"));
         assert_eq!(of_node("comm"), "statekeeper\n");
     }
