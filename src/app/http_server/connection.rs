@@ -45,6 +45,11 @@ const HEAD_MAX: usize = 32 << 10;
 /// The write timeout: how long a client may read nothing while output is pending.
 const STALL_MAX: Duration = Duration::from_secs(30);
 
+/// The most unsent bytes in the kernel. They count against a container's limit, and a client that
+/// does not read would hold 4 MiB there.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX: u32 = 16 << 10;
+
 /// An accepted connection.
 pub(super) struct HttpConnection {
     pub(super) peer: SocketAddr,
@@ -62,6 +67,8 @@ impl HttpConnection {
         // Without this, a vanished client holds its slot until the keep-alive timeout.
         let _ =
             SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER));
+        #[cfg(target_os = "linux")]
+        let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_MAX);
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(STALL_MAX));
         let stream = CountedStream {

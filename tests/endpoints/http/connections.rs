@@ -124,6 +124,35 @@ fn hundreds_of_clients_connect_before_the_server_accepts_one() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_client_that_does_not_read_holds_little_memory_in_the_kernel() {
+    let runtime = Runtime::new().expect("a runtime");
+    let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"));
+    let server = HttpServer::new(listener.expect("a port"));
+    let addr = server.local_addr().expect("a port");
+    let routes = Router::new().route("/", get(async || vec![0; 16 << 20]));
+    runtime.spawn(server.serve(routes, pending::<()>()));
+    let socket = connect(addr);
+    let _unread = Request::new("GET /").send_on(&socket).expect("a head");
+    let ports = [addr, socket.local_addr().expect("a port")].map(|it| it.port());
+    let unsent = || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").expect("the sockets");
+        let pair = format!(":{:04X} 0100007F:{:04X} 01 ", ports[0], ports[1]);
+        let (_, queues) = sockets.split_once(&pair)?;
+        u64::from_str_radix(queues.get(..8)?, 16).ok()
+    };
+    // The queue has reached its limit when it stays as it is.
+    let mut samples = Vec::new();
+    wait_until("the queue stays", || {
+        samples.extend(unsent().filter(|it| *it > 0));
+        samples
+            .last_chunk::<10>()
+            .is_some_and(|it| it.iter().all(|one| *one == it[0]))
+    });
+    assert!(samples.iter().all(|it| *it < 256 << 10), "{samples:?}");
+}
+
+#[test]
 fn a_client_that_half_closes_gets_its_reply_from_a_retry() {
     let (_runtime, _node, api) = solo(|it| it);
     let add = post("/servers/account/a", r#"{"Add": 1}"#).header("idempotency-key", "1");
