@@ -31,7 +31,7 @@ pub use id::CallId;
 pub(crate) use outcome::NO_ANSWER;
 pub(crate) use outcome::{
     CallFailure, REASON_MAX, Transient, answered, failed, failure, is_refusal, of_first_use,
-    read_outcome, read_send_reply, refused, reused,
+    read_history_slice, read_outcome, read_send_reply, refused, reused,
 };
 pub(crate) use payload::{
     CALL_CHAIN_MAX, CallChain, DeadlockProbe, ExistenceProbe, HandlersCall, Operation, arrival,

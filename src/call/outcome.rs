@@ -9,6 +9,7 @@ use crate::encoding;
 use crate::error::{CallError, Crash};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
+use crate::protocol::history::HistorySlice;
 use crate::protocol::sends::SendReply;
 use crate::protocol::types::NodeName;
 
@@ -197,6 +198,12 @@ pub(crate) fn read_send_reply(outcome: Result<Blob, CallError>) -> Result<SendRe
         Ok(_) => "another release answered".to_owned(),
         Err(error) => error.to_string(),
     })
+}
+
+/// The reply in the outcome of a query of a history.
+pub(crate) fn read_history_slice(outcome: &[u8]) -> Result<HistorySlice, CallError> {
+    let slice: Blob = encoding::read(read_outcome(outcome)?).map_err(CallError::Codec)?;
+    codec::read(&slice).map_err(|_| CallError::Codec("another release answered".to_owned()))
 }
 
 fn error_of(failure: CallFailure) -> CallError {

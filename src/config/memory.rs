@@ -3,9 +3,11 @@
 
 use std::fmt;
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::OnceLock;
+
+use rustix::io::Errno;
 
 /// Lists the cgroups of this process, one for each hierarchy. Only Linux has this file.
 const GROUPS: &str = "/proc/self/cgroup";
@@ -24,73 +26,97 @@ impl fmt::Display for Mib {
     }
 }
 
-/// Reads the resident size (RSS) of this process. The file stays open, so that this works even when
-/// file descriptors run out.
+/// Reads the memory use of this process. The files stay open, so that this works even when file
+/// descriptors run out.
 #[derive(Debug)]
-pub(crate) struct RssReader(File);
+pub(crate) struct RssReader {
+    statm: File,
+    status: File,
+}
 
 impl RssReader {
     pub(crate) fn open() -> Option<Self> {
-        File::open("/proc/self/statm").ok().map(Self)
+        Some(Self {
+            statm: File::open("/proc/self/statm").ok()?,
+            status: File::open("/proc/self/status").ok()?,
+        })
     }
 
-    /// The anonymous memory in bytes. File-backed pages do not count, since the kernel can drop
-    /// them.
+    /// The anonymous memory in bytes, resident or swapped. File-backed pages do not count, since
+    /// the kernel can drop them.
     pub(crate) fn bytes(&self) -> Option<u64> {
-        let mut line = [0; 160];
-        let len = self.0.read_at(&mut line, 0).ok()?;
-        let mut pages = str::from_utf8(&line[..len])
-            .ok()?
-            .split(' ')
-            .skip(1)
-            .map(str::parse::<u64>);
+        let mut buffer = [0; 4_096];
+        let len = self.status.read_at(&mut buffer, 0).ok()?;
+        let swapped = bytes_of("VmSwap:", &String::from_utf8_lossy(&buffer[..len]));
+        let len = self.statm.read_at(&mut buffer, 0).ok()?;
+        let pages = str::from_utf8(&buffer[..len]).ok()?.split(' ').skip(1);
+        let mut pages = pages.map(str::parse::<u64>);
         let (resident, of_files) = (pages.next()?.ok()?, pages.next()?.ok()?);
-        Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
+        let anonymous = resident.saturating_sub(of_files) * rustix::param::page_size() as u64;
+        Some(anonymous + swapped.unwrap_or(0))
     }
 }
 
 /// The default budget: the limit of the container, or the memory of the machine if that is less.
+/// None if it is unknown, also for the moment.
 pub(crate) fn budget() -> Option<u64> {
-    let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| total_of(&text));
-    limit().map(|it| it as u64).into_iter().chain(machine).min()
+    let machine = bytes_of("MemTotal:", &read(Path::new("/proc/meminfo")).ok()?);
+    let limit = limit_of(&read(Path::new(GROUPS)).ok()?, Path::new(ROOT)).ok()?;
+    limit.map(|it| it as u64).into_iter().chain(machine).min()
 }
 
-fn total_of(meminfo: &str) -> Option<u64> {
-    let total = meminfo
-        .lines()
-        .find_map(|it| it.strip_prefix("MemTotal:"))?;
-    Some(total.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
+/// The text of a file, which is empty if the system does not offer it. An error means that a later
+/// read may succeed.
+fn read(file: &Path) -> io::Result<String> {
+    fs::read_to_string(file).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM) => Err(error),
+        _ => Ok(String::new()),
+    })
 }
 
-/// The limit of the container in bytes, cached at the first call.
+/// The size in the line of a file of `/proc` that has this label.
+fn bytes_of(label: &str, text: &str) -> Option<u64> {
+    let size = text.lines().find_map(|it| it.strip_prefix(label))?;
+    Some(size.trim().strip_suffix(" kB")?.parse::<u64>().ok()? * 1024)
+}
+
+/// The current limit of the container, in bytes.
 pub(super) fn limit() -> Option<usize> {
-    static LIMIT: OnceLock<Option<usize>> = OnceLock::new();
-    *LIMIT.get_or_init(|| limit_of(&fs::read_to_string(GROUPS).ok()?, Path::new(ROOT)))
+    limit_of(&read(Path::new(GROUPS)).ok()?, Path::new(ROOT)).ok()?
 }
 
 /// The lowest limit of these cgroups and their ancestors. A container may see only its own cgroup,
-/// as the root.
-fn limit_of(groups: &str, root: &Path) -> Option<usize> {
-    let of_hierarchy = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
-        let (top, files): (_, &[&str]) = if controllers.is_empty() {
+/// as the root. Only cgroup v1 then shows the limit of the hidden ancestors.
+fn limit_of(groups: &str, root: &Path) -> io::Result<Option<usize>> {
+    let mut limits = Vec::new();
+    for line in groups.lines() {
+        let Some((controllers, group)) = line.split_once(':').and_then(|it| it.1.split_once(':'))
+        else {
+            continue;
+        };
+        let (top, files) = if controllers.is_empty() {
             // Above `memory.high` the kernel throttles a process so much that its node counts as
             // lost.
-            (root.to_owned(), &["memory.max", "memory.high"])
+            (root.to_owned(), ["memory.max", "memory.high"])
         } else if controllers.split(',').any(|it| it == "memory") {
-            (root.join("memory"), &["memory.limit_in_bytes"])
+            (
+                root.join("memory"),
+                ["memory.limit_in_bytes", "memory.stat"],
+            )
         } else {
-            return None;
+            continue;
         };
         let own = top.join(group.trim_start_matches('/'));
         let groups = own.ancestors().take_while(|group| group.starts_with(&top));
-        // A cgroup without a limit contains "max", or a number larger than any memory.
-        let limit = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
-        let files = groups.flat_map(|group| files.iter().map(|file| group.join(file)));
-        files.filter_map(limit).min()
-    };
-    groups.lines().filter_map(of_hierarchy).min()
+        for file in groups.flat_map(|group| files.map(|file| group.join(file))) {
+            let text = read(&file)?;
+            let mut lines = text.lines();
+            let inherited = lines.find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
+            // A cgroup without a limit contains "max", or a number larger than any memory.
+            limits.extend(inherited.unwrap_or(&text).trim().parse::<usize>().ok());
+        }
+    }
+    Ok(limits.into_iter().min())
 }
 
 #[cfg(test)]
@@ -105,7 +131,7 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text).unwrap();
         }
-        limit_of(groups, root.path())
+        limit_of(groups, root.path()).unwrap()
     }
 
     #[test]
@@ -135,6 +161,31 @@ mod tests {
     }
 
     #[test]
+    fn cgroup_v1_shows_the_limit_of_a_hidden_parent() {
+        let stat = "rss 7\nhierarchical_memory_limit 500\nhierarchical_memsw_limit 900\n";
+        let files = [
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/memory.stat", stat),
+        ];
+        assert_eq!(limit("4:memory:/ecs/task/app\n", &files), Some(500));
+    }
+
+    #[test]
+    fn swapped_pages_count_as_used() {
+        let file = |text: &str| {
+            let file = tempfile::tempfile().unwrap();
+            file.write_all_at(text.as_bytes(), 0).unwrap();
+            file
+        };
+        let (statm, status) = (
+            file("90 7 5 1 0 9 0\n"),
+            file("Name:\ta\nVmSwap:\t  3 kB\n"),
+        );
+        let expected = 2 * rustix::param::page_size() as u64 + 3_072;
+        assert_eq!(RssReader { statm, status }.bytes(), Some(expected));
+    }
+
+    #[test]
     fn the_limit_above_which_the_kernel_throttles_counts_too() {
         let files = [("memory.max", "500\n"), ("memory.high", "400\n")];
         assert_eq!(limit("0::/\n", &files), Some(400));
@@ -145,10 +196,10 @@ mod tests {
     #[test]
     fn the_memory_of_the_machine_is_read_in_bytes() {
         assert_eq!(
-            total_of("MemFree: 1 kB\nMemTotal:   2048 kB\n"),
+            bytes_of("MemTotal:", "MemFree: 1 kB\nMemTotal:   2048 kB\n"),
             Some(2 << 20)
         );
-        assert_eq!(total_of("MemTotal: many\n"), None);
+        assert_eq!(bytes_of("MemTotal:", "MemTotal: many\n"), None);
     }
 
     #[test]

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::store::DiskOptions;
-use crate::config::memory::{self, BUDGET_MIN, Mib};
+use crate::config::memory::{BUDGET_MIN, Mib};
 use crate::config::{Config, WAITING_BYTES_MIN};
 use crate::error::StartError;
 use crate::host::names;
 use crate::protocol::types::NodeName;
-use crate::runtime::load::memory::Budget;
+use crate::runtime::load::budget::Budget;
 use crate::runtime::load::rebalancer::Rebalancer;
 use crate::runtime::shared::Shared;
 use crate::util::sync::lock;
@@ -95,11 +95,7 @@ impl Platform {
         if let Some(max) = self.jobs_max {
             shared.jobs().set_running_max(max);
         }
-        let bytes = self.budget.bytes.or_else(memory::budget);
-        shared.memory().set_budget(Budget {
-            bytes,
-            ..self.budget
-        });
+        shared.memory().set_budget(&shared.name, self.budget);
         let after = match self.rebalancing {
             None => Some(REBALANCE_AFTER),
             Some(Rebalancing::After(time)) => Some(time),

@@ -65,14 +65,11 @@ impl SavedHistory {
             })
         };
         let events = history.recent.iter().flat_map(HistoryPage::events);
+        let segments = history.segments.chunk_by(|a, b| a.id == b.id);
         Ok(Self {
             floor: history.floor,
             retention: history.retention,
-            segments: history
-                .segments
-                .iter()
-                .map(|it| SavedSegment::of(it, actor))
-                .collect(),
+            segments: segments.map(|it| SavedSegment::of(it, actor)).collect(),
             events: events.map(event).collect::<Result<_, String>>()?,
         })
     }
@@ -132,16 +129,18 @@ impl SavedHistory {
 }
 
 impl SavedSegment {
-    fn of(segment: &Segment, actor: &Key) -> Self {
+    /// Joins the parts of a split segment, since release 0.2.17 expects each id only once.
+    fn of(parts: &[Segment], actor: &Key) -> Self {
+        let first = &parts[0];
         Self {
             actor: Some(hash_of(actor)),
-            id: format!("{:016x}", segment.id.nonce),
-            on_disk: segment.id.is_on_disk,
-            first_page: segment.first_page,
-            last: segment.last,
-            bytes: segment.bytes,
-            first_ms: segment.first_ms,
-            last_ms: segment.last_ms,
+            id: format!("{:016x}", first.id.nonce),
+            on_disk: first.id.is_on_disk,
+            first_page: first.first_page,
+            last: parts[parts.len() - 1].last,
+            bytes: parts.iter().fold(0, |sum, it| it.bytes.saturating_add(sum)),
+            first_ms: first.first_ms,
+            last_ms: parts.iter().fold(0, |latest, it| it.last_ms.max(latest)),
         }
     }
 
@@ -195,4 +194,34 @@ impl SavedEvent {
 
 fn hash_of(actor: &Key) -> String {
     format!("{:016x}", actor.hash())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::types::ActorKind;
+
+    #[test]
+    fn the_parts_of_a_split_segment_are_exported_as_one() {
+        let segment = |nonce, first_page: u64| Segment {
+            id: SegmentId {
+                nonce,
+                is_on_disk: true,
+            },
+            first_page,
+            last: Position::START,
+            bytes: 10,
+            first_ms: first_page,
+            last_ms: first_page + 4,
+            is_closed: false,
+        };
+        let history = StoredHistory {
+            segments: vec![segment(7, 1), segment(7, 6), segment(8, 11)],
+            ..StoredHistory::default()
+        };
+        let saved = SavedHistory::of(&history, &Key::new(ActorKind(1), "a")).unwrap();
+        let facts = |it: &SavedSegment| (it.first_page, it.bytes, it.first_ms, it.last_ms);
+        let facts = Vec::from_iter(saved.segments.iter().map(facts));
+        assert_eq!(facts, [(1, 20, 1, 10), (11, 10, 11, 15)]);
+    }
 }

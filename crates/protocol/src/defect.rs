@@ -161,6 +161,8 @@ defects! {
     OutboxUnread,
     /// The deletion of a page may overtake the send that stores it.
     DeletionOvertakes,
+    /// The pages that are split off a segment get another id.
+    SplitRenamesPages,
     /// The backup with the changes of a fired timer still contains the timer.
     TimerKept,
     /// An imported actor fires a timer before its import has succeeded.
@@ -423,7 +425,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 132);
+        assert_eq!(Defect::ALL.len(), 133);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -385,6 +385,16 @@ impl JobTable {
         added.sum()
     }
 
+    /// How many bytes the jobs free that these changes remove.
+    pub fn freed_by(&self, changes: &[JobChange]) -> usize {
+        let is_removed = |job: &&StoredJob| changes.contains(&JobChange::Remove(job.name.clone()));
+        self.0
+            .iter()
+            .filter(is_removed)
+            .map(StoredJob::weight)
+            .sum()
+    }
+
     /// How many bytes the jobs take in a backup, at most.
     pub fn weight(&self) -> usize {
         self.0.iter().map(StoredJob::weight).sum()

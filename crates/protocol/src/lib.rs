@@ -38,7 +38,8 @@
 //! # Memory
 //!
 //! - **Admission control** (`memory.rs`). An owner commits a write that grows a state only if each
-//!   member that will store the state has reported headroom for it.
+//!   member that will store the state has reported headroom for it. A write that frees at least
+//!   what it adds may also use a *reserve*.
 //! - **Full members** (`engine/epoch/headroom.rs`). A keeper refuses the copies that do not fit, so
 //!   the barrier stays incomplete and the cluster is *degraded*. A read then needs only so many
 //!   copies that their loss would be reported, and a newcomer is still admitted.
@@ -280,7 +281,7 @@
 //! - **History** (`history/mod.rs`). An event is stored with the change that emits it, under a
 //!   position that no other event ever has. A send archives each full page as a record of its own.
 //! - **Retention** (`history/stored.rs`). An actor drops its oldest events in whole segments, and
-//!   sends delete their pages.
+//!   sends delete their pages. After a limit was lowered, it *splits* the oldest segment.
 //! - **History reader** (`history/reader.rs`). A reader accepts only events that follow its own
 //!   position. Otherwise it is told that they were dropped, or that the history has diverged.
 //!

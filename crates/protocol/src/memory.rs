@@ -18,6 +18,11 @@
 //! of all members add up to half of the headroom, since reports arrive late. A member sets no limit
 //! until its first report.
 //!
+//! A write that frees at least what it adds draws on the *reserve*: the headroom between 80 % and
+//! 87 %, and beyond that a little of what is left. The freed bytes may be on other members, and
+//! become free some steps later. So a full cluster still delivers its sends, ends its jobs, and
+//! archives and drops its events.
+//!
 //! [`MemoryLedger`] owns the credits. `engine/epoch/headroom.rs` describes what a shard does about
 //! a full member.
 
@@ -49,6 +54,10 @@ const ACTIVE_MIN: u64 = 3;
 /// With less headroom than this percentage, a member counts as full.
 const HEADROOM_MIN: u64 = 1;
 
+/// The reserve is at least this fraction of the headroom below [`HARD`]. Fragmentation can take a
+/// member beyond [`COPY`], and only the writes that free memory bring it back.
+const LAST_RESERVE_SHARE: u64 = 8;
+
 /// Hysteresis: a node that has refused copies accepts them again when this percentage is free. So
 /// it does not flap with each buffer.
 const RESUME: u64 = 3;
@@ -73,9 +82,9 @@ pub struct Usage {
     pub active: u64,
     /// The memory of the records, owned or copied.
     pub stored: u64,
-    /// The memory reserved for a view change, and for the dedup windows of later reads.
-    pub reserve: u64,
-    /// The portion of the reserve that only growth must leave free. Only the member itself needs
+    /// The margin for a view change, and for the dedup windows of later reads.
+    pub margin: u64,
+    /// The portion of the margin that only growth must leave free. Only the member itself needs
     /// it.
     #[serde(skip)]
     pub for_windows: u64,
@@ -89,7 +98,7 @@ impl Usage {
     /// The memory that passivation cannot free.
     pub fn fixed(&self) -> u64 {
         let fixed = self.used.saturating_sub(self.active);
-        fixed.saturating_add(self.reserve)
+        fixed.saturating_add(self.margin)
     }
 
     /// That percentage of the budget, in bytes.
@@ -122,8 +131,8 @@ impl Usage {
 
     /// How many more bytes the copies of new keys may take.
     fn copy_headroom(&self) -> u64 {
-        let reserve = self.reserve - self.for_windows;
-        Self { reserve, ..*self }.headroom(COPY)
+        let margin = self.margin - self.for_windows;
+        Self { margin, ..*self }.headroom(COPY)
     }
 
     /// How many more bytes fit below that percentage.
@@ -163,6 +172,15 @@ impl Gauge {
     }
 }
 
+/// The effect of a write on the memory of the cluster, in bytes for each copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriteCost {
+    /// The bytes that it adds to the record of its actor.
+    pub adds: u64,
+    /// The bytes that it frees, or lets later steps free.
+    pub frees: u64,
+}
+
 /// Why a write is not admitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoHeadroom {
@@ -194,6 +212,8 @@ struct Account {
     usage: Option<Usage>,
     /// By how many bytes the writes of this node may still grow the member's memory.
     credit: u64,
+    /// The credit of the writes that draw on the reserve. None if the reserve is used up.
+    reserve_credit: Option<u64>,
     /// Whether the member is full, or the cluster must not grow.
     is_full: bool,
 }
@@ -256,12 +276,13 @@ impl MemoryLedger {
         }
     }
 
-    /// Spends credit for a state that grows by `bytes`, on this node and on each member that will
-    /// store it. The last write may overdraw a credit, so that a large state is admitted too.
+    /// Spends credit for a write, on this node and on each member that will store its state. The
+    /// last write may overdraw a credit, so that a large state is admitted too.
     ///
     /// # Errors
     /// The write must be refused. No credit was spent.
-    pub fn admit(&mut self, key: &Key, bytes: u64) -> Result<(), NoHeadroom> {
+    pub fn admit_write(&mut self, key: &Key, cost: WriteCost) -> Result<(), NoHeadroom> {
+        let grows = cost.adds > cost.frees;
         let holders = self.placement.first(key.hash(), self.backups + 1);
         let peers = self
             .peers
@@ -270,16 +291,22 @@ impl MemoryLedger {
         let accounts = peers.map(|(_, account)| account).chain([&mut self.own]);
         let accounts: smallvec::SmallVec<[_; 4]> =
             accounts.filter(|it| it.usage.is_some()).collect();
-        if self.spare == Some(0) || accounts.iter().any(|it| it.is_full) {
+        let credit = |account: &Account| match grows {
+            true => Some(account.credit).filter(|_| !account.is_full),
+            false => account.reserve_credit,
+        };
+        if grows && self.spare == Some(0) || accounts.iter().any(|it| credit(it).is_none()) {
             return Err(NoHeadroom::Full);
         }
-        if accounts.iter().any(|it| it.credit == 0) {
+        if accounts.iter().any(|it| credit(it) == Some(0)) {
             return Err(NoHeadroom::NoCredit);
         }
+        let spend = |credit: u64| credit.saturating_sub(cost.adds);
         for account in accounts {
-            account.credit = account.credit.saturating_sub(bytes);
+            account.credit = spend(account.credit);
+            account.reserve_credit = account.reserve_credit.map(spend);
         }
-        self.spare = self.spare.map(|it| it.saturating_sub(bytes));
+        self.spare = self.spare.map(|it| if grows { spend(it) } else { it });
         Ok(())
     }
 
@@ -336,6 +363,7 @@ impl MemoryLedger {
             refusing: those(|_, usage| usage.refuses_copies),
             for_copies: self.own.usage.map(|own| share(own.copy_headroom())),
             for_updates: self.own.usage.map(|own| share(own.hard_headroom())),
+            ..Headroom::default()
         }
     }
 
@@ -348,9 +376,14 @@ impl MemoryLedger {
                 is_full |= self.would_be_full(at, &member);
             }
         }
+        let share = |headroom: u64| headroom / 2 / (self.peers.len() as u64 + 1);
+        let reserve = usage
+            .headroom(COPY)
+            .max(usage.hard_headroom() / LAST_RESERVE_SHARE);
         Account {
             usage: Some(usage),
-            credit: headroom / 2 / (self.peers.len() as u64 + 1),
+            credit: share(headroom),
+            reserve_credit: (reserve > 0).then(|| share(reserve)),
             is_full,
         }
     }
@@ -432,6 +465,13 @@ mod tests {
 
     const BUDGET: u64 = 1_000_000;
 
+    impl MemoryLedger {
+        /// Admits a write that only grows a state.
+        fn admit(&mut self, key: &Key, adds: u64) -> Result<(), NoHeadroom> {
+            self.admit_write(key, WriteCost { adds, frees: 0 })
+        }
+    }
+
     fn id(number: usize) -> NodeId {
         NodeId::new(format!("n{number}@h"), 1)
     }
@@ -482,6 +522,32 @@ mod tests {
         );
         assert_eq!(ledger.admit(&key(&ledger, 2, false), 1), Ok(()));
         assert_eq!(ledger.headroom(&id(0)).full, [id(2)]);
+    }
+
+    #[test]
+    fn a_write_that_frees_what_it_adds_draws_on_a_bounded_reserve() {
+        let cost = |adds, frees| WriteCost { adds, frees };
+        let mut full = ledger(&[usage(810_000); 3]);
+        let key = key(&full, 1, true);
+        assert_eq!(full.admit_write(&key, cost(2, 1)), Err(NoHeadroom::Full));
+        // Half of the reserve, shared by three members.
+        assert_eq!(full.admit_write(&key, cost(9_999, 9_999)), Ok(()));
+        assert_eq!(full.admit_write(&key, cost(1, 1)), Ok(()));
+        assert_eq!(
+            full.admit_write(&key, cost(1, 1)),
+            Err(NoHeadroom::NoCredit)
+        );
+        let mut beyond = ledger(&[usage(892_000); 3]);
+        assert_eq!(beyond.admit_write(&key, cost(1_000, 1_000)), Ok(()));
+        assert_eq!(
+            beyond.admit_write(&key, cost(1, 9)),
+            Err(NoHeadroom::NoCredit)
+        );
+        let mut exhausted = ledger(&[usage(940_000); 3]);
+        assert_eq!(
+            exhausted.admit_write(&key, cost(1, 9)),
+            Err(NoHeadroom::Full)
+        );
     }
 
     #[test]
@@ -614,7 +680,7 @@ mod tests {
             used: most,
             active: 1,
             stored: most,
-            reserve: most,
+            margin: most,
             for_windows: 0,
             refuses_copies: true,
             reserves_for_failover: true,

@@ -180,7 +180,7 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or the rule's
 /// own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 69] = [
+const UNSEEN: [Defect; 70] = [
     Defect::TagUnchecked,
     Defect::PausedTimerFires,
     Defect::QuarantinedAtFirstLoss,
@@ -193,6 +193,7 @@ const UNSEEN: [Defect; 69] = [
     Defect::PositionReused,
     Defect::PositionUnchecked,
     Defect::DeletionOvertakes,
+    Defect::SplitRenamesPages,
     Defect::StaleAttemptAccepted,
     Defect::ReplacedJobAccepted,
     Defect::JobKeptAfterEnd,

@@ -147,6 +147,10 @@ async fn import_all(
                 Ok(mut saved) => {
                     let content = &mut saved.content;
                     let has_work = content.has_timers()
+                        || content
+                            .history
+                            .as_ref()
+                            .is_some_and(|it| !it.segments.is_empty())
                         || content.send_state.is_some()
                         || !content.jobs.is_empty();
                     // An actor that is not replaced yet may send to any that is.

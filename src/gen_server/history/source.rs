@@ -4,10 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::call::{self, CallTransport};
-use crate::encoding;
 use crate::error::CallError;
-use crate::protocol::blob::Blob;
-use crate::protocol::codec;
 use crate::protocol::engine::Request;
 use crate::protocol::history::{HistoryQuery, HistorySlice};
 use crate::protocol::types::Key;
@@ -76,8 +73,6 @@ impl HistorySource {
         if let Some(since) = since {
             transport.on_disk(since, self.timeout).await?;
         }
-        let slice: Blob =
-            encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Codec)?;
-        codec::read(&slice).map_err(|_| CallError::Codec("another release answered".to_owned()))
+        call::read_history_slice(&outcome)
     }
 }

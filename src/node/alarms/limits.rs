@@ -21,12 +21,18 @@ pub(super) fn memory_high(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
     (usage.budget > 0 && usage.fixed() >= usage.watermark(PASSIVATE)).then(|| {
         let (fixed, budget) = (Mib(usage.fixed()), Mib(usage.budget));
-        format!("this node needs {fixed} of its {budget}, with its reserve and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
+        format!("this node needs {fixed} of its {budget}, with its margin and without its active actors, and at {GROW} % no state can grow; {ADVICE}")
     })
 }
 
 pub(super) fn memory_full(shared: &Shared) -> Option<String> {
     let usage = shared.memory().usage();
+    if let Some(limit) = shared.memory().limit().filter(|it| usage.resident > *it) {
+        let (resident, limit) = (Mib(usage.resident), Mib(limit));
+        return Some(format!(
+            "this node takes {resident}, more than the {limit} of its container or machine, so it swaps or may be killed; raise that limit, add a node, or delete actors"
+        ));
+    }
     usage.is_full().then(|| {
         let budget = Mib(usage.budget);
         format!("the {budget} of this node are full: writes that create or grow a state on it are refused, and all other calls go on; {ADVICE}")

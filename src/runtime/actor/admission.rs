@@ -4,7 +4,7 @@
 use crate::call::{self, CallFailure, Transient};
 use crate::protocol::dedup::is_long;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
-use crate::protocol::memory::NoHeadroom;
+use crate::protocol::memory::{NoHeadroom, WriteCost};
 use crate::protocol::shard::{Backup, FailureKind, StateChange};
 use crate::protocol::types::is_page;
 
@@ -45,9 +45,16 @@ impl WriteAdmission<'_> {
         }
         let of_rest = done.map_or(0, |done| {
             let of_history = done.change.history.as_ref().map_or(0, |it| it.growth);
-            of_history + done.change.send_change.growth() + backup.jobs().growth(&done.change.jobs)
+            // A high-water mark needs no credit. It is about as small as an empty outbox entry, and
+            // is forgotten soon after that is freed.
+            let of_sends = done.change.send_change.growth() - done.change.send_change.mark_bytes();
+            of_history + of_sends + backup.jobs().growth(&done.change.jobs)
         });
-        let is_write = matches!(change, StateChange::State(_)) || !timers.is_empty() || of_rest > 0;
+        let is_delivery = done.is_some_and(|it| it.entry_bytes > 0);
+        let is_write = matches!(change, StateChange::State(_))
+            || !timers.is_empty()
+            || of_rest > 0
+            || is_delivery;
         let makes_version = is_write || request.once || backup.is_timer_firing();
         let first_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
@@ -73,10 +80,17 @@ impl WriteAdmission<'_> {
             }
             _ => 0,
         };
-        match first_copy + window + of_rest + backup.growth(change, timers) {
-            0 => Ok(()),
-            bytes => memory.admit(&self.instance.key, bytes),
+        let adds = first_copy + window + of_rest + backup.growth(change, timers);
+        if adds == 0 {
+            return Ok(());
         }
+        // The record of a page is a little larger than its entry, but the outbox must not keep it.
+        let frees = match is_delivery && is_page(self.instance.key.kind()) {
+            true => adds,
+            false => done.map_or(0, |it| it.entry_bytes + backup.freed_by(&it.change)),
+        };
+        let (adds, frees) = (adds as u64, frees as u64);
+        memory.admit(&self.instance.key, WriteCost { adds, frees })
     }
 
     /// The outcome of a request that is not admitted. A read is still answered, although its id is

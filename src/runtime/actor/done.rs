@@ -12,6 +12,8 @@ pub(super) struct Done {
     pub(super) reply: Blob,
     pub(super) change: BackupChange,
     pub(super) casts: Vec<Cast>,
+    /// If the request delivers a send: the size of its entry in the sender's outbox.
+    pub(super) entry_bytes: usize,
 }
 
 impl Done {
@@ -24,6 +26,7 @@ impl Done {
                 ..BackupChange::default()
             },
             casts: Vec::new(),
+            entry_bytes: 0,
         }
     }
 

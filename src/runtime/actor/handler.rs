@@ -155,6 +155,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
             reply,
             change,
             casts,
+            entry_bytes: delivery.map_or(0, |it| it.entry_bytes(&instance.key)),
         };
         if cx.deletes() {
             discard(state.take());

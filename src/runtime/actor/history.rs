@@ -1,6 +1,9 @@
 //! Prepares the changes of an actor's history for the commit, and answers its readers. The rules
 //! are in `protocol/src/history/`.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
 use smol_str::SmolStr;
 
 use crate::call::{self, CallFailure, Transient};
@@ -9,16 +12,25 @@ use crate::log::{one_line, warn};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::defect::Planted;
-use crate::protocol::engine::history_reply;
-use crate::protocol::history::{EXPIRY_TIMER, EditContext, HistoryEdit, PAGE_BYTES, StoredHistory};
+use crate::protocol::engine::{Request, history_reply};
+use crate::protocol::history::{
+    EXPIRY_TIMER, EditContext, HistoryEdit, HistoryQuery, PAGE_BYTES, StoredHistory,
+};
 use crate::protocol::sends::{Committed, SendChange};
 use crate::protocol::shard::{Backup, HistoryChange, StateChange, TimerChange};
 use crate::protocol::snapshot::StoredTimer;
+use crate::protocol::types::Key;
 
 use super::activation::Instance;
 use super::done::Done;
 use crate::runtime::sends::outbox::{self, send_state_of};
 use crate::runtime::this_node::ThisNode;
+
+/// How long a step of a split waits for its pages. The actor's calls wait meanwhile.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// After how many milliseconds a step of a split is repeated if it has got no page.
+const SPLIT_RETRY_MS: u64 = 10_000;
 
 /// An actor whose history is edited.
 #[derive(Clone, Copy)]
@@ -39,6 +51,36 @@ impl HistoryEditor<'_> {
         edit: HistoryEdit,
     ) -> Result<(), CallFailure> {
         self.edit_of((G::NAME, G::ON_DISK), done, edit)
+    }
+
+    /// Adds the edit of the expiry timer. If the oldest segment must be split, this reads its last
+    /// pages.
+    pub(super) async fn trim<G: GenServer>(self, done: &mut Done) -> Result<(), CallFailure> {
+        let history = self.backup.history().filter(|_| self.may_split());
+        let keys = history.map_or(Vec::new(), StoredHistory::pages_to_split);
+        let read = async |key: &Key| {
+            let (transport, query) = (&self.this_node.transport, HistoryQuery::Recent);
+            let asked = transport.ask(
+                key.borrowed(),
+                Request::of_history(query),
+                Some(READ_TIMEOUT),
+            );
+            call::read_history_slice(&asked?.outcome().await?)
+        };
+        // A page that is only late must not be taken for a lost one.
+        let slices = join_all(keys.iter().map(read)).await;
+        let slices: Result<Vec<_>, _> = slices.into_iter().collect();
+        let pages = slices.into_iter().flatten().flat_map(|it| it.pages);
+        self.edit::<G>(done, HistoryEdit::Trim(pages.collect()))
+    }
+
+    /// Whether all members know segments that share an id.
+    fn may_split(self) -> bool {
+        self.this_node
+            .transport
+            .conditions()
+            .not_upgraded
+            .is_empty()
     }
 
     /// Adds the deletion of the history, if the request deletes the actor.
@@ -66,8 +108,12 @@ impl HistoryEditor<'_> {
             self.this_node.transport.now_ms(),
         );
         let is_append = matches!(edit, HistoryEdit::Append(..));
-        let mut next = self.backup.history().cloned().unwrap_or_default();
-        let before = self.backup.history().map_or(0, StoredHistory::weight);
+        let (is_trim, none) = (
+            matches!(edit, HistoryEdit::Trim(_)),
+            StoredHistory::default(),
+        );
+        let before = self.backup.history().unwrap_or(&none);
+        let mut next = before.clone();
         let cx = EditContext {
             actor: (actor_type, self.instance.key.name()),
             is_on_disk,
@@ -98,13 +144,24 @@ impl HistoryEditor<'_> {
         };
         // The sends of a deletion must leave also while memory is short.
         let of_sends = if is_append { send_change.growth() } else { 0 };
-        let growth = (next.weight() + of_sends).saturating_sub(before);
+        let of_before = self.backup.history().map_or(0, StoredHistory::weight);
+        let growth = (next.weight() + of_sends).saturating_sub(of_before);
+        let oversized = next.oversized().filter(|_| self.may_split());
+        // The split of a segment frees it later. So its steps are admitted while memory is short,
+        // and so is the event that brings the new limits.
+        let is_split = is_trim || next.retention != before.retention;
+        let of_split = oversized.or(before.oversized()).filter(|_| is_split);
+        let freed = (before.bytes() + growth as u64).saturating_sub(next.bytes());
+        let freed = usize::try_from(freed + of_split.map_or(0, |it| it.bytes));
+        let is_stuck = is_trim && next.segments == before.segments;
+        let split_ms = oversized.map(|_| now_ms + if is_stuck { SPLIT_RETRY_MS } else { 0 });
         // An append leaves an earlier timer alone. Any other edit replaces the timer.
         let is_set = |due: &u64| {
             let mut timers = self.backup.timers().iter().filter(|_| is_append);
             timers.any(|it| it.name == EXPIRY_TIMER && it.due <= *due)
         };
-        if let Some(due) = next.expiry_ms().filter(|it| !is_set(it)) {
+        let due = next.expiry_ms().into_iter().chain(split_ms).min();
+        if let Some(due) = due.filter(|it| !is_set(it)) {
             done.change.timers.push(TimerChange::Set(StoredTimer {
                 name: SmolStr::new_static(EXPIRY_TIMER),
                 ..StoredTimer::new(due, u64::MAX, Blob::EMPTY)
@@ -114,6 +171,7 @@ impl HistoryEditor<'_> {
             next,
             send_change,
             growth,
+            freed: freed.unwrap_or(usize::MAX / 2),
         }));
         Ok(())
     }

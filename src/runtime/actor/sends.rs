@@ -79,6 +79,7 @@ impl<S: Serialize + Send + 'static> Live<S> {
                     reply,
                     change: change.unwrap_or_default(),
                     casts: Vec::new(),
+                    entry_bytes: 0,
                 })
             }
             None => Err(call::of_another_release()),

@@ -6,7 +6,7 @@ use crate::call::CallFailure;
 use crate::gen_server::{Answer, GenServer};
 use crate::protocol::attempts::Candidate;
 use crate::protocol::engine::Request;
-use crate::protocol::history::{EXPIRY_TIMER, HistoryEdit};
+use crate::protocol::history::EXPIRY_TIMER;
 use crate::protocol::shard::StateChange;
 
 use super::activation::Instance;
@@ -31,13 +31,11 @@ impl<S: Serialize + Send + 'static> Live<S> {
         let Some(timer) = self.backup.due_timer(request).cloned() else {
             return Ok(done);
         };
-        // This timer drops the events that are too old. No handler runs.
+        // This timer drops the events that retention no longer keeps. No handler runs.
         if timer.name == EXPIRY_TIMER {
             self.backup.end_timer();
             let editor = self.editor(instance, this_node);
-            return editor
-                .edit::<G>(&mut done, HistoryEdit::Expire)
-                .map(|()| done);
+            return Box::pin(editor.trim::<G>(&mut done)).await.map(|()| done);
         }
         instance.record_call(None);
         let (transport, conditions) = (&this_node.transport, this_node.transport.conditions());

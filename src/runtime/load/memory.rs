@@ -11,17 +11,20 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-use crate::config::memory::RssReader;
+use crate::config::{self, memory::RssReader};
 use crate::protocol::SHARDS;
+use crate::protocol::durability::DiskStatus;
 use crate::protocol::engine::Headroom;
-use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, Usage};
+use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, Usage, WriteCost};
 use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
-/// The memory reserved per record: for a table that doubles, the lists of a new view, and the entry
+use super::budget::{Budget, CurrentBudget};
+
+/// The margin per record: for a table that doubles, the lists of a new view, and the entry
 /// that a read leaves in its dedup window.
-const RESERVE_PER_RECORD: u64 = 80;
+const MARGIN_PER_RECORD: u64 = 80;
 
 /// Extra headroom per record that growing writes must leave free, so that after such reads all
 /// copies still fit on the same number of nodes.
@@ -39,17 +42,12 @@ const WAITING_FACTOR: u64 = 3;
 /// This many bytes of calls may always wait in a shard.
 const WAITING_MIN: usize = 256 * 1024;
 
-/// How much memory a node may take.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Budget {
-    /// None: there is no limit.
-    pub(crate) bytes: Option<u64>,
-    /// Whether the cluster keeps headroom for a failover.
-    pub(crate) reserves_for_failover: bool,
-    /// Whether to use only the node's own counters and ignore the resident size, because other
-    /// nodes of a test share the process.
-    pub(crate) ignores_process: bool,
-}
+/// The percentage of the budget for the dropped records that a shard keeps for a failed disk.
+const DROPPED_PERCENT: u64 = 1;
+
+/// The courier works on sends of at most this fraction of the budget at once. Each is in up to five
+/// buffers meanwhile.
+const COURIER_SHARE: u64 = 64;
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -84,7 +82,7 @@ pub(crate) struct NodeMemory {
 
 #[derive(Default)]
 struct MemoryState {
-    budget: Budget,
+    budget: CurrentBudget,
     process: Option<RssReader>,
     gauge: Gauge,
     ledger: MemoryLedger,
@@ -93,15 +91,27 @@ struct MemoryState {
 
 impl NodeMemory {
     /// Sets the budget, before the first sample.
-    pub(crate) fn set_budget(&self, budget: Budget) {
+    pub(crate) fn set_budget(&self, node: &NodeName, budget: Budget) {
         let mut state = lock(&self.state);
         state.process = RssReader::open().filter(|_| !budget.ignores_process);
-        state.budget = budget;
+        state.budget.configured = budget;
+        state.budget.set_limit(node, config::memory::budget());
     }
 
     /// The budget in bytes. None if there is no limit.
     pub(crate) fn budget(&self) -> Option<u64> {
-        lock(&self.state).budget.bytes
+        lock(&self.state).budget.bytes()
+    }
+
+    /// The limit of the container or the machine. None if it is unknown.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        lock(&self.state).budget.limit
+    }
+
+    /// How many bytes of sends the courier may work on at once.
+    pub(crate) fn for_courier(&self) -> usize {
+        let bytes = self.budget().map(|it| usize::try_from(it / COURIER_SHARE));
+        bytes.and_then(Result::ok).unwrap_or(usize::MAX)
     }
 
     /// The resident size of the process right now. None if it is not measured.
@@ -143,12 +153,21 @@ impl NodeMemory {
 
     /// Measures the process, and renews this node's credit and the limits of its shards.
     /// `is_syncing` is whether copies are missing.
-    pub(crate) fn sample(&self, me: &NodeId, counts: MemoryCounts, is_syncing: bool) {
+    pub(crate) fn sample(
+        &self,
+        me: &NodeId,
+        counts: MemoryCounts,
+        is_syncing: bool,
+        disks: &[DiskStatus],
+    ) {
+        let is_due = lock(&self.state).budget.is_due();
+        // Writes wait for the lock, so the files are read without it.
+        let limit = is_due.then(config::memory::budget).flatten();
         let state = &mut *lock(&self.state);
         let counted = counts.stored + counts.active;
         let measured = state.process.as_ref().and_then(RssReader::bytes);
         let resident = measured.unwrap_or(counted + counts.waiting);
-        let budget = state.budget.bytes.unwrap_or(u64::MAX);
+        let budget = state.budget.bytes().unwrap_or(u64::MAX);
         let buffers =
             (counts.largest_state * BUFFERED_STATES).min(budget / 100 * BUFFERED_PERCENT_MAX);
         state.ledger.sample(Usage {
@@ -157,12 +176,20 @@ impl NodeMemory {
             used: state.gauge.sample(resident, counted),
             active: counts.active,
             stored: counts.stored,
-            reserve: counts.records * (RESERVE_PER_RECORD + WINDOW_PER_RECORD) + buffers,
+            margin: counts.records * (MARGIN_PER_RECORD + WINDOW_PER_RECORD) + buffers,
             for_windows: counts.records * WINDOW_PER_RECORD,
-            reserves_for_failover: state.budget.reserves_for_failover,
+            reserves_for_failover: state.budget.configured.reserves_for_failover,
             ..Usage::default()
         });
-        let (own, headroom) = (state.ledger.own(), state.ledger.headroom(me));
+        let (own, mut headroom) = (state.ledger.own(), state.ledger.headroom(me));
+        if is_due {
+            state.budget.set_limit(&me.name, limit);
+            state.budget.check_allocator(&me.name, &own);
+        }
+        let mut failed = disks.iter().filter(|it| it.is_failed).peekable();
+        let for_dropped = usize::try_from(own.watermark(DROPPED_PERCENT)).ok();
+        headroom.for_retained = for_dropped.filter(|_| failed.peek().is_some());
+        headroom.for_final_versions = for_dropped.filter(|_| failed.any(|it| it.node == me.name));
         self.is_any_member_short.store(
             !headroom.short.is_empty() || !headroom.full.is_empty(),
             Relaxed,
@@ -220,7 +247,7 @@ impl NodeMemory {
     ///
     /// # Errors
     /// The write must be refused.
-    pub(crate) fn admit(&self, key: &Key, bytes: usize) -> Result<(), NoHeadroom> {
-        lock(&self.state).ledger.admit(key, bytes as u64)
+    pub(crate) fn admit(&self, key: &Key, cost: WriteCost) -> Result<(), NoHeadroom> {
+        lock(&self.state).ledger.admit_write(key, cost)
     }
 }

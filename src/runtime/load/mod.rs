@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `sampler.rs` | sums the counters of the shards |
 //! | `memory.rs` | memory admission control |
+//! | `budget.rs` | the memory budget, which follows the container's limit |
 //! | `rebalancer.rs` | decides when actors move, and how many |
 
+pub(crate) mod budget;
 pub(crate) mod memory;
 pub(crate) mod rebalancer;
 pub(crate) mod sampler;

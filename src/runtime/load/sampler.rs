@@ -49,7 +49,8 @@ impl LoadSampler {
             scans = (scans.0.min(actors.scans), scans.1.max(actors.scans));
         }
         let memory = shared.memory();
-        memory.sample(&me, counts, status == Status::Syncing);
+        let disks = shared.disk.progress().1.clone();
+        memory.sample(&me, counts, status == Status::Syncing, &disks);
         let short = memory
             .limits()
             .map(|it| it.headroom.short)

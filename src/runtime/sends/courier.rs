@@ -19,6 +19,7 @@ use crate::protocol::types::{Epoch, Key};
 use crate::util::sync::lock;
 
 use crate::runtime::client::pending_replies::TICK;
+use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
 
 /// The least time between two sync rounds of a courier. Under load, more sends then share one.
@@ -39,6 +40,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
 
 async fn drive(shared: &Shared) {
     let mut courier = Courier::new(shared.planted);
+    courier.set_bytes_max(shared.memory().for_courier());
     let mut open: FuturesUnordered<BoxFuture<'_, CourierInput>> = FuturesUnordered::new();
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -48,12 +50,18 @@ async fn drive(shared: &Shared) {
         tokio::select! {
             woken = shared.sends.take_woken() => {
                 for (actor, has_marks) in woken {
+                    let key = actor.borrowed();
+                    let resident = shared.shards[shard_of(key)].residents.get(key);
                     courier.handle(CourierInput::Wake { actor, has_marks });
+                    if let Some(instance) = resident.as_ref().map(|it| it.instance()) {
+                        courier.set_backup_bytes(&instance.key, instance.bytes());
+                    }
                 }
                 needs_tick = true;
             }
             Some(input) = unconstrained(open.next()) => courier.handle(input),
             _ = ticks.tick(), if needs_tick => {
+                courier.set_bytes_max(shared.memory().for_courier());
                 courier.handle(CourierInput::Tick);
                 *lock(&shared.sends.report) = courier.report();
                 needs_tick = !courier.is_idle();

@@ -29,7 +29,7 @@ fn load() -> NodeLoad {
             used: 4,
             active: 5,
             stored: 6,
-            reserve: 7,
+            margin: 7,
             for_windows: 0,
             refuses_copies: true,
             reserves_for_failover: false,

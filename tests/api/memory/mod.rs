@@ -1,6 +1,7 @@
 //! Clusters that run out of memory. Their nodes share this process, so each relies on its own
 //! accounting. `benches/capacity` tests real limits.
 
+mod backlog;
 mod failover;
 
 use std::sync::Arc;

@@ -5,9 +5,17 @@
 //!
 //! A *segment* is a run of archived pages, and retention drops whole segments. One is closed at a
 //! sixteenth of any limit, so an actor keeps little more than its limits, and has few segments.
-//! Without segments, retention drops single events. This file touches no other state.
+//! Without segments, retention drops single events.
+//!
+//! After a limit was lowered, the oldest segment may be larger. Only its pages know where their
+//! events begin, so the actor reads them from the last one on, and *splits* them off into segments
+//! of the right size. These keep the id, and so the keys of the pages. The split changes no page,
+//! and ends when the remainder is small enough, or is dropped.
+//!
+//! This file touches no other state.
 
 use std::mem::take;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +26,7 @@ use crate::blob::Blob;
 use crate::codec::{UnknownFields, is_default};
 use crate::defect::{Defect, Planted};
 use crate::sends::QueuedSend;
+use crate::types::Key;
 
 /// The largest serialized event, in bytes: 256 KiB.
 pub const EVENT_BYTES_MAX: usize = 256 * 1024;
@@ -26,12 +35,15 @@ pub const EVENT_BYTES_MAX: usize = 256 * 1024;
 /// of a page of small events fits into an allocation of 8 KiB.
 pub const PAGE_BYTES: usize = 7_680;
 
-/// The name of the timer that enforces the age limit. No handler can use it, since it has a control
-/// character.
+/// The name of the timer that enforces the age limit, and splits segments. No handler can use it,
+/// since it has a control character.
 pub const EXPIRY_TIMER: &str = "\u{1}history";
 
 /// With this many segments, the last one keeps growing. Only changes of the limits lead to that.
 const SEGMENTS_MAX: usize = 64;
+
+/// How many pages one step of a split reads.
+const SPLIT_AT_ONCE: u64 = 8;
 
 /// The most bytes that a serialized segment takes, or a page without its events.
 const ENTRY_BYTES: usize = 96;
@@ -91,8 +103,9 @@ pub struct NewEvent {
 pub enum HistoryEdit {
     /// Appends these events, and applies these limits.
     Append(Vec<NewEvent>, Retention),
-    /// Drops the events that have become too old.
-    Expire,
+    /// Splits these pages off the oldest segment, and drops what the limits allow. They are those
+    /// of [`StoredHistory::pages_to_split`] that have a record.
+    Trim(Vec<HistoryPage>),
     /// Replaces the history. A deletion replaces it with an empty one.
     Replace(StoredHistory),
 }
@@ -136,7 +149,10 @@ impl StoredHistory {
                 sends.append(&mut self.archive(cx));
                 sends
             }
-            HistoryEdit::Expire => self.trim(cx),
+            HistoryEdit::Trim(pages) => {
+                self.split(pages, cx);
+                self.trim(cx)
+            }
             HistoryEdit::Replace(next) => self.replace(next, cx),
         }
     }
@@ -149,6 +165,31 @@ impl StoredHistory {
             None => first_ms(self.recent.first()?).saturating_add(age_ms / SEGMENTS_PER_LIMIT),
         };
         Some(oldest_ms.saturating_add(age_ms))
+    }
+
+    /// The keys of the pages for the next step of a split. Empty if none is needed.
+    pub fn pages_to_split(&self) -> Vec<Key> {
+        let oldest = self.oversized().into_iter();
+        let keys = oldest.flat_map(|it| it.last_pages().map(|index| it.id.key(index)));
+        keys.collect()
+    }
+
+    /// The oldest segment, if it is too large for the limits and can be split.
+    pub fn oversized(&self) -> Option<&Segment> {
+        let oldest = self.segments.first()?;
+        let size = (
+            oldest.last.number.saturating_sub(self.floor.number),
+            oldest.bytes,
+        );
+        let limits = self.retention.of_segment();
+        let can_split = oldest.first_page < oldest.last.page && self.segments.len() < SEGMENTS_MAX;
+        (can_split && limits.drops(oldest.first_ms, size, oldest.last_ms)).then_some(oldest)
+    }
+
+    /// The size of all events, also of the archived ones.
+    pub fn bytes(&self) -> u64 {
+        let archived = self.segments.iter().map(|it| it.bytes);
+        archived.fold(self.recent_bytes() as u64, u64::saturating_add)
     }
 
     /// How many bytes the history takes in a backup, at most.
@@ -206,10 +247,48 @@ impl StoredHistory {
         }
     }
 
+    fn split(&mut self, mut pages: Vec<HistoryPage>, cx: EditContext<'_>) {
+        let Some(oldest) = self.oversized() else {
+            return;
+        };
+        let (wanted, limits) = (oldest.last_pages(), self.retention.of_segment());
+        pages.extend(oldest.id.unsettled(cx.outbox));
+        pages.retain(|it| wanted.contains(&it.index));
+        pages.sort_by_key(|it| it.index);
+        pages.dedup_by_key(|it| it.index);
+        while let Some(page) = pages.pop().filter(|_| self.oversized().is_some()) {
+            let oldest = &mut self.segments[0];
+            let mut tail = Segment {
+                first_page: page.index,
+                bytes: page.bytes() as u64,
+                first_ms: first_ms(&page),
+                last_ms: last_ms(&page),
+                ..oldest.clone()
+            };
+            if cx.planted.has(Defect::SplitRenamesPages) {
+                tail.id.nonce += 1;
+            }
+            oldest.bytes = oldest.bytes.saturating_sub(tail.bytes);
+            (oldest.last, oldest.last_ms) = (page.before, oldest.last_ms.min(tail.first_ms));
+            let takes_it = |next: &&mut Segment| {
+                let events = next.last.number.saturating_sub(page.before.number);
+                let size = (events, next.bytes.saturating_add(tail.bytes));
+                next.id == tail.id && !limits.drops(tail.first_ms, size, next.last_ms)
+            };
+            match self.segments.get_mut(1).filter(takes_it) {
+                Some(next) => {
+                    (next.first_page, next.first_ms) = (tail.first_page, tail.first_ms);
+                    next.bytes += tail.bytes;
+                    next.last_ms = next.last_ms.max(tail.last_ms);
+                }
+                None => self.segments.insert(1, tail),
+            }
+        }
+    }
+
     /// Drops what the limits allow.
     fn trim(&mut self, cx: EditContext<'_>) -> Vec<QueuedSend> {
-        let archived = self.segments.iter().map(|it| it.bytes);
-        let mut bytes = archived.fold(self.recent_bytes() as u64, u64::saturating_add);
+        let mut bytes = self.bytes();
         let (retention, end) = (self.retention, self.end);
         let mut drops = |last: Position, time_ms, its_bytes: u64| {
             bytes = bytes.saturating_sub(its_bytes);
@@ -222,7 +301,7 @@ impl StoredHistory {
                 return sends;
             }
             self.floor = oldest.last;
-            sends.append(&mut oldest.deletions(oldest.first_page, cx));
+            sends.append(&mut oldest.deletions(0..u64::MAX, cx));
             self.segments.remove(0);
         }
         let events = self.recent.iter().flat_map(HistoryPage::headers);
@@ -250,7 +329,7 @@ impl StoredHistory {
 
     fn add_to_segment(&mut self, page: &HistoryPage, cx: EditContext<'_>) -> SegmentId {
         let (last, count) = (page.end(), self.segments.len());
-        let last_ms = page.headers().map(|it| it.1).max().unwrap_or_default();
+        let last_ms = last_ms(page);
         let before = count.checked_sub(2).map(|at| self.segments[at].last);
         let (before, limits) = (before.unwrap_or(self.floor), self.retention.of_segment());
         let takes_it = |it: &&mut Segment| {
@@ -287,22 +366,37 @@ impl StoredHistory {
         let replaced = take(&mut self.segments);
         *self = next;
         let delete = |old: &Segment| {
-            let kept = self.segments.iter().find(|it| it.id == old.id);
-            old.deletions(kept.map_or(old.first_page, |it| it.last.page + 1), cx)
+            // Either history may have split the segment.
+            let kept = || self.segments.iter().filter(|it| it.id == old.id);
+            let from = kept().next().map_or(0, |it| it.first_page);
+            let end = kept().next_back().map_or(0, |it| it.last.page + 1);
+            [0..from, end..u64::MAX]
+                .map(|it| old.deletions(it, cx))
+                .concat()
         };
         replaced.iter().flat_map(delete).collect()
     }
 }
 
 impl Segment {
-    /// The sends that delete its pages from this index on. A page that is still in the outbox gets
-    /// its deletion from the actor itself, since only the sends of one pair keep their order.
-    fn deletions(&self, from: u64, cx: EditContext<'_>) -> Vec<QueuedSend> {
+    /// The pages for the next step of a split. The first page stays.
+    fn last_pages(&self) -> Range<u64> {
+        let end = self.last.page + 1;
+        end.saturating_sub(SPLIT_AT_ONCE).max(self.first_page + 1)..end
+    }
+
+    /// The sends that delete its pages in this range. A page that is still in the outbox gets its
+    /// deletion from the actor itself, since only the sends of one pair keep their order.
+    fn deletions(&self, range: Range<u64>, cx: EditContext<'_>) -> Vec<QueuedSend> {
         let is_ordered = !cx.planted.has(Defect::DeletionOvertakes);
         let unsettled = self.id.unsettled(cx.outbox).filter(|_| is_ordered);
-        let pages = from..self.last.page + 1;
+        let pages = range.start.max(self.first_page)..range.end.min(self.last.page + 1);
         self.id.deletions(pages, unsettled.map(|it| it.index))
     }
+}
+
+fn last_ms(page: &HistoryPage) -> u64 {
+    page.headers().map(|it| it.1).max().unwrap_or_default()
 }
 
 fn first_ms(page: &HistoryPage) -> u64 {

@@ -1,6 +1,7 @@
 //! Tests the limits of retention, the size of a backup, and the text of positions.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use super::*;
 use crate::blob::Blob;
@@ -73,11 +74,66 @@ fn events_expire_soon_after_their_age_and_never_before() {
             assert!(due_ms <= oldest_ms + 17_000, "{interval_ms}");
             let before = kept(&history);
             now_ms = now_ms.max(due_ms);
-            history.edit(HistoryEdit::Expire, at(now_ms));
+            history.edit(HistoryEdit::Trim(Vec::new()), at(now_ms));
             assert!(kept(&history) < before);
             assert!(history.floor.number * interval_ms + 16_000 <= now_ms);
         }
         assert_eq!(kept(&history), 0);
+    }
+}
+
+#[test]
+fn a_lowered_limit_holds_inside_an_old_segment() {
+    const EVENTS: u64 = 20_000;
+    let of_page = (PAGE_BYTES / BYTES) as u64;
+    for limit in [1, 100, 5_000, 19_000] {
+        // An event takes 12 bytes more than its data at these times, which are a millisecond apart.
+        for retention in [
+            Retention::UNLIMITED.count(limit),
+            Retention::UNLIMITED.bytes(limit * (BYTES as u64 + 12)),
+            Retention::UNLIMITED.age(Duration::from_millis(limit)),
+        ] {
+            let (mut history, mut pages) = (StoredHistory::default(), BTreeMap::new());
+            let deliver = |pages: &mut BTreeMap<_, _>, mut sends: Vec<QueuedSend>| {
+                while let Some(send) = sends.pop() {
+                    match PageOrder::of_call(&send.call).expect("an order") {
+                        PageOrder::Store(.., page) => _ = pages.insert(send.to, page),
+                        PageOrder::Delete(segment, range) => {
+                            pages.remove(&send.to);
+                            sends.extend(segment.pass_on(range));
+                        }
+                    }
+                }
+            };
+            for number in 1..=EVENTS {
+                let limits = if number < EVENTS {
+                    Retention::UNLIMITED
+                } else {
+                    retention
+                };
+                deliver(&mut pages, append(&mut history, limits, 100_000 + number));
+            }
+            while history.oversized().is_some() {
+                let read = history.pages_to_split().into_iter();
+                let edit = HistoryEdit::Trim(read.map(|key| pages[&key].clone()).collect());
+                deliver(&mut pages, history.edit(edit, at(100_000 + EVENTS)));
+            }
+            let allowed = limit..=limit + limit / 16 + of_page;
+            assert!(
+                allowed.contains(&kept(&history)),
+                "{retention:?}: {}",
+                kept(&history)
+            );
+            let stored = pages
+                .values()
+                .chain(&history.recent)
+                .flat_map(HistoryPage::events);
+            assert_eq!(stored.count() as u64, kept(&history), "{retention:?}");
+
+            let everything = HistoryEdit::Replace(StoredHistory::default());
+            deliver(&mut pages, history.edit(everything, at(0)));
+            assert!(pages.is_empty(), "{retention:?}");
+        }
     }
 }
 

@@ -22,6 +22,10 @@ pub(super) struct Backlog {
     pub(super) queries: usize,
     /// As in the last [`Collected`](super::Collected).
     pub(super) is_urgent: bool,
+    /// The size of the actor's backup, as far as it is known. A collection copies that much.
+    pub(super) backup_bytes: usize,
+    /// The bytes that the courier has counted for the collection in progress.
+    pub(super) collecting_bytes: usize,
     due: CollectionDue,
     /// While a collection is in progress: each receiver whose send it settles, with its mark.
     collecting: Option<Vec<(Key, HighWaterMarkId)>>,
@@ -65,6 +69,8 @@ enum PairStage {
     Busy,
     /// The pair is retried after this many ticks.
     Backoff(u8),
+    /// The pair waits in the queue of its receiver: see `held_bytes.rs`.
+    Queued,
     /// The next collection retries the pair.
     Retry,
     /// The collection in progress retries the pair.
@@ -107,7 +113,9 @@ impl Backlog {
             let last = pair.deliveries.last().map_or(u64::MAX, |it| it.number);
             match pair.stage {
                 PairStage::Retry | PairStage::Retried => pair.stage = PairStage::Retried,
-                PairStage::Busy | PairStage::Backoff(_) => busy.push((to.hash(), last)),
+                PairStage::Busy | PairStage::Backoff(_) | PairStage::Queued => {
+                    busy.push((to.hash(), last))
+                }
             }
         }
         busy.sort_unstable();
@@ -144,7 +152,7 @@ impl Backlog {
                 ..PairProgress::default()
             };
             match pair.deliveries.is_empty() {
-                true => pair.back_off("its import has not ended; see 'alarms'".to_owned()),
+                true => _ = pair.back_off("its import has not ended; see 'alarms'".to_owned()),
                 false => receivers.push(batch.to),
             }
         }
@@ -173,7 +181,7 @@ impl Backlog {
             match pair.stage {
                 PairStage::Backoff(0..=1) => (pair.stage, is_due) = (PairStage::Retry, true),
                 PairStage::Backoff(ticks) => pair.stage = PairStage::Backoff(ticks - 1),
-                PairStage::Busy | PairStage::Retry | PairStage::Retried => {}
+                PairStage::Busy | PairStage::Queued | PairStage::Retry | PairStage::Retried => {}
             }
         }
         is_due
@@ -186,10 +194,28 @@ impl Backlog {
 }
 
 impl PairProgress {
-    /// Drops the batch, and doubles the backoff.
-    pub(super) fn back_off(&mut self, reason: String) {
+    /// The size of the calls of the batch.
+    pub(super) fn bytes(&self) -> usize {
+        self.deliveries.iter().map(|it| it.call.len()).sum()
+    }
+
+    /// Drops the batch, to wait for the receiver. Returns the size of that batch.
+    pub(super) fn enqueue(&mut self) -> usize {
+        let bytes = self.back_off("the receiver is busy with the sends of other actors".to_owned());
+        self.stage = PairStage::Queued;
+        bytes
+    }
+
+    /// Ends that wait.
+    pub(super) fn dequeue(&mut self) {
+        (self.stage, self.failure) = (PairStage::Retry, None);
+    }
+
+    /// Drops the batch, and doubles the backoff. Returns the size of that batch.
+    pub(super) fn back_off(&mut self, reason: String) -> usize {
         let before = self.failure.as_ref().map_or(0, |(_, ticks)| *ticks);
         let ticks = (2 * before).clamp(1, BACKOFF_TICKS_MAX);
+        let bytes = self.bytes();
         *self = Self {
             stage: PairStage::Backoff(ticks),
             count: self.count,
@@ -197,5 +223,6 @@ impl PairProgress {
             failure: Some((reason, ticks)),
             ..Self::default()
         };
+        bytes
     }
 }

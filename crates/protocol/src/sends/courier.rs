@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
 use super::backlog::{Backlog, PairProgress};
+use super::held_bytes::HeldBytes;
 use super::messages::{Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendReply, SendRequest};
 use super::needless_marks::NeedlessMarks;
 use super::report::{CourierReport, SendCounts, WaitingPair};
@@ -92,6 +93,7 @@ pub struct Courier {
     actors: BTreeMap<Key, Backlog>,
     /// The actors for which a collection may be due.
     due: VecDeque<Key>,
+    held: HeldBytes,
     needless: NeedlessMarks,
     /// The limit of the lazy waits, which only models set.
     lazy_ticks_max: u8,
@@ -127,6 +129,7 @@ impl Courier {
         Self {
             actors: BTreeMap::new(),
             due: VecDeque::new(),
+            held: HeldBytes::unlimited(),
             needless: NeedlessMarks::default(),
             lazy_ticks_max: u8::MAX,
             window: SendWindow::new(),
@@ -144,6 +147,18 @@ impl Courier {
         Self {
             lazy_ticks_max: 1,
             ..Self::new(planted)
+        }
+    }
+
+    /// Sets the limit in bytes. The last collection may exceed it.
+    pub fn set_bytes_max(&mut self, bytes: usize) {
+        self.held.max = bytes.max(1);
+    }
+
+    /// Records the size of the backup of an actor that has woken the courier.
+    pub fn set_backup_bytes(&mut self, actor: &Key, bytes: usize) {
+        if let Some(backlog) = self.actors.get_mut(actor) {
+            backlog.backup_bytes = bytes;
         }
     }
 
@@ -191,7 +206,9 @@ impl Courier {
             self.awaited = Some(take(&mut self.unstable));
             return Some(CourierEffect::AwaitStable { since });
         }
-        while let Some(actor) = self.due.pop_front() {
+        while self.held.total < self.held.max
+            && let Some(actor) = self.due.pop_front()
+        {
             self.collect(actor);
         }
         let (to, (request, purpose)) = self.window.pop()?;
@@ -204,6 +221,7 @@ impl Courier {
 
     /// Whether the courier has no work, and so needs no ticks.
     pub fn is_idle(&self) -> bool {
+        debug_assert!(self.held.total == 0 || !self.actors.is_empty());
         let has_requests = !self.window.is_empty() || self.awaited.is_some();
         self.actors.is_empty() && self.needless.is_empty() && !has_requests
     }
@@ -243,8 +261,11 @@ impl Courier {
     }
 
     fn collect(&mut self, actor: Key) {
-        let backlog = self.actors.get_mut(&actor);
-        if let Some(asked) = backlog.and_then(|it| it.begin_collection(&actor)) {
+        if let Some(backlog) = self.actors.get_mut(&actor)
+            && let Some(asked) = backlog.begin_collection(&actor)
+        {
+            backlog.collecting_bytes = backlog.backup_bytes;
+            self.held.total += backlog.collecting_bytes;
             let request = (SendRequest::Collect(asked), Purpose::Collect(actor.clone()));
             self.window.push(actor, request);
         }
@@ -256,12 +277,24 @@ impl Courier {
         let Some(backlog) = self.actors.get_mut(&actor) else {
             return;
         };
+        self.held.total -= take(&mut backlog.collecting_bytes);
         let settled = backlog.end_collection(&actor, &mut self.due);
         let collected = match reply {
             Ok(SendReply::Collected(collected)) => collected,
             other => return backlog.retry_collection(&other.err().unwrap_or_default()),
         };
-        let receivers = backlog.take_batches(collected.batches);
+        let mut receivers = backlog.take_batches(collected.batches);
+        receivers.retain(|to| {
+            let Some(pair) = backlog.pairs.get_mut(to) else {
+                return false;
+            };
+            let fits = self.held.add_batch(to, pair.bytes());
+            if !fits {
+                self.held.remove_batch(to, pair.enqueue());
+                self.held.enqueue(&actor, to);
+            }
+            fits
+        });
         backlog.queries += collected.marks.len();
         backlog.is_urgent = collected.is_urgent;
         if backlog.is_urgent && !backlog.receipts.is_empty() {
@@ -353,7 +386,8 @@ impl Courier {
             self.learn(from, UnstableFact::Decided(to), since);
         } else {
             let reason = pair.failure.as_ref().map(|(reason, _)| reason.clone());
-            pair.back_off(reason.unwrap_or_else(|| "the receiver did not take it".to_owned()));
+            let reason = reason.unwrap_or_else(|| "the receiver did not take it".to_owned());
+            self.held.remove_batch(&to, pair.back_off(reason));
         }
     }
 
@@ -421,7 +455,8 @@ impl Courier {
         match fact {
             UnstableFact::Queued(to) | UnstableFact::Decided(to) => {
                 if let Some(pair) = pair_of(&mut self.actors, &actor, &to) {
-                    pair.back_off(reason.to_owned());
+                    self.held
+                        .remove_batch(&to, pair.back_off(reason.to_owned()));
                 }
             }
             UnstableFact::Settled { is_query: true, .. } => self.end_query(&actor),
@@ -429,11 +464,26 @@ impl Courier {
         }
     }
 
+    /// Makes a collection due for the next sender that waits for this receiver.
+    fn collect_next_for(&mut self, to: &Key) {
+        if let Some(from) = self.held.dequeue(to)
+            && let Some(backlog) = self.actors.get_mut(&from)
+            && let Some(pair) = backlog.pairs.get_mut(to)
+        {
+            pair.dequeue();
+            backlog.set_due(&from, &mut self.due);
+        }
+    }
+
     fn settle(&mut self, from: Key, to: Key) {
-        let Some(backlog) = self.actors.get_mut(&from) else {
+        let backlog = self.actors.get_mut(&from);
+        let Some(mut pair) = backlog.and_then(|it| it.pairs.remove(&to)) else {
             return;
         };
-        let Some(mut pair) = backlog.pairs.remove(&to) else {
+        self.held.remove_batch(&to, pair.bytes());
+        // The next sender is collected first, so that this one cannot keep the receiver's share.
+        self.collect_next_for(&to);
+        let Some(backlog) = self.actors.get_mut(&from) else {
             return;
         };
         let Some((index, outcome)) = pair.decided.take() else {
@@ -476,6 +526,9 @@ impl Courier {
 
     fn tick(&mut self) {
         self.window.tick();
+        for to in self.held.awaited() {
+            self.collect_next_for(&to);
+        }
         for (actor, backlog) in &mut self.actors {
             if backlog.tick() {
                 backlog.set_due(actor, &mut self.due);

@@ -29,12 +29,14 @@
 //! | `backlog.rs` | the courier's batches and receipts for one actor |
 //! | `needless_marks.rs` | the high-water marks that wait to be forgotten |
 //! | `window.rs` | limits the courier's requests in flight |
+//! | `held_bytes.rs` | limits the memory of the courier's batches |
 //! | `messages.rs` | what a courier asks an actor, and the replies |
 //! | `pause.rs` | stops the couriers during an export |
 //! | `report.rs` | what a courier tells operators |
 
 mod backlog;
 mod courier;
+mod held_bytes;
 mod messages;
 mod needless_marks;
 mod outbox;

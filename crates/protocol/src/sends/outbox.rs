@@ -200,6 +200,13 @@ impl QueuedSend {
     }
 }
 
+impl Delivery {
+    /// How many bytes the sender's outbox frees, at least, when this send to `to` is settled.
+    pub fn entry_bytes(&self, to: &Key) -> usize {
+        ENTRY_BYTES + to.name().len() + self.call.len()
+    }
+}
+
 impl HighWaterMark {
     /// The mark of a delivery.
     pub fn of(delivery: &Delivery, outcome: SendOutcome, epoch: Epoch) -> Self {
@@ -234,6 +241,14 @@ impl SendChange {
     /// Whether a handler has made sends.
     pub fn has_sends(&self) -> bool {
         matches!(self, Self::Commit(it) if !it.sends.is_empty())
+    }
+
+    /// The size of the high-water mark that it writes.
+    pub fn mark_bytes(&self) -> usize {
+        match self {
+            Self::Commit(it) => weight(&[], it.mark.as_slice()),
+            Self::None | Self::Settle(_) | Self::Import(_) | Self::Resume => 0,
+        }
     }
 
     /// By how many bytes the send state grows, at most.

@@ -212,6 +212,107 @@ fn under_load_a_send_takes_two_requests_and_an_idle_pair_ends_with_empty_send_st
 }
 
 #[test]
+fn collections_wait_in_order_while_the_courier_holds_its_limit_of_bytes() {
+    let mut courier = Courier::new(Planted::NONE);
+    courier.set_bytes_max(1_000);
+    for name in ["a", "c", "d", "e"] {
+        let (actor, has_marks) = (key(name), false);
+        courier.handle(CourierInput::Wake { actor, has_marks });
+        courier.set_backup_bytes(&key(name), 600);
+    }
+    let collected = |courier: &mut Courier| {
+        let effects = std::iter::from_fn(|| courier.next_effect());
+        Vec::from_iter(effects.filter_map(|effect| match effect {
+            CourierEffect::Ask { to, .. } => Some(to),
+            _ => None,
+        }))
+    };
+    let answer = |courier: &mut Courier, name, batches| {
+        courier.handle(CourierInput::Answered {
+            purpose: Purpose::Collect(key(name)),
+            since: Epoch(1),
+            reply: Ok(SendReply::Collected(Collected {
+                batches,
+                ..Collected::default()
+            })),
+        });
+    };
+    assert_eq!(collected(&mut courier), [key("a"), key("c")]);
+    let calm = ClusterConditions::default();
+    answer(
+        &mut courier,
+        "a",
+        vec![batch(&outbox(vec![send("b", 500)]), 1, &calm)],
+    );
+    assert_eq!(collected(&mut courier), []);
+    answer(&mut courier, "c", Vec::new());
+    assert_eq!(collected(&mut courier), [key("d")]);
+    courier.handle(CourierInput::Stable(Err("a disk hangs".to_owned())));
+    assert_eq!(collected(&mut courier), [key("e")]);
+}
+
+#[test]
+fn a_backlog_for_one_receiver_does_not_hold_up_the_sends_to_another() {
+    let mut courier = Courier::new(Planted::NONE);
+    courier.set_bytes_max(8_000);
+    let senders = Vec::from_iter((0..20).map(|it| key(&format!("s{it}"))));
+    for actor in senders.iter().cloned().chain([key("other")]) {
+        let has_marks = false;
+        courier.handle(CourierInput::Wake {
+            actor: actor.clone(),
+            has_marks,
+        });
+        courier.set_backup_bytes(&actor, 2_000);
+    }
+    // Returns the collected actors, and the deliveries, which it leaves unanswered.
+    let run = |courier: &mut Courier| {
+        let (mut collected, mut open, since) = (Vec::new(), Vec::new(), Epoch(1));
+        while let Some(effect) = courier.next_effect() {
+            let CourierEffect::Ask { to, purpose, .. } = effect else {
+                courier.handle(CourierInput::Stable(Ok(())));
+                continue;
+            };
+            if !matches!(purpose, Purpose::Collect(_)) {
+                open.push((to, purpose));
+                continue;
+            }
+            let receiver = if senders.contains(&to) {
+                "slow"
+            } else {
+                "quick"
+            };
+            let sends = outbox(vec![send(receiver, 2_000)]);
+            let reply = Ok(SendReply::Collected(Collected {
+                batches: vec![batch(&sends, 1, &ClusterConditions::default())],
+                ..Collected::default()
+            }));
+            courier.handle(CourierInput::Answered {
+                purpose,
+                since,
+                reply,
+            });
+            collected.push(to);
+        }
+        (collected, open)
+    };
+    let (_, open) = run(&mut courier);
+    let [(slow, purpose), (quick, _)] = &open[..] else {
+        panic!("{open:?}");
+    };
+    assert_eq!([slow, quick], [&key("slow"), &key("quick")]);
+
+    // The other senders wait in order, and are not collected meanwhile.
+    (0..100).for_each(|_| courier.handle(CourierInput::Tick));
+    assert_eq!(run(&mut courier).0, []);
+    courier.handle(CourierInput::Answered {
+        purpose: purpose.clone(),
+        since: Epoch(1),
+        reply: Ok(SendReply::Decided(ReceiptOutcome::Accepted)),
+    });
+    assert_eq!(run(&mut courier).0, [key("s1")]);
+}
+
+#[test]
 fn a_backlog_and_a_crowded_receiver_are_settled_without_a_tick() {
     let mut pair = TwoActors::new();
     let requests = pair.send(200);

@@ -101,6 +101,8 @@ pub struct HistoryChange {
     pub send_change: SendChange,
     /// By how many bytes the backup grows for new events.
     pub growth: usize,
+    /// How many bytes the edit frees in the history, or lets its expiry timer free.
+    pub freed: usize,
 }
 
 /// The change that a request made to the state.
@@ -219,6 +221,18 @@ impl Backup {
         let next = next.and_then(Result::ok);
         let of_timers = next.map_or((0, 0), |next| (self.timers.weight(), next.weight()));
         (after + of_timers.1).saturating_sub(before + of_timers.0)
+    }
+
+    /// How many bytes this change frees in the state, the jobs and the history.
+    pub fn freed_by(&self, change: &BackupChange) -> usize {
+        let before = self.state.as_ref().map_or(0, |state| state.len());
+        let of_state = match &change.state {
+            StateChange::None => 0,
+            StateChange::State(state) => before.saturating_sub(state.len()),
+            StateChange::Deleted => before + self.timers.weight() + self.jobs().weight(),
+        };
+        let of_history = change.history.as_ref().map_or(0, |it| it.freed);
+        of_state + self.jobs().freed_by(&change.jobs) + of_history
     }
 
     /// For checks: shrinks the dedup window, and plants defects.

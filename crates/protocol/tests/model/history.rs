@@ -35,6 +35,8 @@ struct Histories {
     events: u8,
     events_per_page: usize,
     retention: Retention,
+    /// How many events are emitted without a limit, before that retention applies.
+    unlimited: u8,
     /// How many deletions, power losses and lost pages may happen.
     faults: u8,
     planted: Planted,
@@ -73,6 +75,8 @@ struct State {
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Action {
     Emit,
+    /// The actor takes a step of a split.
+    Split,
     Read,
     /// The disks catch up.
     Sync,
@@ -207,6 +211,7 @@ impl Model for Histories {
     fn actions(&self, s: &State, actions: &mut Vec<Action>) {
         actions.extend([Action::Read, Action::Sync]);
         actions.extend((s.events < self.events).then_some(Action::Emit));
+        actions.extend(s.records.history.oversized().map(|_| Action::Split));
         for index in 0..s.records.outbox.len() {
             actions.extend([Action::Deliver(index), Action::Settle(index)]);
         }
@@ -231,7 +236,17 @@ impl Model for Histories {
                 records.lineage.push(s.events);
                 s.firsts.push(records.lineage[0]);
                 let events = vec![NewEvent { nonce, data }];
-                self.edit(records, HistoryEdit::Append(events, self.retention));
+                let retention = match s.events > self.unlimited {
+                    true => self.retention,
+                    false => Retention::UNLIMITED,
+                };
+                self.edit(records, HistoryEdit::Append(events, retention));
+            }
+            Action::Split => {
+                let keys = records.history.pages_to_split();
+                let stored = keys.iter().filter_map(|key| records.pages.get(key));
+                let pages = stored.flat_map(|it| it.recent.clone()).collect();
+                self.edit(records, HistoryEdit::Trim(pages));
             }
             Action::Read => _ = self.read(&mut s),
             Action::Sync => s.durable = records.clone(),
@@ -299,8 +314,17 @@ fn model(events: u8, events_per_page: usize, kept: Option<u64>, faults: u8) -> H
         events,
         events_per_page,
         retention: kept.map_or(Retention::UNLIMITED, |it| Retention::UNLIMITED.count(it)),
+        unlimited: 0,
         faults,
         planted: Planted::NONE,
+    }
+}
+
+/// Two pages are in one segment, and the third event lowers the limit to two events.
+fn lowered(faults: u8) -> Histories {
+    Histories {
+        unlimited: 2,
+        ..model(3, 1, Some(2), faults)
     }
 }
 
@@ -320,6 +344,12 @@ fn a_reader_gets_each_event_once_or_is_told_through_deletions_and_power_losses()
     }
 }
 
+#[test]
+fn a_split_segment_is_read_and_deleted_like_any_other() {
+    let (faults, states) = at_depth((0, 7_887), (1, 129_840), (1, 129_840));
+    check(lowered(faults), states);
+}
+
 #[cfg(debug_assertions)]
 #[test]
 fn each_planted_defect_of_histories_is_found() {
@@ -333,6 +363,7 @@ fn each_planted_defect_of_histories_is_found() {
         (Defect::TagUnchecked, model(4, 4, Some(1), 1), RECREATED),
         (Defect::OutboxUnread, model(3, 1, None, 1), HONEST),
         (Defect::DeletionOvertakes, model(3, 1, None, 1), CLEAN),
+        (Defect::SplitRenamesPages, lowered(0), HONEST),
     ] {
         let planted = defect.into();
         assert_violates(Histories { planted, ..model }, property);

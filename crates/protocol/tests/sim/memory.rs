@@ -249,7 +249,7 @@ impl Cluster {
             refusing: refusing.clone(),
             // One record for each shard and tick.
             for_copies: self.budgets.get(&me.place).map(|_| 1),
-            for_updates: None,
+            ..Headroom::default()
         };
         (0..SHARDS)
             .for_each(|shard| self.shard(p, shard, Input::Headroom(Box::new(headroom.clone()))));

@@ -3,7 +3,9 @@
 use std::fs;
 use std::process::Command;
 
+use crate::support::process::KillOnDrop;
 use crate::support::sandbox::{PROGRAM, Sandbox, run};
+use crate::support::wait_until;
 
 #[test]
 fn the_defaults_fit_into_a_container_and_options_still_win() {
@@ -32,6 +34,43 @@ fn the_defaults_fit_into_a_container_and_options_still_win() {
         "--waiting-bytes 134217728",
     ] {
         assert!(first.contains(option), "no {option}: {ended:?}");
+    }
+}
+
+#[test]
+fn the_budget_follows_the_limit_of_the_container() {
+    let sandbox = Sandbox::lenient();
+    let (system, groups) = (sandbox.path("system"), sandbox.path("groups"));
+    fs::create_dir(&system).expect("a directory");
+    fs::write(&groups, "0::/\n").expect("its group");
+    let set_limit = |mib: u64| {
+        fs::write(system.join("draft"), (mib << 20).to_string()).expect("a limit");
+        fs::rename(system.join("draft"), system.join("memory.max")).expect("a limit");
+    };
+    set_limit(512);
+    let (system, groups) = (system.display(), groups.display());
+    let mount = format!(
+        "mount --bind '{system}' /sys/fs/cgroup && mount --bind '{groups}' /proc/$$/cgroup"
+    );
+    if !sandbox.can_mount(&mount) {
+        return;
+    }
+    let _nodes = [("a", None), ("b", Some("--memory-max=2G"))].map(|(name, budget)| {
+        let mut node = sandbox.with_mounts(&mount);
+        node.args([PROGRAM, name, "--no-shell"]).args(budget);
+        KillOnDrop::spawn(node.stderr(sandbox.open_log(name)))
+    });
+    sandbox.wait_logged("b", "2048 MiB is above the 512 MiB of this container");
+    for mib in [512, 256, 1_024] {
+        set_limit(mib);
+        let expected = format!("memory_max: {}\n", mib << 20);
+        wait_until(&expected, || {
+            sandbox.eval("a", "counters").stdout.contains(&expected)
+        });
+    }
+    set_limit(1);
+    for name in ["a", "b"] {
+        sandbox.wait_logged(name, "more than the 1 MiB of its container");
     }
 }
 

@@ -26,7 +26,7 @@
 
 use super::layout::Layout;
 use crate::site::{self, Site};
-use crate::types::{Key, NodeId};
+use crate::types::{Key, NodeId, is_page};
 use crate::view::View;
 
 /// Which members lack memory, and how much this shard may still take. The default sets no limit.
@@ -44,6 +44,11 @@ pub struct Headroom {
     /// The same for later versions of local records, for tombstones, and for the reports of a key
     /// recovery.
     pub for_updates: Option<usize>,
+    /// The most bytes of the records in `slots/retained.rs`.
+    pub for_retained: Option<usize>,
+    /// The most bytes of the dropped records in `slots/dirty.rs`. Only a failed disk may lose
+    /// those, since no reply relies on it.
+    pub for_final_versions: Option<usize>,
 }
 
 impl Headroom {
@@ -64,9 +69,14 @@ impl Headroom {
         }
     }
 
-    /// Whether `key` cannot be created, since a member that would store it is full.
+    /// Whether `key` cannot be created, since a member that would store it is full. The page of a
+    /// history only moves out of an outbox, so it may use the reserve.
     pub(crate) fn is_full_for(&self, layout: &Layout, key: &Key) -> bool {
-        !self.full.is_empty() && layout.top(key).any(|id| self.full.contains(id))
+        let full = match is_page(key.kind()) {
+            true => &self.refusing,
+            false => &self.full,
+        };
+        !full.is_empty() && layout.top(key).any(|id| full.contains(id))
     }
 }
 

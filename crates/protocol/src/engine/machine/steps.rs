@@ -302,6 +302,7 @@ impl Engine {
     /// Handles an update of the members' memory status. Reads may have waited for a keeper that is
     /// now full, and copies for one that has headroom again.
     fn set_headroom(&mut self, leased: bool, headroom: Headroom, out: &mut dyn Effects) {
+        self.slots.limit_dropped(&headroom);
         let before =
             std::mem::replace(&mut self.cx.headroom, headroom.above(self.slots.bytes())).refusing;
         let now = &self.cx.headroom.refusing;

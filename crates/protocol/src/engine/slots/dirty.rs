@@ -126,10 +126,22 @@ impl DirtyRecords {
         }
         self.dropped.push(key.clone());
         self.dropped_bytes += size_of::<Key>();
-        if self.dropped_bytes > DROPPED_BYTES_MAX {
-            (self.final_versions, self.held, self.dropped) = Default::default();
-            (self.dropped_bytes, self.has_lost_track) = (0, true);
+        self.shrink_to(DROPPED_BYTES_MAX);
+    }
+
+    /// Forgets all dropped slots if they take more than that. The disk then needs a compaction.
+    /// The numbers of their checkpoints stay, so that the old files outlast their release.
+    pub(super) fn shrink_to(&mut self, bytes_max: usize) {
+        if self.dropped_bytes <= bytes_max {
+            return;
         }
+        let next = self.checkpoint.number + 1;
+        if !self.dropped.is_empty() && self.held.back().is_none_or(|it| it.0 < next) {
+            self.held.push_back((next, Vec::new()));
+        }
+        self.held.iter_mut().for_each(|it| it.1 = Vec::new());
+        (self.final_versions, self.dropped, self.checkpoint.released) = Default::default();
+        (self.dropped_bytes, self.has_lost_track) = (0, true);
     }
 
     pub(super) fn retained(&mut self) -> &mut Retained {
@@ -304,5 +316,40 @@ fn put(
     if !off_disk.contains(&kind) {
         let (gen_, ver) = slot.version();
         to.put(kind, name, gen_, ver, slot.data());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct NoDisk;
+
+    impl RecordSink for NoDisk {
+        fn put(&mut self, _: ActorKind, _: &str, _: Epoch, _: u64, _: &[u8]) {}
+
+        fn remove(&mut self, _: ActorKind, name: &str) {
+            panic!("{name} was not forgotten");
+        }
+
+        fn is_full(&self) -> bool {
+            false
+        }
+    }
+
+    #[test]
+    fn forgotten_records_keep_the_old_files_until_they_are_released() {
+        let (mut records, mut table) = (DirtyRecords::default(), SlotTable::default());
+        records.dropped.push(Key::new(ActorKind(1), "b"));
+        records.dropped_bytes = size_of::<Key>();
+        records.shrink_to(0);
+        let mut checkpoint = |number, released| {
+            records.begin(&table, (number, released), None, &[]);
+            let end = records.copy_next(&mut table, &mut NoDisk).expect("no work");
+            (end.oldest_held, end.has_lost_track)
+        };
+        assert_eq!(checkpoint(1, 0), (Some(1), true));
+        assert_eq!(checkpoint(2, 0), (Some(1), false));
+        assert_eq!(checkpoint(3, 1), (None, false));
     }
 }

@@ -174,15 +174,21 @@ impl Inventory {
     }
 
     pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
+        let slot = self.take(key)?;
+        if let Some(dirty) = &mut self.derived.dirty {
+            dirty.drop_slot(key, &slot);
+        }
+        Some(slot)
+    }
+
+    /// Removes a slot, and leaves its record on the disk.
+    pub(super) fn take(&mut self, key: &Key) -> Option<Slot> {
         let slot = self.table.remove(key)?;
         if !self.derived.timers.is_empty() {
             self.derived.timers.remove(key);
         }
         self.derived.wake_ups.set(|| key.clone(), false);
         self.derived.leave(&slot);
-        if let Some(dirty) = &mut self.derived.dirty {
-            dirty.drop_slot(key, &slot);
-        }
         Some(slot)
     }
 

@@ -32,6 +32,7 @@ use super::containers::table::{SlotRole, SlotTable, Tagged};
 use super::containers::timers::TimerIndex;
 use super::effect::Effects;
 use super::epoch::context::StepContext;
+use super::epoch::headroom::Headroom;
 use super::epoch::layout::ViewDiff;
 use super::messages::Copied;
 use crate::blob::Blob;
@@ -178,8 +179,9 @@ impl Slots {
         self.inventory.insert(&key, slot);
     }
 
-    pub(super) fn remove(&mut self, key: Swept<'_>) -> Option<Slot> {
-        self.inventory.remove(&key)
+    /// Removes a slot that the caller replaces by a later version. So the disk needs no copy of it.
+    pub(super) fn take_for_replacement(&mut self, key: Swept<'_>) -> Option<Slot> {
+        self.inventory.take(&key)
     }
 
     /// Drops the tombstone of `key`, if it has this version.
@@ -304,6 +306,15 @@ impl Slots {
     pub(super) fn record_purged(&mut self, epoch: Epoch) {
         if let Some(retained) = self.inventory.retained() {
             retained.purge(epoch);
+        }
+    }
+
+    /// Forgets the dropped records that the memory has no headroom for.
+    pub(super) fn limit_dropped(&mut self, headroom: &Headroom) {
+        if let Some((dirty, _)) = self.inventory.for_checkpoint() {
+            dirty.shrink_to(headroom.for_final_versions.unwrap_or(usize::MAX));
+            let retained = dirty.retained();
+            retained.shrink_to(headroom.for_retained.unwrap_or(usize::MAX));
         }
     }
 

@@ -14,8 +14,8 @@ use std::collections::VecDeque;
 use crate::blob::Blob;
 use crate::types::{Epoch, Key};
 
-/// The most bytes that the records may take. The limit is reached only if disks have been marked
-/// failed. The oldest records are then evicted.
+/// The most bytes that the records may take. The limit is reached only while a disk hangs, and is
+/// lower once one is marked failed. The oldest records are then evicted.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The dropped records, oldest first.
@@ -49,7 +49,12 @@ impl Retained {
         };
         self.bytes += dropped.bytes();
         self.records.push_back(dropped);
-        while self.bytes > BYTES_MAX {
+        self.shrink_to(BYTES_MAX);
+    }
+
+    /// Evicts the oldest records until the others fit. The latest one stays, whatever its size.
+    pub(super) fn shrink_to(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max && self.records.len() > 1 {
             self.forget_oldest();
         }
     }

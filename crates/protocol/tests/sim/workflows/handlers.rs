@@ -154,6 +154,7 @@ impl Actor {
             next,
             send_change,
             growth,
+            freed: 0,
         }))
     }
 

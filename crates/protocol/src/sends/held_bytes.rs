@@ -1,0 +1,80 @@
+//! Limits the memory of a courier's batches, and of its collections in progress.
+//!
+//! At the limit, further collections wait in order. No batch waits for a collection, so each frees
+//! its bytes in the end. One receiver gets only a share of the limit, so that a slow one does not
+//! hold up the collections for the others. A batch beyond that share is dropped, and its sender
+//! waits in the receiver's queue until it is collected again.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::types::Key;
+
+/// How many receivers share the limit.
+const SHARES: usize = 8;
+
+/// A batch of at most this size does not count against its receiver's share. So a few short sends
+/// need not wait for the backlog of other senders.
+const SMALL_BATCH_BYTES: usize = 1_024;
+
+/// The bytes that a courier holds.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct HeldBytes {
+    pub(super) total: usize,
+    pub(super) max: usize,
+    by_receiver: BTreeMap<Key, usize>,
+    /// The senders that wait for each receiver. No queue is empty.
+    queues: BTreeMap<Key, VecDeque<Key>>,
+}
+
+impl HeldBytes {
+    pub(super) fn unlimited() -> Self {
+        Self {
+            total: 0,
+            max: usize::MAX,
+            by_receiver: BTreeMap::new(),
+            queues: BTreeMap::new(),
+        }
+    }
+
+    /// Counts a batch. Returns false if its receiver already had its share.
+    pub(super) fn add_batch(&mut self, to: &Key, bytes: usize) -> bool {
+        self.total += bytes;
+        bytes <= SMALL_BATCH_BYTES || {
+            let held = self.by_receiver.entry(to.clone()).or_default();
+            std::mem::replace(held, *held + bytes) <= self.max / SHARES
+        }
+    }
+
+    pub(super) fn enqueue(&mut self, from: &Key, to: &Key) {
+        let queue = self.queues.entry(to.clone()).or_default();
+        queue.push_back(from.clone());
+    }
+
+    /// The receivers for which senders wait.
+    pub(super) fn awaited(&self) -> Vec<Key> {
+        self.queues.keys().cloned().collect()
+    }
+
+    /// The next sender in the queue of this receiver, if its share has headroom.
+    pub(super) fn dequeue(&mut self, to: &Key) -> Option<Key> {
+        let has_headroom = self.by_receiver.get(to) <= Some(&(self.max / SHARES));
+        let queue = self.queues.get_mut(to).filter(|_| has_headroom)?;
+        let next = queue.pop_front();
+        if queue.is_empty() {
+            self.queues.remove(to);
+        }
+        next
+    }
+
+    pub(super) fn remove_batch(&mut self, to: &Key, bytes: usize) {
+        self.total -= bytes;
+        if bytes > SMALL_BATCH_BYTES
+            && let Some(held) = self.by_receiver.get_mut(to)
+        {
+            *held -= bytes;
+            if *held == 0 {
+                self.by_receiver.remove(to);
+            }
+        }
+    }
+}

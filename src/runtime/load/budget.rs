@@ -1,0 +1,84 @@
+//! The memory budget of a node. It follows the limit of the container, unless it was set.
+
+use std::env;
+
+use crate::config::memory::Mib;
+use crate::log::{info, warn};
+use crate::protocol::memory::{GROW, Usage};
+use crate::protocol::types::NodeName;
+
+use crate::runtime::report::cluster_log::TARGET;
+
+/// The limit is read again after so many samples: once a second.
+const READ_EVERY: u64 = 10;
+
+/// From this percentage of the budget on, memory that the node cannot account for is reported.
+const UNEXPLAINED_PERCENT: u64 = 30;
+
+/// How much memory a node may take, as it was configured.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    /// None: the limit of the container or the machine applies.
+    pub(crate) bytes: Option<u64>,
+    /// Whether the cluster keeps headroom for a failover.
+    pub(crate) reserves_for_failover: bool,
+    /// Whether to use only the node's own counters and ignore the resident size, because other
+    /// nodes of a test share the process.
+    pub(crate) ignores_process: bool,
+}
+
+/// A budget, with the current limit.
+#[derive(Debug, Default)]
+pub(super) struct CurrentBudget {
+    pub(super) configured: Budget,
+    /// The limit of the container or the machine. None if it is unknown.
+    pub(super) limit: Option<u64>,
+    samples: u64,
+    has_warned_of_allocator: bool,
+}
+
+impl CurrentBudget {
+    /// None if there is no limit.
+    pub(super) fn bytes(&self) -> Option<u64> {
+        self.configured.bytes.or(self.limit)
+    }
+
+    /// Counts a sample, and returns whether the limit should be read again.
+    pub(super) fn is_due(&mut self) -> bool {
+        self.samples += 1;
+        !self.configured.ignores_process && self.samples.is_multiple_of(READ_EVERY)
+    }
+
+    /// Adopts a limit, and logs what a new one means. If none could be read, the last one stays.
+    pub(super) fn set_limit(&mut self, node: &NodeName, limit: Option<u64>) {
+        let Some(limit) = limit.filter(|it| Some(*it) != self.limit) else {
+            return;
+        };
+        match (self.configured.bytes, self.limit.replace(limit)) {
+            (Some(budget), _) if budget > limit => {
+                let (budget, limit) = (Mib(budget), Mib(limit));
+                warn!(target: TARGET, %node, "the memory budget of {budget} is above the {limit} of this container or machine, so the kernel may kill the node before it refuses writes; lower or omit --memory-max (NodeBuilder::memory_max)");
+            }
+            (None, Some(before)) => {
+                let (before, limit) = (Mib(before), Mib(limit));
+                info!(target: TARGET, %node, "the memory limit has changed from {before} to {limit}, and the budget with it");
+            }
+            (Some(_), _) | (None, None) => {}
+        }
+    }
+
+    /// Warns once if glibc's arenas may be filling the budget.
+    pub(super) fn check_allocator(&mut self, node: &NodeName, usage: &Usage) {
+        let unexplained = usage.resident.saturating_sub(usage.stored + usage.active);
+        if cfg!(target_env = "gnu")
+            && !self.has_warned_of_allocator
+            && usage.resident >= usage.watermark(GROW)
+            && unexplained >= usage.watermark(UNEXPLAINED_PERCENT)
+            && env::var_os("MALLOC_ARENA_MAX").is_none()
+        {
+            self.has_warned_of_allocator = true;
+            let (resident, unexplained) = (Mib(usage.resident), Mib(unexplained));
+            warn!(target: TARGET, %node, "this process takes {resident}, of which {unexplained} belong to no actor; the system allocator keeps freed memory for each thread, and can exceed the budget; if you use it, start the program with MALLOC_ARENA_MAX=1");
+        }
+    }
+}
