@@ -110,7 +110,10 @@ impl Run {
         let Some((_, place)) = cluster.rng.pick(&running).filter(|_| harms) else {
             return;
         };
-        let copy = self.copies.get(&place).filter(|_| self.swaps_stores);
+        // Only another store can show that a copy is old.
+        let mut others = cluster.disks.iter().filter(|(at, _)| **at != place);
+        let swaps = self.swaps_stores && others.any(|(_, disk)| disk.manifest().is_some());
+        let copy = self.copies.get(&place).filter(|_| swaps);
         let (what, disk) = match copy {
             Some(copy) => ("stores swapped for old copies", copy.clone()),
             None => ("stores lost", Disk::new(StoreId(cluster.rng.next_u64()))),
