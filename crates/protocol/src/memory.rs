@@ -537,13 +537,13 @@ mod tests {
             full.admit_write(&key, cost(1, 1)),
             Err(NoHeadroom::NoCredit)
         );
-        let mut beyond = ledger(&[usage(892_000); 3]);
+        let mut beyond = ledger(&[usage(902_000); 3]);
         assert_eq!(beyond.admit_write(&key, cost(1_000, 1_000)), Ok(()));
         assert_eq!(
             beyond.admit_write(&key, cost(1, 9)),
             Err(NoHeadroom::NoCredit)
         );
-        let mut exhausted = ledger(&[usage(940_000); 3]);
+        let mut exhausted = ledger(&[usage(950_000); 3]);
         assert_eq!(
             exhausted.admit_write(&key, cost(1, 9)),
             Err(NoHeadroom::Full)

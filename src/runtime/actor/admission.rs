@@ -84,10 +84,14 @@ impl WriteAdmission<'_> {
         if adds == 0 {
             return Ok(());
         }
-        // The record of a page is a little larger than its entry, but the outbox must not keep it.
-        let frees = match is_delivery && is_page(self.instance.key.kind()) {
-            true => adds,
-            false => done.map_or(0, |it| it.entry_bytes + backup.freed_by(&it.change)),
+        let frees = if first_copy > 0 && memory.is_degraded() {
+            // A keeper may refuse this copy, and the write would then wait for it.
+            0
+        } else if is_delivery && is_page(self.instance.key.kind()) {
+            // The record of a page is a little larger than its entry, which must leave the outbox.
+            adds
+        } else {
+            done.map_or(0, |it| it.entry_bytes + backup.freed_by(&it.change))
         };
         let (adds, frees) = (adds as u64, frees as u64);
         memory.admit(&self.instance.key, WriteCost { adds, frees })
