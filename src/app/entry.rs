@@ -63,10 +63,10 @@ type Setup<'a> = Box<dyn FnOnce(ArgMatches) -> LocalBoxFuture<'a, Result<App, Bo
 /// `status`, `--remsh` and the other tools, and they work without your required flags.
 ///
 /// The process re-executes itself once, to [configure its allocator](statekeeper::guide::memory).
-/// It also starts copies of itself: the guardian, the other nodes of `--cluster`, and the node if
-/// the process is the first one of a container. So `main` should do nothing else before, except to
-/// install a `tracing` subscriber of your own. Without one, each panic outside an actor is one line
-/// of the log, with the level ERROR. With one, panics go to the panic hook as usual.
+/// The process also starts copies of itself: the guardian, the other nodes of `--cluster`, and the
+/// node if the process is the first one of a container. So `main` should do nothing else before,
+/// except to install a `tracing` subscriber of your own. Without one, each panic outside an actor
+/// is one line of the log, with the level ERROR. With one, panics go to the panic hook as usual.
 ///
 /// Your parser must use clap 4. Later releases add flags and variables to [`Options`], so give
 /// yours names that are specific to your application.

@@ -73,6 +73,14 @@ fn refused(nodes: &[Node]) -> u64 {
     nodes.iter().map(|it| it.vitals().writes_refused).sum()
 }
 
+async fn until_a_state_fits(node: &Node) {
+    let text = text(node, usize::MAX);
+    until("a state is created", async || {
+        set(&text, 'a', BYTES).await.is_ok()
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_full_cluster_delivers_its_backlog_and_then_grows_again() -> Res {
     let (stage, reached) = watch::channel(0);
@@ -105,11 +113,7 @@ async fn a_full_cluster_delivers_its_backlog_and_then_grows_again() -> Res {
         })
         .await;
     }
-    let text = text(&nodes[0], usize::MAX);
-    until("a state is created", async || {
-        set(&text, 'a', BYTES).await.is_ok()
-    })
-    .await;
+    until_a_state_fits(&nodes[0]).await;
     Ok(())
 }
 
@@ -172,10 +176,6 @@ async fn one_event_under_a_lowered_retention_frees_a_full_cluster() -> Res {
         page.is_ok_and(|it| it.start.number() == 91 && it.events.len() == 10)
     })
     .await;
-    let text = text(&nodes[0], usize::MAX);
-    until("a state is created", async || {
-        set(&text, 'a', BYTES).await.is_ok()
-    })
-    .await;
+    until_a_state_fits(&nodes[0]).await;
     Ok(())
 }
