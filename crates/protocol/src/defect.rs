@@ -226,6 +226,8 @@ defects! {
     AnyIncarnationFollows,
     /// A node that abandons its leader looks for another one in the same incarnation.
     OldIncarnationLooks,
+    /// A node joins in the incarnation that its peers have forgotten.
+    ForgottenJoins,
     /// A cluster that replaces a lost one does not continue its epochs.
     AnotherCluster,
     /// A node that learns of its eviction drops its data without asking for confirmation.
@@ -425,7 +427,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 133);
+        assert_eq!(Defect::ALL.len(), 134);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

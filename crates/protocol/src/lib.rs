@@ -127,7 +127,8 @@
 //!   all members have disks, the view carries the report, and opens an outage or waits for the
 //!   stores.
 //! - **Forget** (`membership/operator/forget.rs`). An operator's `forget` declares a node dead
-//!   (manual downing), unless the node is still heard.
+//!   (manual downing), unless the node is still heard. A forgotten node that still runs joins only
+//!   as its next incarnation.
 //! - **Leave** (`membership/operator/leave.rs`). A leaver whose barrier is complete sends a
 //!   farewell, so that the other members need not wait for its lease to expire.
 //! - **Membership validation** (`membership/validate.rs`). The membership refuses messages that no

@@ -57,6 +57,10 @@ impl Members {
             return Ok(());
         }
         validate::check_hello(&hello)?;
+        if let Some(forgotten) = forget::own_end(&self.facts, &hello) {
+            self.begin_next_incarnation(forgotten, out);
+            return Ok(());
+        }
         let view = hello.view.clone();
         if let Some(bootstrapped) = &view
             && self.clusters().moves_with(from, bootstrapped)

@@ -1,15 +1,21 @@
 //! Carries out an operator's `forget` (manual downing): the named nodes count as dead and nobody
 //! waits for them, unless this node still hears them.
 //!
+//! Hellos repeat the forgotten incarnations for good, and a member that does not hear one counts it
+//! as dead. So such an incarnation must not join later: a short partition would evict it during its
+//! lease. A node that was only unreachable begins its next incarnation when it learns this.
+//!
 //! Rule: **Forget** (views).
 //!
 //! [`Forgets`] owns the pending commands. It reads the facts and the failure detector, and marks
 //! names in the contacts.
 
+use crate::defect::Defect;
 use crate::membership::commands::PendingCommands;
 use crate::membership::facts::Facts;
 use crate::membership::interface::{CommandFailure, Effect};
 use crate::membership::joining::discovery::Contacts;
+use crate::membership::joining::join;
 use crate::membership::liveness::failure_detector::FailureDetector;
 use crate::membership::messages::Hello;
 use crate::types::{Millis, NodeId, NodeName};
@@ -81,6 +87,15 @@ impl Forgets {
 pub(crate) fn vouched_for(facts: &Facts, health: &FailureDetector, hello: &Hello) -> Vec<NodeId> {
     let is_gone = |id: &&NodeId| facts.view.contains(id) && !health.heard_lately(facts, id);
     hello.forgotten.iter().filter(is_gone).cloned().collect()
+}
+
+/// The forgotten incarnation of this node's name, if the hello ends the current one.
+pub(crate) fn own_end(facts: &Facts, hello: &Hello) -> Option<u64> {
+    let mut forgotten = hello.forgotten.iter();
+    let last = forgotten
+        .find(|id| id.name == facts.me.id.name)?
+        .incarnation;
+    (join::is_stale(facts, last) && !facts.planted.has(Defect::ForgottenJoins)).then_some(last)
 }
 
 /// Why `name` cannot be forgotten, if it cannot.
@@ -187,6 +202,28 @@ mod tests {
         net.sims[1].list(3);
         net.until(8_000, "it comes all the same", |net| {
             net.serving(&[0, 1, 2])
+        });
+    }
+
+    #[test]
+    fn a_node_that_was_forgotten_while_it_ran_joins_as_its_next_incarnation() {
+        breaks(Defect::ForgottenJoins, |planted| {
+            let mut net = listed(3);
+            net.sims[1].node.plant(planted);
+            net.link(1, 2);
+            net.isolate(&[1], &[0, 2]);
+            net.unlink(2, 1, false);
+            net.run(2_000);
+            let names = vec![name(1)];
+            net.input(2, Input::Forget { names, token: 5 });
+            net.until(2_000, "a pair", |net| net.serving(&[0, 2]));
+            net.partitions.clear();
+            net.unlink(1, 2, false);
+            net.until(9_000, "it joins", |net| net.serving(&[0, 1, 2]));
+            let node = &net.sims[0].node;
+            let forgotten = Vec::from_iter(node.contacts().forgotten());
+            assert_eq!(forgotten, [member(1, 1).id]);
+            !node.view().contains(&forgotten[0])
         });
     }
 
