@@ -154,14 +154,7 @@ const OF_OUTAGES: [Defect; 4] = [
 
 /// The defects that runs with disks must find.
 #[cfg(debug_assertions)]
-const OF_DISKS: [Defect; 6] = [
-    Defect::LossFromLatest,
-    Defect::OldCopyUnseen,
-    Defect::JoinerKeeps,
-    Defect::BaseWithoutSyncRound,
-    Defect::DurableOnOne,
-    Defect::AnswersFirst,
-];
+const OF_DISKS: [Defect; 2] = [Defect::LossFromLatest, Defect::BaseWithoutSyncRound];
 
 /// Within how many runs a planted defect must show. Any change of a message changes the runs, and
 /// rare defects need many.
@@ -176,11 +169,11 @@ const DEFECT_SEEDS: u64 = 6_000;
 /// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
 /// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
-/// degraded read or an early drop. Runs with disks are slow, and miss thirteen more. Runs with
+/// degraded read or an early drop. Runs with disks are slow, and miss eighteen more. Runs with
 /// workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or the rule's
 /// own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 70] = [
+const UNSEEN: [Defect; 75] = [
     Defect::TagUnchecked,
     Defect::PausedTimerFires,
     Defect::QuarantinedAtFirstLoss,
@@ -251,6 +244,11 @@ const UNSEEN: [Defect; 70] = [
     Defect::FirstRankingOnly,
     Defect::JoinerEmpties,
     Defect::OutdatedLeftOut,
+    Defect::OldCopyUnseen,
+    Defect::JoinerKeeps,
+    Defect::DurableOnOne,
+    Defect::AnswersFirst,
+    Defect::ForgottenJoins,
 ];
 
 /// One kind of run.
@@ -350,6 +348,14 @@ fn workflows_take_effect_once_and_fail_only_for_a_reason() {
     simulate_all("workflows", workflows::run, seeds, cases);
 }
 
+/// A seed shows a defect only if it passes without that defect.
+#[cfg(debug_assertions)]
+fn assert_passes_unplanted(simulate: Simulate, seed: u64) {
+    if let Err(failure) = simulate(seed, Planted::NONE, false) {
+        panic!("seed {seed} fails without a defect: {}", failure.what);
+    }
+}
+
 #[cfg(debug_assertions)]
 #[test]
 fn workflows_show_false_quarantines_forgotten_replies_and_hung_disks() {
@@ -357,6 +363,7 @@ fn workflows_show_false_quarantines_forgotten_replies_and_hung_disks() {
         let seeds = (first..4 * WORKFLOW_SEEDS).step_by(workflows::SCENARIOS as usize);
         let mut failures = seeds.filter_map(|seed| {
             let failure = workflows::run(seed, defect.into(), false).err()?;
+            assert_passes_unplanted(workflows::run, seed);
             Some(format!("{defect:?}: seed {seed}: {:.200}", failure.what))
         });
         let found = failures.find(|it| it.contains(violation));
@@ -399,6 +406,7 @@ fn each_defect_is_found() {
         match run_all(1..DEFECT_SEEDS + 1, |seed| simulate(seed, planted, false)) {
             Ok(_) => unseen.push(defect),
             Err((seed, failure)) => {
+                assert_passes_unplanted(simulate, seed);
                 let what = failure.what.lines().next().unwrap_or_default();
                 println!("{defect:?}: seed {seed}: {what:.120}");
             }

@@ -110,9 +110,16 @@ impl Run {
         let Some((_, place)) = cluster.rng.pick(&running).filter(|_| harms) else {
             return;
         };
+        let others = cluster.disks.iter().filter(|(at, _)| **at != place);
+        let manifests = others.filter_map(|(_, disk)| disk.manifest());
+        let latest = manifests.max_by_key(|it| it.epoch);
+        // `docs/disks.md` names this limit: one of two members cannot detect that it was replaced.
+        let own = cluster.disks[&place].manifest().map(|it| it.epoch);
+        if latest.is_some_and(|it| it.members().count() <= 2 && Some(it.epoch) < own) {
+            return;
+        }
         // Only another store can show that a copy is old.
-        let mut others = cluster.disks.iter().filter(|(at, _)| **at != place);
-        let swaps = self.swaps_stores && others.any(|(_, disk)| disk.manifest().is_some());
+        let swaps = self.swaps_stores && latest.is_some();
         let copy = self.copies.get(&place).filter(|_| swaps);
         let (what, disk) = match copy {
             Some(copy) => ("stores swapped for old copies", copy.clone()),
