@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use tempfile::TempDir;
@@ -58,7 +58,22 @@ pub(crate) fn bank() -> &'static Path {
     })
 }
 
-static SANDBOXES: AtomicU8 = AtomicU8::new(1);
+/// Returns a loopback address that this process has not returned before. All of 127.0.0.0/8 is
+/// loopback. So no test takes a port that another test holds, or that its restarted node needs
+/// again. The process id separates test runs on one machine.
+fn unused_address() -> Ipv4Addr {
+    const PER_PROCESS: u32 = 1 << 11;
+    const PROCESSES: u32 = 1 << 12;
+    static USED: AtomicU32 = AtomicU32::new(0);
+
+    let number = USED.fetch_add(1, Ordering::Relaxed);
+    assert!(
+        number < PER_PROCESS,
+        "too many sandboxes: raise PER_PROCESS"
+    );
+    let offset = std::process::id() % PROCESSES * PER_PROCESS + number;
+    Ipv4Addr::from_bits(Ipv4Addr::new(127, 64, 0, 0).to_bits() + offset)
+}
 
 /// The isolated environment of one test. If dropped while the test fails, it prints the logs of all
 /// its nodes.
@@ -80,14 +95,9 @@ impl Sandbox {
                 .create(path)
                 .expect("a directory");
         }
-        // All of 127.0.0.0/8 is loopback. With one address per sandbox, no node takes a port that a
-        // restarted node of another test needs again.
-        let [.., high, low] = std::process::id().to_be_bytes();
-        let number = SANDBOXES.fetch_add(1, Ordering::Relaxed);
-        let ip = Ipv4Addr::new(127, 64 + high % 128, low, number);
         Self {
             dir,
-            ip,
+            ip: unused_address(),
             lenient: false,
         }
     }
