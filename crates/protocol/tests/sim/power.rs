@@ -113,9 +113,11 @@ impl Run {
         let others = cluster.disks.iter().filter(|(at, _)| **at != place);
         let manifests = others.filter_map(|(_, disk)| disk.manifest());
         let latest = manifests.max_by_key(|it| it.epoch);
-        // `docs/disks.md` names this limit: one of two members cannot detect that it was replaced.
+        // Older stores cannot detect that all later ones are gone, if they look like a majority.
+        // They may with an old copy among them, or as one of two members.
         let own = cluster.disks[&place].manifest().map(|it| it.epoch);
-        if latest.is_some_and(|it| it.members().count() <= 2 && Some(it.epoch) < own) {
+        let older = latest.filter(|it| Some(it.epoch) < own);
+        if older.is_some_and(|it| self.swaps_stores || it.members().count() <= 2) {
             return;
         }
         // Only another store can show that a copy is old.
