@@ -20,8 +20,9 @@ const BYTES_MAX: usize = 2 * 1024 * 1024;
 const IDLE_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const KEPT_MS: u64 = 5_000;
 
-/// The most events that a reader copies at once.
+/// The most events that a reader copies at once, and the most bytes before the last of them.
 const BATCH_MAX: usize = 32;
+const BATCH_BYTES_MAX: usize = 256 * 1024;
 
 /// An actor, and whether its readers see only durable events.
 type FeedKey = (Key, bool);
@@ -53,6 +54,8 @@ struct FeedBuffer {
     /// Consecutive events, each with the time of its arrival.
     events: VecDeque<(StoredEvent, u64)>,
     bytes: usize,
+    /// Its share of the node's memory budget, in bytes.
+    share: Option<usize>,
     /// Why the task has ended.
     end: Option<CallError>,
 }
@@ -68,6 +71,11 @@ pub(crate) enum FeedRead {
 }
 
 impl Feeds {
+    /// The share of each feed in that many bytes.
+    pub(crate) fn share_of(&self, bytes: usize) -> usize {
+        bytes / lock(&self.0).len().max(1)
+    }
+
     /// The feed of an actor. If it is new, the caller must start its task.
     pub(crate) fn join(
         self: &Arc<Self>,
@@ -125,10 +133,20 @@ impl Feed {
             return FeedRead::Elsewhere;
         }
         let events = buffer.events.range(next as usize..).take(BATCH_MAX);
+        let mut bytes = 0;
+        let events = events.take_while(|it| {
+            bytes += it.0.data.len();
+            bytes - it.0.data.len() < BATCH_BYTES_MAX
+        });
         match Vec::from_iter(events.map(|it| it.0.clone())) {
             events if events.is_empty() => FeedRead::Nothing,
             events => FeedRead::Events(events),
         }
+    }
+
+    /// Limits the buffer to that many bytes, from its next change on.
+    pub(crate) fn set_share(&self, bytes: usize) {
+        lock(&self.buffer).share = Some(bytes);
     }
 
     /// Appends the pages that follow `before`, and drops the events up to the history's `floor`.
@@ -174,6 +192,7 @@ impl FeedBuffer {
         while let Some((event, arrival_ms)) = self.events.front() {
             let is_old = now_ms.abs_diff(*arrival_ms) >= KEPT_MS;
             let bytes_max = if is_old { IDLE_BYTES_MAX } else { BYTES_MAX };
+            let bytes_max = bytes_max.min(self.share.unwrap_or(usize::MAX));
             if self.bytes <= bytes_max && event.position.number() > floor {
                 break;
             }

@@ -88,6 +88,11 @@ pub(crate) trait Changes {
 
     /// The feeds that the readers of this node share.
     fn feeds(&self) -> Arc<Feeds>;
+
+    /// How many bytes the memory budget leaves for each feed.
+    fn feed_share(&self) -> usize {
+        usize::MAX
+    }
 }
 
 /// Tasks, time and randomness, which a simulation makes deterministic.

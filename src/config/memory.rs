@@ -61,7 +61,7 @@ impl RssReader {
 /// None if it is unknown, also for the moment.
 pub(crate) fn budget() -> Option<u64> {
     let machine = bytes_of("MemTotal:", &read(Path::new("/proc/meminfo")).ok()?);
-    let limit = limit_of(&read(Path::new(GROUPS)).ok()?, Path::new(ROOT)).ok()?;
+    let limit = read_limit().ok()?;
     limit.map(|it| it as u64).into_iter().chain(machine).min()
 }
 
@@ -82,7 +82,11 @@ fn bytes_of(label: &str, text: &str) -> Option<u64> {
 
 /// The current limit of the container, in bytes.
 pub(super) fn limit() -> Option<usize> {
-    limit_of(&read(Path::new(GROUPS)).ok()?, Path::new(ROOT)).ok()?
+    read_limit().ok()?
+}
+
+fn read_limit() -> io::Result<Option<usize>> {
+    limit_of(&read(Path::new(GROUPS))?, Path::new(ROOT))
 }
 
 /// The lowest limit of these cgroups and their ancestors. A container may see only its own cgroup,

@@ -117,6 +117,12 @@ impl Node {
         self.shared.stats.meters.get_or_init(Meters::new);
     }
 
+    /// How many bytes the HTTP server may hold for clients that do not read.
+    #[doc(hidden)]
+    pub fn memory_for_slow_clients(&self) -> usize {
+        self.shared.memory().for_slow_clients()
+    }
+
     /// The statistics that the HTTP API and the HTTP server share.
     #[doc(hidden)]
     pub fn http_stats(&self) -> &HttpStats {

@@ -2,12 +2,11 @@
 
 use std::convert::Infallible;
 use std::error::Error;
-use std::io::{self, IoSlice};
+use std::io;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
@@ -20,9 +19,9 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use socket2::{SockRef, TcpKeepalive};
 use statekeeper::http_stats::{CloseReason, HttpStats};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
@@ -30,6 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use super::handler::RequestHandler;
 use super::node::HttpServerNode;
 use super::slots::{EvictionEntry, SlotGrant};
+use super::stream::{BlockedWrites, ConnectionShare, CountedStream};
 use crate::http::{Admitted, Body, Counted, keep_alive};
 
 /// The timeout for a TLS handshake.
@@ -55,6 +55,7 @@ pub(super) struct HttpConnection {
     pub(super) peer: SocketAddr,
     pub(super) handler: RequestHandler,
     pub(super) node: Arc<HttpServerNode>,
+    pub(super) blocked: Arc<Mutex<BlockedWrites>>,
     /// Changes when the server shuts down gracefully, and closes when it stops waiting.
     pub(super) closing: watch::Receiver<()>,
 }
@@ -71,13 +72,16 @@ impl HttpConnection {
         let _ = SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_MAX);
         let mut stream = TimeoutStream::new(stream);
         stream.set_write_timeout(Some(STALL_MAX));
-        let stream = CountedStream {
-            stream: Box::pin(stream),
+        let stream = Box::pin(stream);
+        let share = ConnectionShare {
             _permit: slot.permit,
+            node: Arc::clone(&self.node),
+            blocked: Arc::clone(&self.blocked),
         };
         let (mut closing, node) = (self.closing.clone(), Arc::clone(&self.node));
         let served = async {
             let Some(tls) = tls else {
+                let stream = CountedStream::new(stream, |it| it.get_ref(), share);
                 return self.requests(stream, &slot.entry).await;
             };
             let stream = tokio::select! {
@@ -85,7 +89,10 @@ impl HttpConnection {
                 _ = closing.changed() => return None,
             };
             match stream {
-                Ok(Ok(stream)) => self.requests(stream, &slot.entry).await,
+                Ok(Ok(stream)) => {
+                    let stream = CountedStream::new(stream, |it| it.get_ref().0.get_ref(), share);
+                    self.requests(stream, &slot.entry).await
+                }
                 // The client has closed it, as a TCP health check does.
                 Ok(Err(error)) if error.kind() != io::ErrorKind::InvalidData => None,
                 _ => Some(CloseReason::Handshake),
@@ -111,6 +118,7 @@ impl HttpConnection {
             handler,
             node,
             mut closing,
+            ..
         } = self;
         let is_exempt = AtomicBool::new(false);
         let exempt = || is_exempt.load(Relaxed) || entry.exempt() && !is_exempt.swap(true, Relaxed);
@@ -175,48 +183,4 @@ fn close_reason(error: &hyper::Error, stats: &HttpStats) -> Option<CloseReason> 
     }
     let cause = error.source()?.downcast_ref::<io::Error>()?;
     (cause.kind() == io::ErrorKind::TimedOut).then_some(CloseReason::Stalled)
-}
-
-/// A socket that holds its slot, also after an upgrade has handed it to the application.
-struct CountedStream {
-    stream: Pin<Box<TimeoutStream<TcpStream>>>,
-    _permit: OwnedSemaphorePermit,
-}
-
-type Polled<T> = Poll<io::Result<T>>;
-
-impl AsyncRead for CountedStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        to: &mut ReadBuf<'_>,
-    ) -> Polled<()> {
-        self.stream.as_mut().poll_read(cx, to)
-    }
-}
-
-impl AsyncWrite for CountedStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Polled<usize> {
-        self.stream.as_mut().poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Polled<usize> {
-        self.stream.as_mut().poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled<()> {
-        self.stream.as_mut().poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled<()> {
-        self.stream.as_mut().poll_shutdown(cx)
-    }
 }

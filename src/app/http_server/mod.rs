@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `slots.rs` | the connection limit, and eviction at that limit |
 //! | `connection.rs` | serves one connection, with its timeouts |
+//! | `stream.rs` | the memory of the connections whose clients do not read |
 //! | `handler.rs` | the service, type-erased |
 //! | `node.rs` | the node whose metrics and shutdown the server follows |
 //! | `tls.rs` | reads the certificate, and follows its renewals |
@@ -12,6 +13,7 @@ mod connection;
 pub(crate) mod handler;
 pub(crate) mod node;
 mod slots;
+mod stream;
 mod tls;
 
 use std::convert::Infallible;
@@ -51,6 +53,7 @@ const FINISH_MAX: Duration = Duration::from_secs(5);
 /// | seven eighths of them for those two kinds | a further one can be closed like any other; a further WebSocket gets the status 503 |
 /// | 32 KiB and 100 headers in the head of a request | the status 431 |
 /// | 10 s for a TLS handshake, 65 min for the next head, 30 s without reading | the connection is closed |
+/// | a share of the [node](Self::node)'s memory budget for clients that do not read | the one that has waited longest is closed |
 ///
 /// The size of a body and the time of a handler are up to the service. So is a WebSocket: close
 /// idle ones, or they keep later ones out. An event stream on a route without the token can be
@@ -167,6 +170,7 @@ impl HttpServer {
 
     async fn accept(&self, handler: RequestHandler, closing: &watch::Sender<()>) -> Infallible {
         let slots = ConnectionSlots::new(self.connections_max);
+        let blocked = Arc::default();
         loop {
             let Ok((stream, peer)) = self.listener.accept().await else {
                 sleep(ACCEPT_BACKOFF).await;
@@ -181,6 +185,7 @@ impl HttpServer {
                 peer,
                 handler: handler.clone(),
                 node: Arc::clone(&self.node),
+                blocked: Arc::clone(&blocked),
                 closing: closing.subscribe(),
             };
             tokio::spawn(connection.serve(stream, self.tls.as_ref().map(Tls::acceptor), slot));

@@ -146,6 +146,7 @@ async fn catch_up(
     reader: Option<HistoryReader>,
 ) -> Result<Option<HistoryReader>, CallError> {
     let now_ms = || source.transport.now_ms();
+    feed.set_share(source.transport.feed_share());
     let Some(mut reader) = reader else {
         let recent = source.ask((None, HistoryQuery::Recent)).await?;
         let before = recent.pages.first().map_or(recent.end, |it| it.before);

@@ -321,6 +321,11 @@ impl Changes for NodeTransport {
         let feeds = self.node().map(|it| Arc::clone(&it.subscriptions.feeds));
         feeds.unwrap_or_default()
     }
+
+    fn feed_share(&self) -> usize {
+        let bytes = self.node().map_or(0, |it| it.memory().for_feeds());
+        self.feeds().share_of(bytes)
+    }
 }
 
 impl Executor for NodeTransport {

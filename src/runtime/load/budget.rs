@@ -15,6 +15,10 @@ const READ_EVERY: u64 = 10;
 /// From this percentage of the budget on, memory that the node cannot account for is reported.
 const UNEXPLAINED_PERCENT: u64 = 30;
 
+/// The memory of a container beside its node's process: the init process, the guardian, and the
+/// kernel's tables.
+const BESIDE_PROCESS: u64 = 6 << 20;
+
 /// How much memory a node may take, as it was configured.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Budget {
@@ -41,6 +45,12 @@ impl CurrentBudget {
     /// None if there is no limit.
     pub(super) fn bytes(&self) -> Option<u64> {
         self.configured.bytes.or(self.limit)
+    }
+
+    /// The bytes outside the process that count against the budget. A configured budget is for the
+    /// process alone.
+    pub(super) fn beside_process(&self) -> u64 {
+        self.configured.bytes.map_or(BESIDE_PROCESS, |_| 0)
     }
 
     /// Counts a sample, and returns whether the limit should be read again.

@@ -15,7 +15,7 @@ use crate::config::{self, memory::RssReader};
 use crate::protocol::SHARDS;
 use crate::protocol::durability::DiskStatus;
 use crate::protocol::engine::Headroom;
-use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, Usage, WriteCost};
+use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, PASSIVATE, Usage, WriteCost};
 use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -48,6 +48,16 @@ const DROPPED_PERCENT: u64 = 1;
 /// The courier works on sends of at most this fraction of the budget at once. Each is in up to five
 /// buffers meanwhile.
 const COURIER_SHARE: u64 = 64;
+
+/// The pages of all members for one step of an export take at most this fraction of the budget.
+/// They are in several buffers too, and finally in JSON.
+const EXPORT_SHARE: u64 = 256;
+
+/// The buffers of the latest events take at most this fraction of the budget.
+const FEEDS_SHARE: u64 = 64;
+
+/// The HTTP clients that do not read may always take this fraction of the budget.
+const SLOW_CLIENTS_SHARE: u64 = 32;
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -110,7 +120,26 @@ impl NodeMemory {
 
     /// How many bytes of sends the courier may work on at once.
     pub(crate) fn for_courier(&self) -> usize {
-        let bytes = self.budget().map(|it| usize::try_from(it / COURIER_SHARE));
+        self.share(COURIER_SHARE)
+    }
+
+    /// How many bytes the feeds of all actors may buffer.
+    pub(crate) fn for_feeds(&self) -> usize {
+        self.share(FEEDS_SHARE)
+    }
+
+    /// How many bytes the HTTP clients that do not read may hold. A node with free memory gives
+    /// them half of it.
+    pub(crate) fn for_slow_clients(&self) -> usize {
+        let usage = self.usage();
+        let free = usage.watermark(PASSIVATE).saturating_sub(usage.resident);
+        let half = usize::try_from(free / 2).unwrap_or(usize::MAX);
+        half.max(self.share(SLOW_CLIENTS_SHARE))
+    }
+
+    /// That fraction of the budget, in bytes.
+    fn share(&self, fraction: u64) -> usize {
+        let bytes = self.budget().map(|it| usize::try_from(it / fraction));
         bytes.and_then(Result::ok).unwrap_or(usize::MAX)
     }
 
@@ -166,6 +195,7 @@ impl NodeMemory {
         let state = &mut *lock(&self.state);
         let counted = counts.stored + counts.active;
         let measured = state.process.as_ref().and_then(RssReader::bytes);
+        let measured = measured.map(|it| it + state.budget.beside_process());
         let resident = measured.unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes().unwrap_or(u64::MAX);
         let buffers =
@@ -190,6 +220,8 @@ impl NodeMemory {
         let for_dropped = usize::try_from(own.watermark(DROPPED_PERCENT)).ok();
         headroom.for_retained = for_dropped.filter(|_| failed.peek().is_some());
         headroom.for_final_versions = for_dropped.filter(|_| failed.any(|it| it.node == me.name));
+        let members = state.ledger.peers().count() as u64 + 1;
+        headroom.for_page = usize::try_from(budget / EXPORT_SHARE / members).ok();
         self.is_any_member_short.store(
             !headroom.short.is_empty() || !headroom.full.is_empty(),
             Relaxed,

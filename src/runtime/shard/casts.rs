@@ -111,9 +111,14 @@ fn send(this_node: &ThisNode, casts: Vec<Cast>) -> impl Future<Output = ()> {
                 Ok(asked) => asked.outcome().await,
                 Err(error) => Err(error),
             };
-            // The home repeats a timer or a wake-up until it is handled, so a timeout loses
-            // nothing. If a slow handler is the cause, its own node logs that.
-            if is_repeated && matches!(outcome, Err(CallError::Unknown { .. })) {
+            // The home repeats a timer or a wake-up until it is handled, so a timeout or a full
+            // queue loses nothing. If a slow handler is the cause, its own node logs that.
+            if is_repeated
+                && matches!(
+                    outcome,
+                    Err(CallError::Unknown { .. } | CallError::Overloaded)
+                )
+            {
                 continue;
             }
             let failed = outcome.and_then(|outcome| match outcome.is_empty() {

@@ -57,13 +57,18 @@ pub struct ListedBackup {
 
 impl Page {
     /// The page with the backups of a range that ends before `to`. Large backups shorten the range.
-    /// `all` has each key with its generation, version and backup.
-    pub(super) fn of_backups(mut to: u64, mut all: Vec<(Key, Epoch, u64, &[u8])>) -> Self {
+    /// `all` has each key with its generation, version and backup. `bytes_max` lowers the limit.
+    pub(super) fn of_backups(
+        mut to: u64,
+        mut all: Vec<(Key, Epoch, u64, &[u8])>,
+        bytes_max: Option<usize>,
+    ) -> Self {
+        let bytes_max = bytes_max.unwrap_or(usize::MAX).min(BACKUPS_BYTES_MAX);
         all.sort_unstable_by_key(|(key, ..)| key.hash());
         let (mut backups, mut bytes) = (Vec::<ListedBackup>::new(), 0);
         for (key, gen_, ver, data) in all {
             bytes += key.name().len() + data.len();
-            if bytes > BACKUPS_BYTES_MAX
+            if bytes > bytes_max
                 && backups
                     .last()
                     .is_some_and(|last| last.key.hash() < key.hash())

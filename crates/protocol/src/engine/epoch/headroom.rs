@@ -49,6 +49,8 @@ pub struct Headroom {
     /// The most bytes of the dropped records in `slots/dirty.rs`. Only a failed disk may lose
     /// those, since no reply relies on it.
     pub for_final_versions: Option<usize>,
+    /// The most bytes of backups in this member's page of a key scan.
+    pub for_page: Option<usize>,
 }
 
 impl Headroom {

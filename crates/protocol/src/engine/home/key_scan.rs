@@ -179,7 +179,8 @@ impl Lister<'_> {
             Slot::Own(own) => (key, own.gen_, own.ver, slot.data()),
             Slot::Rec(rec) => (key, rec.gen_, rec.ver, slot.data()),
         });
-        Some(Page::of_backups(hashes.end, backups.collect()))
+        let bytes_max = self.cx.headroom.for_page;
+        Some(Page::of_backups(hashes.end, backups.collect(), bytes_max))
     }
 
     /// Handles the answer of a member.
@@ -390,7 +391,7 @@ mod tests {
     fn backups_are_listed_only_if_each_member_sends_them() {
         let none = Msg::Keys {
             token: TOKEN,
-            page: Page::of_backups(END, Vec::new()),
+            page: Page::of_backups(END, Vec::new(), None),
         };
         for (of_c, count) in [(none.clone(), Some(1)), (answer(END, &[], 0), None)] {
             let mut shard = Fixture::of("a@h");
@@ -408,17 +409,18 @@ mod tests {
     fn large_backups_shorten_their_range_but_never_to_nothing() {
         let mut keys = ["a", "b", "c"].map(|name| Key::new(ActorKind(1), name));
         keys.sort_by_key(Key::hash);
-        for (len, count, to) in [
-            (100, 3, END),
-            (400_000, 2, keys[2].hash()),
-            (4 << 20, 1, keys[1].hash()),
+        for (len, bytes_max, count, to) in [
+            (100, None, 3, END),
+            (100, Some(250), 2, keys[2].hash()),
+            (400_000, Some(usize::MAX), 2, keys[2].hash()),
+            (4 << 20, None, 1, keys[1].hash()),
         ] {
             let data = vec![1; len];
             let all = keys
                 .iter()
                 .rev()
                 .map(|key| (key.clone(), Epoch(1), 1, &data[..]));
-            let page = Page::of_backups(END, all.collect());
+            let page = Page::of_backups(END, all.collect(), bytes_max);
             let listed: Vec<Key> = page
                 .backups
                 .into_iter()
