@@ -190,6 +190,8 @@ defects! {
     BarrierSkipsRead,
     /// The reply to a write does not wait for a keeper that refuses copies.
     WriteWithoutKeeper,
+    /// A write that frees at least what it adds is refused like any other growth.
+    NoReserve,
     /// A full member drops a surplus record before its new holders have acknowledged it.
     SurplusDroppedEarly,
 
@@ -427,7 +429,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 134);
+        assert_eq!(Defect::ALL.len(), 135);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

@@ -126,6 +126,17 @@ const WORKFLOW_CASES: [&str; 37] = [
 ];
 const WORKFLOW_SEEDS: u64 = 128;
 
+/// The same for the runs with workflows that fill the memory.
+const BACKLOG_CASES: [&str; 6] = [
+    "writes refused as full",
+    "writes from the reserve",
+    "or_else calls handled",
+    "jobs ended",
+    "pages stored",
+    "pages deleted",
+];
+const BACKLOG_SEEDS: u64 = 16;
+
 /// The defects that runs with workflows must find: each with the first seed of the scenario that
 /// shows it, and with some words of the violation.
 #[cfg(debug_assertions)]
@@ -348,6 +359,13 @@ fn workflows_take_effect_once_and_fail_only_for_a_reason() {
     simulate_all("workflows", workflows::run, seeds, cases);
 }
 
+#[test]
+fn a_full_cluster_works_off_its_backlog() {
+    let seeds = at_depth(2, BACKLOG_SEEDS, 5_000);
+    let cases = (&BACKLOG_CASES[..], BACKLOG_SEEDS);
+    simulate_all("a_full_cluster", workflows::run_until_full, seeds, cases);
+}
+
 /// A seed shows a defect only if it passes without that defect.
 #[cfg(debug_assertions)]
 fn assert_passes_unplanted(simulate: Simulate, seed: u64) {
@@ -400,6 +418,8 @@ fn each_defect_is_found() {
             moves::run
         } else if OF_MEMORY.contains(defect) {
             memory::run
+        } else if *defect == Defect::NoReserve {
+            workflows::run_until_full
         } else {
             run
         };

@@ -3,10 +3,10 @@
 
 use crate::call::{self, CallFailure, Transient};
 use crate::protocol::dedup::is_long;
+use crate::protocol::defect::Planted;
 use crate::protocol::engine::{Ran, Request, SLOT_BYTES};
-use crate::protocol::memory::{NoHeadroom, WriteCost};
-use crate::protocol::shard::{Backup, FailureKind, StateChange};
-use crate::protocol::types::is_page;
+use crate::protocol::memory::NoHeadroom;
+use crate::protocol::shard::{Backup, BackupChange, FailureKind, PendingWrite};
 
 use super::activation::Instance;
 use super::done::Done;
@@ -28,39 +28,24 @@ impl WriteAdmission<'_> {
     /// request has failed.
     #[inline]
     pub(super) fn admit(&self, backup: &Backup, done: Option<&Done>) -> Result<(), NoHeadroom> {
-        let (change, timers, reply) = match done {
-            Some(done) => (&done.change.state, &done.change.timers[..], &done.reply[..]),
-            None => (&StateChange::None, &[][..], &[][..]),
-        };
         let (memory, request) = (&self.this_node.memory, self.request);
-        // The deletion of a page has sends, but frees far more than they take.
-        let is_free = match change {
-            StateChange::State(_) => false,
-            _ if is_page(self.instance.key.kind()) => true,
-            StateChange::Deleted => !done.is_some_and(|it| it.change.send_change.has_sends()),
-            StateChange::None => false,
+        let unchanged = BackupChange::default();
+        let write = PendingWrite {
+            key: &self.instance.key,
+            backup,
+            change: done.map_or(&unchanged, |it| &it.change),
+            entry_bytes: done.map_or(0, |it| it.entry_bytes),
+            planted: Planted::NONE,
         };
-        if is_free {
+        if write.is_free() {
             return Ok(());
         }
-        let of_rest = done.map_or(0, |done| {
-            let of_history = done.change.history.as_ref().map_or(0, |it| it.growth);
-            // A high-water mark needs no credit. It is about as small as an empty outbox entry, and
-            // is forgotten soon after that is freed.
-            let of_sends = done.change.send_change.growth() - done.change.send_change.mark_bytes();
-            of_history + of_sends + backup.jobs().growth(&done.change.jobs)
-        });
-        let is_delivery = done.is_some_and(|it| it.entry_bytes > 0);
-        let is_write = matches!(change, StateChange::State(_))
-            || !timers.is_empty()
-            || of_rest > 0
-            || is_delivery;
-        let makes_version = is_write || request.once || backup.is_timer_firing();
-        let first_copy = match backup.state() {
+        let reply = done.map_or(&[][..], |it| &it.reply);
+        let makes_version = write.is_write() || request.once || backup.is_timer_firing();
+        let missing_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
                 SLOT_BYTES + state.len()
             }
-            None if is_write => SLOT_BYTES,
             Some(_) | None => 0,
         };
         // A read that creates no version counts too: its reply goes into the record when the actor
@@ -80,21 +65,15 @@ impl WriteAdmission<'_> {
             }
             _ => 0,
         };
-        let adds = first_copy + window + of_rest + backup.growth(change, timers);
-        if adds == 0 {
+        let Some(mut cost) = write.cost(missing_copy + window) else {
             return Ok(());
-        }
-        let frees = if first_copy > 0 && memory.is_degraded() {
-            // A keeper may refuse this copy, and the write would then wait for it.
-            0
-        } else if is_delivery && is_page(self.instance.key.kind()) {
-            // The record of a page is a little larger than its entry, which must leave the outbox.
-            adds
-        } else {
-            done.map_or(0, |it| it.entry_bytes + backup.freed_by(&it.change))
         };
-        let (adds, frees) = (adds as u64, frees as u64);
-        memory.admit(&self.instance.key, WriteCost { adds, frees })
+        // A keeper may refuse a first copy, and the write would then wait for it.
+        let is_new = backup.state().is_none() && write.is_write();
+        if missing_copy > 0 || is_new && memory.is_degraded() {
+            cost.frees = 0;
+        }
+        memory.admit(&self.instance.key, cost)
     }
 
     /// The outcome of a request that is not admitted. A read is still answered, although its id is

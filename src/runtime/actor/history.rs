@@ -142,17 +142,15 @@ impl HistoryEditor<'_> {
                 ..Committed::default()
             })),
         };
-        // The sends of a deletion must leave also while memory is short.
-        let of_sends = if is_append { send_change.growth() } else { 0 };
-        let of_before = self.backup.history().map_or(0, StoredHistory::weight);
-        let growth = (next.weight() + of_sends).saturating_sub(of_before);
+        let mut change = HistoryChange::of(self.backup, next, send_change, is_append);
+        let next = &change.next;
         let oversized = next.oversized().filter(|_| self.may_split());
         // The split of a segment frees it later. So its steps are admitted while memory is short,
         // and so is the event that brings the new limits.
         let is_split = is_trim || next.retention != before.retention;
         let of_split = oversized.or(before.oversized()).filter(|_| is_split);
-        let freed = (before.bytes() + growth as u64).saturating_sub(next.bytes());
-        let freed = usize::try_from(freed + of_split.map_or(0, |it| it.bytes));
+        change.freed +=
+            of_split.map_or(0, |it| usize::try_from(it.bytes).unwrap_or(usize::MAX / 4));
         let is_stuck = is_trim && next.segments == before.segments;
         let split_ms = oversized.map(|_| now_ms + if is_stuck { SPLIT_RETRY_MS } else { 0 });
         // An append leaves an earlier timer alone. Any other edit replaces the timer.
@@ -167,12 +165,7 @@ impl HistoryEditor<'_> {
                 ..StoredTimer::new(due, u64::MAX, Blob::EMPTY)
             }));
         }
-        done.change.history = Some(Box::new(HistoryChange {
-            next,
-            send_change,
-            growth,
-            freed: freed.unwrap_or(usize::MAX / 2),
-        }));
+        done.change.history = Some(Box::new(change));
         Ok(())
     }
 

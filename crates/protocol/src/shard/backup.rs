@@ -208,7 +208,7 @@ impl Backup {
     }
 
     /// By how many bytes the state and the timers would grow with this change.
-    pub fn growth(&self, change: &StateChange, timers: &[TimerChange]) -> usize {
+    pub(super) fn growth(&self, change: &StateChange, timers: &[TimerChange]) -> usize {
         let before = self.state.as_ref().map_or(0, |state| state.len());
         let after = match change {
             StateChange::None => before,
@@ -224,7 +224,7 @@ impl Backup {
     }
 
     /// How many bytes this change frees in the state, the jobs and the history.
-    pub fn freed_by(&self, change: &BackupChange) -> usize {
+    pub(super) fn freed_by(&self, change: &BackupChange) -> usize {
         let before = self.state.as_ref().map_or(0, |state| state.len());
         let of_state = match &change.state {
             StateChange::None => 0,

@@ -22,7 +22,7 @@
 //! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
-//! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs` |
+//! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs`, `write_cost.rs` |
 //! | possible poison messages | `suspicion.rs` |
 //! | casts, timers, watchers and deleted actors | `casts.rs`, `fire_timers.rs`, `watchers.rs`, `deleted.rs` |
 //! | types and containers, without rules | `frame.rs`, `requests.rs`, `keys.rs` |
@@ -56,6 +56,7 @@ mod suspicion;
 #[cfg(test)]
 mod tests;
 mod watchers;
+mod write_cost;
 
 use std::convert::Infallible;
 
@@ -86,6 +87,7 @@ pub use input::{Input, Leased};
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
 pub use watchers::WATCH_POLL_MS;
+pub use write_cost::PendingWrite;
 
 /// One shard of the key space on one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -98,6 +98,8 @@ pub struct Plan {
     /// In those runs: the percentage of calls with a client id, and how many events an actor keeps.
     pub calls_with_ids: u64,
     pub events_kept: Option<u64>,
+    /// In those runs: whether the clients fill the memory budgets.
+    pub fills_memory: bool,
 }
 
 /// How many machines there are where nodes share them.
@@ -166,6 +168,7 @@ impl Plan {
             has_workflows: false,
             calls_with_ids: 0,
             events_kept: None,
+            fills_memory: false,
         };
         // No RNG here: another draw would change the runs of all seeds.
         plan.shares_machines = plan.clients == 3;

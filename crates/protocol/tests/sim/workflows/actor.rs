@@ -10,11 +10,12 @@ use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::dedup::DEDUP_WINDOW_LEN;
 use statekeeper_protocol::engine::{Ran, Request};
 use statekeeper_protocol::jobs::{JobChange, JobDecision, JobReply, JobRequest, RetryPolicy};
+use statekeeper_protocol::memory::{MemoryLedger, NoHeadroom};
 use statekeeper_protocol::sends::{
     Collect, Collected, Committed, Delivery, NUMBERS_PER_MS, ReceiptOutcome, Screening, SendChange,
     SendOutcome, SendReply, SendRequest, SendState, Settlement,
 };
-use statekeeper_protocol::shard::{Backup, BackupChange, FailureKind, Retry};
+use statekeeper_protocol::shard::{Backup, BackupChange, FailureKind, PendingWrite, Retry};
 use statekeeper_protocol::types::{Epoch, Key, is_page};
 
 use super::messages::{Call, Failure, Message, Operation, replied};
@@ -87,6 +88,7 @@ pub enum Turn {
 pub struct Context<'a> {
     pub conditions: &'a ClusterConditions,
     pub isolation: &'a mut Isolation,
+    pub ledger: &'a mut MemoryLedger,
     pub now_ms: u64,
     pub plan: &'a Plan,
     pub rng: &'a mut Rng,
@@ -399,6 +401,17 @@ impl Actor {
         change: BackupChange,
         cx: &mut Context<'_>,
     ) -> Ran {
+        if let Err(why) = self.admit(request, &change, cx) {
+            cx.count(match why {
+                NoHeadroom::Full => "writes refused as full",
+                NoHeadroom::NoCredit => "writes without credit",
+            });
+            let reply = Failure::Transient.outcome();
+            let data = self
+                .backup
+                .fail(request, &reply, FailureKind::NoHeadroom, || cx.now_ms);
+            return Ran::Unchanged { reply, data };
+        }
         let of_history = change.history.as_ref();
         if change.send_change.has_sends() || of_history.is_some_and(|it| it.send_change.has_sends())
         {
@@ -409,6 +422,39 @@ impl Actor {
             .write_with(request, &reply, change, || cx.now_ms);
         let data = written.expect("the backup fits");
         Ran::Done { reply, data }
+    }
+
+    fn admit(
+        &self,
+        request: &Request,
+        change: &BackupChange,
+        cx: &mut Context<'_>,
+    ) -> Result<(), NoHeadroom> {
+        if !cx.plan.fills_memory {
+            return Ok(());
+        }
+        let write = PendingWrite {
+            key: &self.key,
+            backup: &self.backup,
+            change,
+            entry_bytes: match Operation::of(request) {
+                Operation::Sends(SendRequest::Deliver(it))
+                    if !matches!(change.send_change, SendChange::None) =>
+                {
+                    it.entry_bytes(&self.key)
+                }
+                _ => 0,
+            },
+            planted: cx.plan.planted,
+        };
+        let Some(cost) = write.cost(0).filter(|_| !write.is_free()) else {
+            return Ok(());
+        };
+        cx.ledger.admit_write(&self.key, cost)?;
+        if cx.ledger.own().is_full() {
+            cx.count("writes from the reserve");
+        }
+        Ok(())
     }
 
     fn fail(&mut self, request: &Request, failure: Failure, cx: &Context<'_>) -> Ran {

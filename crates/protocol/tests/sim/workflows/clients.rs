@@ -50,6 +50,7 @@ impl Cluster {
     /// Makes a call whose handler sends, sets a timer, starts a job or emits events.
     pub(super) fn call_any(&mut self) {
         let work = match self.rng.between(0, 10) {
+            0..=2 if self.plan.fills_memory => Work::Send(self.rng.between(10, 40) as u8),
             0..=2 => Work::Send(1),
             3 => Work::Send(self.rng.between(2, 8) as u8),
             4 | 5 => Work::Timer,

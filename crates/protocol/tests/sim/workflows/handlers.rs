@@ -26,6 +26,8 @@ pub struct State {
     pub last_fact: FactId,
     /// The id of the last event, or 0.
     pub last_event: u64,
+    /// In a run that fills the memory: one byte for each send that has arrived.
+    arrivals: Vec<u8>,
 }
 
 impl State {
@@ -48,6 +50,9 @@ impl Actor {
         };
         let Call { message, work, .. } = handler.call;
         state.record(Fact::Handled(message), cx);
+        if cx.plan.fills_memory && handler.delivery.is_some() {
+            state.arrivals.push(0);
+        }
         cx.count(match message.0 {
             Kind::Request => "requests handled",
             Kind::Send => "sends handled",
@@ -148,14 +153,11 @@ impl Actor {
             page_bytes: PAGE_BYTES,
             planted: cx.plan.planted,
         };
+        let is_append = matches!(edit, HistoryEdit::Append(..));
         let sends = next.edit(edit, of_edit);
-        let (send_change, growth) = (self.send_change(sends, None, cx), 0);
-        Some(Box::new(HistoryChange {
-            next,
-            send_change,
-            growth,
-            freed: 0,
-        }))
+        let send_change = self.send_change(sends, None, cx);
+        let change = HistoryChange::of(&self.backup, next, send_change, is_append);
+        Some(Box::new(change))
     }
 
     /// The change of the send state for these new sends, and for the send that has arrived.
@@ -197,6 +199,8 @@ fn new_call(kind: Kind, is_poison: bool, cx: &mut Context<'_>) -> Call {
         call.busy_until_ms = cx.now_ms + rng.between(0, 10_000);
     }
     call.work = match rng.between(0, 10) {
+        // A handler that adds more than it frees may wait for good.
+        _ if cx.plan.fills_memory => Work::None,
         0 | 1 => Work::Send(1),
         2 => Work::Emit(1),
         _ => Work::None,

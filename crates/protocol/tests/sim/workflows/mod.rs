@@ -17,10 +17,12 @@
 //! | `node.rs` | runs the actors and the courier of a node, and makes their requests |
 //! | `jobs.rs` | the tasks of jobs |
 //! | `shutdown.rs` | graceful restarts and full shutdowns |
+//! | `budget.rs` | the memory budgets |
 //! | `clients.rs` | callers, and readers of events |
 //! | `faults.rs` | operations and faults |
 
 mod actor;
+mod budget;
 mod clients;
 mod faults;
 mod handlers;
@@ -86,7 +88,23 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
         6 => Scenario::Faults(&[Crash, PowerLoss, Operation]),
         _ => Scenario::Faults(&[Crash, Crash, PowerLoss, HungDisk, Eviction, Operation]),
     };
-    let mut run = Run::new(Cluster::new(seed, planted, traced), 0);
+    run_scenario(Cluster::new(seed, planted, traced), scenario)
+}
+
+/// One run whose clients make sends faster than their receivers take them, until the memory is
+/// full.
+pub fn run_until_full(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure> {
+    let mut cluster = Cluster::new(seed, planted, traced);
+    cluster.plan.fills_memory = true;
+    let scenario = match seed % 2 {
+        0 => Scenario::Operations,
+        _ => Scenario::Faults(&[Crash, Operation]),
+    };
+    run_scenario(cluster, scenario)
+}
+
+fn run_scenario(cluster: Cluster, scenario: Scenario) -> Result<Counts, Failure> {
+    let mut run = Run::new(cluster, 0);
     let (plan, rng) = (&mut run.cluster.plan, &mut run.cluster.side_rng);
     (plan.has_workflows, plan.has_disks) = (true, rng.percent(80));
     plan.nodes = rng.pick(&[3, 3, 4, 5]).unwrap_or_default();
@@ -102,7 +120,7 @@ pub fn run(seed: u64, planted: Planted, traced: bool) -> Result<Counts, Failure>
     plan.moves = rng.pick(&[0, 1, 3]).unwrap_or_default();
     plan.passivations = rng.pick(&[0, 1, 5]).unwrap_or_default();
     plan.calls_with_ids = rng.pick(&[0, 50, 100]).unwrap_or_default();
-    plan.events_kept = rng.percent(60).then_some(8);
+    plan.events_kept = (rng.percent(60) || plan.fills_memory).then_some(8);
     let end = run.simulate_workflows(scenario);
     judged(run.cluster, end)
 }
@@ -257,6 +275,9 @@ impl Cluster {
             .flat_map(|it| it.node.pending.values());
         if let Some(call) = pending.find(|it| matches!(it.asker, node::Asker::Client(_))) {
             return Some(format!("I4: {call:?} has no outcome"));
+        }
+        if self.is_full() {
+            return Some("M1: the cluster stays full".to_owned());
         }
         let pages = self.checker.positions.pages.iter().cloned();
         (0..ACCOUNTS).map(account).chain(pages).find_map(|key| {

@@ -9,6 +9,7 @@ use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability;
 use statekeeper_protocol::engine::{CallAnswer, Ran, Request};
 use statekeeper_protocol::membership::{self, Status};
+use statekeeper_protocol::memory::MemoryLedger;
 use statekeeper_protocol::sends::{Courier, CourierEffect, CourierInput, Purpose, SendReply};
 use statekeeper_protocol::shard::{Backup, Cast, Effect, Input, requests};
 use statekeeper_protocol::types::{Epoch, Key, NodeId};
@@ -48,6 +49,7 @@ pub struct Node {
     durable_batch: Vec<u64>,
     durable_queue: Vec<(Epoch, u64)>,
     pub shutdown: Option<Shutdown>,
+    pub ledger: MemoryLedger,
 }
 
 /// An open request, or a wait for the disks.
@@ -118,6 +120,7 @@ impl Node {
             durable_batch: Vec::new(),
             durable_queue: Vec::new(),
             shutdown: None,
+            ledger: MemoryLedger::default(),
         }
     }
 
@@ -182,6 +185,7 @@ impl Cluster {
         };
         let (me, node) = (&process.members.me().id, &mut process.node);
         node.conditions = node.conditions.next(me, view, left, now_ms);
+        node.ledger.install(me, view);
         let staying = view.ids().filter(|id| !view.leaving.contains(id));
         let before = std::mem::replace(&mut node.staying, staying.cloned().collect());
         if before.iter().any(|id| !view.contains(id)) || view.waits() {
@@ -208,6 +212,7 @@ impl Cluster {
         self.begin_durable_batch(p);
         self.drive_courier(p, CourierInput::Tick);
         self.watch_lease(p);
+        self.sample_budget(p);
     }
 
     /// Executes the effects of a shard that concern actors and their callers, and returns any
@@ -431,6 +436,7 @@ impl Cluster {
         let mut cx = Context {
             conditions: &node.conditions,
             isolation: &mut node.isolation,
+            ledger: &mut node.ledger,
             now_ms,
             plan: &self.plan,
             rng: &mut self.rng,

@@ -1,0 +1,129 @@
+//! The memory that a change of an actor adds and frees. `memory.rs` admits the write by this cost.
+
+use super::backup::{Backup, BackupChange, HistoryChange, StateChange};
+use crate::defect::{Defect, Planted};
+use crate::engine::SLOT_BYTES;
+use crate::history::StoredHistory;
+use crate::memory::WriteCost;
+use crate::sends::SendChange;
+use crate::types::{Key, is_page};
+
+/// A change that its actor has not committed yet.
+#[derive(Clone, Copy, Debug)]
+pub struct PendingWrite<'a> {
+    /// The key of the actor.
+    pub key: &'a Key,
+    /// Its backup before the change.
+    pub backup: &'a Backup,
+    /// The change.
+    pub change: &'a BackupChange,
+    /// If the request delivers a send: the size of its entry in the sender's outbox. Otherwise 0.
+    pub entry_bytes: usize,
+    /// The defect that a check has planted.
+    pub planted: Planted,
+}
+
+impl PendingWrite<'_> {
+    /// Whether the change is a deletion that needs no credit, not even for its reply.
+    #[inline]
+    pub fn is_free(&self) -> bool {
+        match self.change.state {
+            StateChange::State(_) => false,
+            // The deletion of a page has sends, but frees far more than they take.
+            _ if is_page(self.key.kind()) => true,
+            StateChange::Deleted => !self.change.send_change.has_sends(),
+            StateChange::None => false,
+        }
+    }
+
+    /// Whether the change stores anything.
+    #[inline]
+    pub fn is_write(&self) -> bool {
+        matches!(self.change.state, StateChange::State(_))
+            || !self.change.timers.is_empty()
+            || self.entry_bytes > 0
+            || self.beside_state() > 0
+    }
+
+    /// The cost of the change, if it adds `further` bytes too. None if it adds nothing.
+    #[inline]
+    pub fn cost(&self, further: usize) -> Option<WriteCost> {
+        let (backup, change) = (self.backup, self.change);
+        let is_new = backup.state().is_none() && self.is_write();
+        let of_state = backup.growth(&change.state, &change.timers);
+        let adds = further + usize::from(is_new) * SLOT_BYTES + of_state + self.beside_state();
+        let frees = match self.entry_bytes {
+            _ if adds == 0 => return None,
+            _ if self.planted.has(Defect::NoReserve) => 0,
+            // The record of a page is a little larger than its entry, which must leave the outbox.
+            1.. if is_page(self.key.kind()) => adds,
+            entry_bytes => entry_bytes + backup.freed_by(change),
+        };
+        let (adds, frees) = (adds as u64, frees as u64);
+        Some(WriteCost { adds, frees })
+    }
+
+    /// The bytes that the change adds to the history, the outbox and the jobs.
+    #[inline]
+    fn beside_state(&self) -> usize {
+        let change = self.change;
+        let of_history = change.history.as_ref().map_or(0, |it| it.growth);
+        // A high-water mark needs no credit. It is about as small as an empty outbox entry, and is
+        // forgotten soon after that is freed.
+        let of_sends = change.send_change.growth() - change.send_change.mark_bytes();
+        of_history + of_sends + self.backup.jobs().growth(&change.jobs)
+    }
+}
+
+impl HistoryChange {
+    /// The change of the history of `backup` to `next`, with its cost. `is_append` is whether it
+    /// has new events.
+    pub fn of(
+        backup: &Backup,
+        next: StoredHistory,
+        send_change: SendChange,
+        is_append: bool,
+    ) -> Self {
+        let before = backup.history();
+        // The sends of a deletion must leave also while memory is short.
+        let of_sends = if is_append { send_change.growth() } else { 0 };
+        let of_before = before.map_or(0, StoredHistory::weight);
+        let growth = (next.weight() + of_sends).saturating_sub(of_before);
+        let bytes = before.map_or(0, StoredHistory::bytes) + growth as u64;
+        let freed = usize::try_from(bytes.saturating_sub(next.bytes()));
+        Self {
+            next,
+            send_change,
+            growth,
+            freed: freed.unwrap_or(usize::MAX / 4),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::blob::Blob;
+    use crate::defect::breaks;
+    use crate::types::ActorKind;
+
+    #[test]
+    fn a_delivery_frees_its_entry_and_a_new_actor_adds_its_record() {
+        breaks(Defect::NoReserve, |planted| {
+            let change = BackupChange {
+                state: StateChange::State(Blob::from(b"state")),
+                ..BackupChange::default()
+            };
+            let write = PendingWrite {
+                key: &Key::new(ActorKind(1), "a"),
+                backup: &Backup::read(&Blob::EMPTY, 0).expect("a new actor"),
+                change: &change,
+                entry_bytes: 1_000,
+                planted,
+            };
+            let cost = write.cost(2).expect("it adds bytes");
+            assert_eq!(cost.adds, SLOT_BYTES as u64 + 5 + 2);
+            cost.frees == 1_000
+        });
+    }
+}
