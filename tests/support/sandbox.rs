@@ -21,41 +21,44 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_statekeeper");
 /// How many lines of each log a failed test shows.
 const LOG_SHOWN: usize = 120;
 
-/// The built example `bank`, a program on the entry point. `cargo test` builds it, but not with
-/// `--test`. So it is built here if it is missing or older than a source file.
+/// The built example `bank`, a program on the entry point.
 pub(crate) fn bank() -> &'static Path {
     static BANK: OnceLock<PathBuf> = OnceLock::new();
-    BANK.get_or_init(|| {
-        let bank = Path::new(PROGRAM).with_file_name("examples").join("bank");
-        let in_crate = |program| {
-            let mut command = Command::new(program);
-            command.current_dir(env!("CARGO_MANIFEST_DIR"));
-            command
+    BANK.get_or_init(|| example("bank", "examples/bank.rs"))
+}
+
+/// A built example. `cargo test` builds it, but not with `--test`. So it is built here if it is
+/// missing or older than a source file.
+pub(crate) fn example(name: &str, source: &str) -> PathBuf {
+    let binary = Path::new(PROGRAM).with_file_name("examples").join(name);
+    let in_crate = |program| {
+        let mut command = Command::new(program);
+        command.current_dir(env!("CARGO_MANIFEST_DIR"));
+        command
+    };
+    let mut newer = in_crate("find");
+    newer
+        .args(["src", "crates/protocol/src", source])
+        .args(["-name", "*.rs", "-newer"])
+        .arg(&binary);
+    let newer = newer.output().expect("find runs");
+    if !newer.status.success() || !newer.stdout.is_empty() {
+        let profile = if cfg!(debug_assertions) {
+            "test"
+        } else {
+            "release"
         };
-        let mut newer = in_crate("find");
-        newer
-            .args(["src", "crates/protocol/src", "examples/bank.rs"])
-            .args(["-name", "*.rs", "-newer"])
-            .arg(&bank);
-        let newer = newer.output().expect("find runs");
-        if !newer.status.success() || !newer.stdout.is_empty() {
-            let profile = if cfg!(debug_assertions) {
-                "test"
-            } else {
-                "release"
-            };
-            let mut build = in_crate(env!("CARGO"));
-            // Build scripts depend on the variables that cargo has set for this test.
-            let is_of_test =
-                |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
-            for (name, _) in std::env::vars().filter(|(name, _)| is_of_test(name)) {
-                build.env_remove(name);
-            }
-            build.args(["build", "--example", "bank", "--profile", profile]);
-            assert!(build.status().expect("cargo runs").success());
+        let mut build = in_crate(env!("CARGO"));
+        // Build scripts depend on the variables that cargo has set for this test.
+        let is_of_test =
+            |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+        for (name, _) in std::env::vars().filter(|(name, _)| is_of_test(name)) {
+            build.env_remove(name);
         }
-        bank
-    })
+        build.args(["build", "--example", name, "--profile", profile]);
+        assert!(build.status().expect("cargo runs").success());
+    }
+    binary
 }
 
 /// Returns a loopback address that this process has not returned before. All of 127.0.0.0/8 is

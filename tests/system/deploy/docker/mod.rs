@@ -1,6 +1,7 @@
 //! Builds the image and runs the compose file in a real Docker engine, with the commands of the
 //! manual. Clients with a ledger call through the load balancer all the time.
 
+mod budget;
 mod ledger;
 mod project;
 

@@ -1,0 +1,92 @@
+//! The memory budget, with the kernel as the judge: it kills a container that exceeds its limit.
+
+mod backlogs;
+mod limited;
+
+use std::sync::Mutex;
+
+use serde_json::json;
+
+use self::limited::{LIMIT, LimitedCluster, NODES};
+use crate::support::http::Request;
+use crate::support::{lock, wait_until};
+
+/// Runs a scenario, and checks that no node was killed and no state is lost. The scenarios take
+/// turns, since each keeps all cores busy.
+fn within_limits(scenario: fn(&mut LimitedCluster)) {
+    static TURN: Mutex<()> = Mutex::new(());
+    let _turn = lock(&TURN);
+    if let Some(cluster) = &mut LimitedCluster::start() {
+        scenario(cluster);
+        cluster.read_all();
+        cluster.assert_all_run();
+    }
+}
+
+#[test]
+#[ignore = "needs Docker"]
+fn a_full_cluster_survives_an_export_a_cold_start_and_a_failover_and_follows_its_limit() {
+    within_limits(|cluster| {
+        let put = json!({"Put": [200_000]});
+        let count = cluster.fill(usize::MAX, &put);
+        assert!(count * 200_000 > LIMIT as usize / 2, "only {count} actors");
+        let lines = cluster.eval("export -", "| grep -c xxxxxxxx");
+        assert_eq!(lines, count.to_string());
+
+        cluster.restart("");
+        cluster.read_all();
+        cluster.assert_all_run();
+
+        cluster.sh(&format!("docker rm --force {}", cluster.container("c")));
+        cluster.read_all();
+
+        for node in ["a", "b"] {
+            let (limit, container) = (2 * LIMIT, cluster.container(node));
+            cluster.sh(&format!(
+                "docker update --memory {limit} --memory-swap {limit} {container}"
+            ));
+            wait_until("the budget follows", || {
+                cluster.metric(node, "memory_max_bytes") == limit
+            });
+        }
+        wait_until("it has room again", || cluster.call("another", &put));
+    });
+}
+
+#[test]
+#[ignore = "needs Docker"]
+fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_it() {
+    const ACTORS: usize = 12;
+    within_limits(|cluster| {
+        cluster.fill(ACTORS, &json!({"Emit": [4, 60_000]}));
+        let follow = |number: usize| {
+            let request =
+                Request::new(&format!("GET /servers/item/item{}/events", number % ACTORS));
+            request.send(cluster.addr("a")).expect("a stream")
+        };
+        let streams = Vec::from_iter((0..300).map(follow));
+        assert!(streams.iter().all(|it| it.status == 200));
+        let stalled = r#"http_connections_closed_total{reason="stalled"}"#;
+        wait_until("most streams are closed", || {
+            cluster.metric("a", stalled) >= 250
+        });
+        cluster.read_all();
+        drop(streams);
+
+        cluster.restart("-e SHORT_RETENTION=1");
+        for key in Vec::from_iter(cluster.ledger.keys().cloned()) {
+            assert!(
+                cluster.call(&key, &json!({"Emit": [1, 1]})),
+                "{key} stays full"
+            );
+        }
+        wait_until("the events are dropped", || {
+            NODES
+                .iter()
+                .all(|it| cluster.metric(it, "memory_stored_bytes") < LIMIT / 8)
+        });
+        wait_until("it has room again", || {
+            cluster.call("another", &json!({"Put": [200_000]}))
+        });
+    });
+}
