@@ -28,7 +28,7 @@
 #   up on the internet.
 # - Swarm publishes a port on all addresses. Delete 'ports', or let the load balancer terminate TLS.
 # - Secrets cannot come from the environment: create them with 'docker secret create', and write
-#   {external: true} in the last two lines. Give both 'gid: "65532"' in place of 'group_add'.
+#   {external: true} in the last section. Give both 'gid: "65532"' in place of 'group_add'.
 # - Delete the nodes' 'healthcheck', so that the image checks /healthz. Swarm lists only healthy containers
 #   under that name, and kills the others.
 #

@@ -127,6 +127,7 @@ async fn fill(source: &HistorySource, feed: &Feed) -> Result<Infallible, CallErr
         }
         let mut changed = pin!(later(&mut versions, seen));
         seen = loop {
+            feed.set_share(transport.feed_share());
             if !feed.shrink(0, transport.now_ms()) {
                 break changed.await?;
             }

@@ -57,7 +57,7 @@ const EXPORT_SHARE: u64 = 256;
 const FEEDS_SHARE: u64 = 64;
 
 /// The HTTP clients that do not read may always take this fraction of the budget.
-const SLOW_CLIENTS_SHARE: u64 = 32;
+const SLOW_CLIENTS_SHARE: u64 = 16;
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -129,7 +129,7 @@ impl NodeMemory {
     }
 
     /// How many bytes the HTTP clients that do not read may hold. A node with free memory gives
-    /// them half of it.
+    /// them up to half of it.
     pub(crate) fn for_slow_clients(&self) -> usize {
         let usage = self.usage();
         let free = usage.watermark(PASSIVATE).saturating_sub(usage.resident);

@@ -57,7 +57,7 @@ impl Members {
             return Ok(());
         }
         validate::check_hello(&hello)?;
-        if let Some(forgotten) = forget::own_end(&self.facts, &hello) {
+        if let Some(forgotten) = forget::own_forgotten_incarnation(&self.facts, &hello) {
             self.begin_next_incarnation(forgotten, out);
             return Ok(());
         }

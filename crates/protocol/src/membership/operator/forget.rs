@@ -89,8 +89,8 @@ pub(crate) fn vouched_for(facts: &Facts, health: &FailureDetector, hello: &Hello
     hello.forgotten.iter().filter(is_gone).cloned().collect()
 }
 
-/// The forgotten incarnation of this node's name, if the hello ends the current one.
-pub(crate) fn own_end(facts: &Facts, hello: &Hello) -> Option<u64> {
+/// The number of the forgotten incarnation of this node's name, if that ends the current one.
+pub(crate) fn own_forgotten_incarnation(facts: &Facts, hello: &Hello) -> Option<u64> {
     let mut forgotten = hello.forgotten.iter();
     let last = forgotten
         .find(|id| id.name == facts.me.id.name)?

@@ -43,8 +43,8 @@ fn a_cluster_that_sends_have_filled_delivers_them_all() {
         wait_until("all sends have arrived", || {
             cluster.reply("receiver", &json!({"Read": []})) >= Some(expected)
         });
-        cluster.ledger.insert("receiver".to_owned(), expected);
-        wait_until("it has room again", || {
+        cluster.acknowledged.insert("receiver".to_owned(), expected);
+        wait_until("it accepts writes again", || {
             cluster.call("another", &json!({"Put": [200_000]}))
         });
     });

@@ -25,7 +25,7 @@ pub(super) struct LimitedCluster {
     /// The name of the image, and the beginning of the names of the containers.
     name: String,
     /// The last acknowledged reply of each actor.
-    pub(super) ledger: BTreeMap<String, u64>,
+    pub(super) acknowledged: BTreeMap<String, u64>,
     /// Counts the calls, to give each an id.
     calls: usize,
 }
@@ -41,7 +41,7 @@ impl LimitedCluster {
         let cluster = Self {
             sandbox: Sandbox::new(),
             name: format!("statekeeper-test-{:08x}", rand::random::<u32>()),
-            ledger: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
             calls: 0,
         };
         write_token(&cluster.sandbox.path("token"));
@@ -59,16 +59,15 @@ impl LimitedCluster {
     /// machine's libraries.
     pub(super) fn run_nodes(&self, options: &str) {
         let (name, ip) = (&self.name, self.sandbox.addr(0).ip());
-        let (program, port) = (example("ballast", &format!("{FOLDER}/program.rs")), |at| {
-            21_500 + at
-        });
+        let program = example("ballast", &format!("{FOLDER}/program.rs"));
+        let port = |at| 21_500 + at;
         let list = (0..3).map(|at| format!("{}@{ip}:{}", NODES[at], port(at)));
         let list = Vec::from_iter(list).join(",");
         for (at, node) in NODES.iter().enumerate() {
             let (port, http) = (port(at), self.addr(node));
             self.sh(&format!(
                 "docker run --detach --name {name}-{node} --label {name} --network host {options} \
-                --memory {LIMIT} --memory-swap {LIMIT} --user $(id -u) --workdir /test -v $PWD:/test \
+                --memory {LIMIT} --memory-swap {LIMIT} --user $(id -u) --workdir /test -v \"$PWD\":/test \
                 -v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro -v '{}':/program:ro \
                 -e HOME=/test/home -e STATEKEEPER_DATA=/test/run -e LD_PRELOAD=/test/disk.so \
                 -e HANG_FILE=/test/hang-{node} -e STATEKEEPER_LEASE=8000 -e STATEKEEPER_SUSPICION=10000 \
@@ -107,7 +106,8 @@ impl LimitedCluster {
     /// cluster is full.
     pub(super) fn call(&mut self, key: &str, call: &Value) -> bool {
         let reply = self.reply(key, call);
-        self.ledger.extend(reply.map(|it| (key.to_owned(), it)));
+        self.acknowledged
+            .extend(reply.map(|it| (key.to_owned(), it)));
         reply.is_some()
     }
 
@@ -145,8 +145,8 @@ impl LimitedCluster {
 
     /// Checks that each actor has its acknowledged state.
     pub(super) fn read_all(&mut self) {
-        assert!(!self.ledger.is_empty());
-        for (key, expected) in self.ledger.clone() {
+        assert!(!self.acknowledged.is_empty());
+        for (key, expected) in self.acknowledged.clone() {
             let read = self.reply(&key, &json!({"Read": []}));
             assert_eq!(read, Some(expected), "{key}");
         }

@@ -49,7 +49,7 @@ fn a_full_cluster_survives_an_export_a_cold_start_and_a_failover_and_follows_its
                 cluster.metric(node, "memory_max_bytes") == limit
             });
         }
-        wait_until("it has room again", || cluster.call("another", &put));
+        wait_until("it accepts writes again", || cluster.call("another", &put));
     });
 }
 
@@ -74,7 +74,7 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
         drop(streams);
 
         cluster.restart("-e SHORT_RETENTION=1");
-        for key in Vec::from_iter(cluster.ledger.keys().cloned()) {
+        for key in Vec::from_iter(cluster.acknowledged.keys().cloned()) {
             assert!(
                 cluster.call(&key, &json!({"Emit": [1, 1]})),
                 "{key} stays full"
@@ -85,7 +85,7 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
                 .iter()
                 .all(|it| cluster.metric(it, "memory_stored_bytes") < LIMIT / 8)
         });
-        wait_until("it has room again", || {
+        wait_until("it accepts writes again", || {
             cluster.call("another", &json!({"Put": [200_000]}))
         });
     });
