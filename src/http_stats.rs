@@ -172,7 +172,8 @@ impl CertificateValidity {
 /// Logs whether a file with a secret was read again. `what` names it.
 pub fn log_reload(what: &str, result: Result<(), &str>) {
     match result {
-        Ok(()) => info!(target: TARGET, "{what} has changed, and is in use now"),
+        // The default filter shows this target, so an operator can confirm a rotation.
+        Ok(()) => info!(target: "statekeeper::journal", "{what} has changed, and is in use now"),
         Err(reason) => warn!(target: TARGET, "{reason}; until then, the previous one stays in use"),
     }
 }

@@ -148,7 +148,7 @@ impl HttpListener {
         ensure!(
             self.metrics_token
                 .as_ref()
-                .is_none_or(|it| it.as_str() != token.as_str()),
+                .is_none_or(|it| !it.is(token.as_str()) && !token.is(it.as_str())),
             "--http-metrics-token-file has the node's main token; make another one: openssl rand -hex 16"
         );
         let has_tls = self.options.cert.is_some();

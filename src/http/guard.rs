@@ -88,7 +88,7 @@ impl Guard {
             && token.is(&presented).await
         {
             if request.uri.path() != metrics::PATH {
-                let detail = "this token can only read /metrics; use the node's other token";
+                let detail = "this token can only read /metrics; use the node's other token, and keep that one out of the file of the metrics token";
                 return Err(Problem::forbidden(detail));
             }
         } else if !self.token.is(&presented).await {

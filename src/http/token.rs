@@ -96,7 +96,7 @@ impl Token {
     }
 
     /// The comparison takes constant time, and leaks only the length.
-    fn is(&self, presented: &str) -> bool {
+    pub(crate) fn is(&self, presented: &str) -> bool {
         let is = |secret: &String| secret.as_bytes().ct_eq(presented.as_bytes()).into();
         self.secrets.iter().any(is)
     }

@@ -30,7 +30,7 @@ pub(crate) fn pass(event: impl FnOnce()) {
 pub(crate) fn one_line(text: &str) -> String {
     let is_harmful = |c: char| {
         let turns = matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        c.is_control() || turns
+        c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') || turns
     };
     let mut line = String::with_capacity(text.len());
     for c in text.chars() {
@@ -75,8 +75,8 @@ mod tests {
             "player 'p\\0' is \"ü\" 👩‍👧"
         );
         assert_eq!(
-            one_line("a\nb\u{1b}[2J\u{202e}\u{61c}"),
-            "a\\nb\\u{1b}[2J\\u{202e}\\u{61c}"
+            one_line("a\nb\u{1b}[2J\u{202e}\u{61c}\u{2028}"),
+            "a\\nb\\u{1b}[2J\\u{202e}\\u{61c}\\u{2028}"
         );
     }
 }

@@ -171,6 +171,25 @@ fn a_wrong_http_option_ends_the_program_before_its_node_starts() {
 }
 
 #[test]
+fn the_file_of_the_metrics_token_may_have_the_main_token_on_no_line() {
+    let sandbox = Sandbox::new();
+    let [main, metrics] = ["main", "metrics"].map(|name| {
+        let file = sandbox.path(name);
+        write_token(&file);
+        file.to_string_lossy().into_owned()
+    });
+    fs::write(&metrics, format!("the-token-of-the-metrics\n{TOKEN}\n")).expect("a file");
+    let files = [
+        "--http-token-file",
+        &main,
+        "--http-metrics-token-file",
+        &metrics,
+    ];
+    let ended = sandbox.run(&[&["a", "--http", "127.0.0.1:0"], &files[..]].concat(), "");
+    ended.assert_stderr(1, "has the node's main token");
+}
+
+#[test]
 fn with_a_certificate_the_http_api_speaks_tls_under_any_name_and_keeps_a_given_token_out_of_the_log()
  {
     if !has("openssl") || !has("curl") {
