@@ -172,6 +172,19 @@ const OF_DISKS: [Defect; 2] = [Defect::LossFromLatest, Defect::BaseWithoutSyncRo
 #[cfg(debug_assertions)]
 const DEFECT_SEEDS: u64 = 6_000;
 
+/// The defects that need hundreds of runs. Only `TEST_DEPTH=nightly` looks for them here. The model
+/// checks or the rule's own tests find them too.
+#[cfg(debug_assertions)]
+const RARE: [Defect; 7] = [
+    Defect::LossFromLatest,
+    Defect::MachinesIgnored,
+    Defect::UnboundedDead,
+    Defect::ReadAhead,
+    Defect::NoPhase1,
+    Defect::GrantIsAck,
+    Defect::ListBeforeBarrier,
+];
+
 /// The defects that no run is expected to find: a late message of an earlier epoch that happens to
 /// fit, an unconfirmed grant whose home is lost just then, an outcome that is needlessly reported
 /// as unknown, an outsider that counts votes, accepted views of several ballots, a lease that is
@@ -401,6 +414,7 @@ fn each_defect_is_found() {
     let only = only.map(|name| name.parse::<Defect>().expect("SIM_DEFECT names a defect"));
     let wanted = |defect: &&Defect| match only {
         Some(only) => **defect == only,
+        None if RARE.contains(defect) => at_depth(false, false, true),
         None => !UNSEEN.contains(defect) && OF_WORKFLOWS.iter().all(|it| it.0 != **defect),
     };
     let mut unseen = Vec::new();
