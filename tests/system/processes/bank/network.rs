@@ -72,7 +72,12 @@ impl Shared {
         let mut server = TcpStream::connect(private).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
-        let is_affected = |isolated| isolated == node || self.owns(isolated, socket.as_deref());
+        // Reading `/proc` for each chunk would stall the links of the majority on a busy machine.
+        let is_client = Mutex::new(BTreeMap::new());
+        let is_affected = |isolated| {
+            let owns = || self.owns(isolated, socket.as_deref());
+            isolated == node || *lock(&is_client).entry(isolated).or_insert_with(owns)
+        };
         let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
         let (there, back) = tokio::join!(
             self.copy(from_client, to_server, &is_affected),
