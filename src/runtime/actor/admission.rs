@@ -41,7 +41,8 @@ impl WriteAdmission<'_> {
             return Ok(());
         }
         let reply = done.map_or(&[][..], |it| &it.reply);
-        let makes_version = write.is_write() || request.once || backup.is_timer_firing();
+        let is_write = write.is_write();
+        let makes_version = is_write || request.once || backup.is_timer_firing();
         let missing_copy = match backup.state() {
             Some(state) if makes_version && memory.is_degraded() && self.instance.lacks_copy() => {
                 SLOT_BYTES + state.len()
@@ -69,7 +70,7 @@ impl WriteAdmission<'_> {
             return Ok(());
         };
         // A keeper may refuse a first copy, and the write would then wait for it.
-        let is_new = backup.state().is_none() && write.is_write();
+        let is_new = backup.state().is_none() && is_write;
         if missing_copy > 0 || is_new && memory.is_degraded() {
             cost.frees = 0;
         }

@@ -50,7 +50,7 @@ const DROPPED_PERCENT: u64 = 1;
 const COURIER_SHARE: u64 = 64;
 
 /// The pages of all members for one step of an export take at most this fraction of the budget.
-/// They are in several buffers too, and finally in JSON.
+/// The share is small, since an export copies each page several times.
 const EXPORT_SHARE: u64 = 256;
 
 /// The buffers of the latest events take at most this fraction of the budget.
@@ -137,7 +137,7 @@ impl NodeMemory {
         half.max(self.share(SLOW_CLIENTS_SHARE))
     }
 
-    /// That fraction of the budget, in bytes.
+    /// Divides the budget by `fraction`. Without a budget, there is no limit.
     fn share(&self, fraction: u64) -> usize {
         let bytes = self.budget().map(|it| usize::try_from(it / fraction));
         bytes.and_then(Result::ok).unwrap_or(usize::MAX)

@@ -113,8 +113,8 @@ impl Run {
         let others = cluster.disks.iter().filter(|(at, _)| **at != place);
         let manifests = others.filter_map(|(_, disk)| disk.manifest());
         let latest = manifests.max_by_key(|it| it.epoch);
-        // Older stores cannot detect that all later ones are gone, if they look like a majority.
-        // They may with an old copy among them, or as one of two members.
+        // Older stores that look sufficient cannot detect that all later stores are gone. An old
+        // copy can complete their majority, and one store of two members is sufficient alone.
         let own = cluster.disks[&place].manifest().map(|it| it.epoch);
         let older = latest.filter(|it| Some(it.epoch) < own);
         if older.is_some_and(|it| self.swaps_stores || it.members().count() <= 2) {

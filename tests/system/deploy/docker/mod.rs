@@ -2,6 +2,7 @@
 //! manual. Clients with a ledger call through the load balancer all the time.
 
 mod budget;
+mod engine;
 mod ledger;
 mod project;
 

@@ -8,9 +8,9 @@ use std::{env, fs, thread};
 
 use serde_json::json;
 
+use super::engine::unique_name;
 use crate::support::depth::at_depth;
 use crate::support::sandbox::{PROGRAM, Sandbox};
-use crate::support::skipped::skipped;
 
 const MANUAL: &str = include_str!("../../../../docs/deploy.md");
 
@@ -48,14 +48,10 @@ pub(super) struct Project {
 impl Project {
     /// None if the test is skipped.
     pub(super) fn new() -> Option<Self> {
-        let engine = Command::new("docker").args(["compose", "ls"]).output();
-        if !engine.is_ok_and(|it| it.status.success()) {
-            skipped("real containers", "'docker compose ls' fails");
-            return None;
-        }
+        let name = unique_name(&["compose", "ls"])?;
         let project = Self {
             sandbox: Sandbox::new(),
-            name: format!("statekeeper-test-{:08x}", rand::random::<u32>()),
+            name,
         };
         let (name, clone) = (&project.name, env!("CARGO_MANIFEST_DIR"));
         fs::create_dir_all(project.file("")).expect("a directory");

@@ -7,9 +7,9 @@ use std::thread;
 
 use serde_json::{Value, json};
 
+use super::super::engine::unique_name;
 use crate::support::http::{Request, http_addr, sample, write_token};
 use crate::support::sandbox::{Sandbox, example, run};
-use crate::support::skipped::skipped;
 use crate::support::{wait_for, wait_until};
 
 const FOLDER: &str = "tests/system/deploy/docker/budget";
@@ -33,14 +33,10 @@ pub(super) struct LimitedCluster {
 impl LimitedCluster {
     /// None if the test is skipped.
     pub(super) fn start() -> Option<Self> {
-        let engine = Command::new("docker").arg("info").output();
-        if !engine.is_ok_and(|it| it.status.success()) {
-            skipped("real containers", "'docker info' fails");
-            return None;
-        }
+        let name = unique_name(&["info"])?;
         let cluster = Self {
             sandbox: Sandbox::new(),
-            name: format!("statekeeper-test-{:08x}", rand::random::<u32>()),
+            name,
             acknowledged: BTreeMap::new(),
             calls: 0,
         };
