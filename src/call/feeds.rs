@@ -6,7 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::{AbortHandle, AbortRegistration};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::error::CallError;
 use crate::protocol::history::{HistoryPage, Position, StoredEvent};
@@ -24,12 +24,27 @@ pub(crate) const KEPT_MS: u64 = 5_000;
 const BATCH_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
+/// The permits for all queries of a node's readers, and the bytes that one query counts.
+const QUERY_PERMITS: usize = 4_096;
+const QUERY_BYTES: usize = 256 * 1024;
+
 /// An actor, and whether its readers see only durable events.
 type FeedKey = (Key, bool);
 
-/// The feeds that have readers.
-#[derive(Default)]
-pub(crate) struct Feeds(Mutex<HashMap<FeedKey, Weak<FeedHandle>>>);
+/// The feeds that have readers, and the limit on the queries of all readers.
+pub(crate) struct Feeds {
+    by_actor: Mutex<HashMap<FeedKey, Weak<FeedHandle>>>,
+    queries: Semaphore,
+}
+
+impl Default for Feeds {
+    fn default() -> Self {
+        Self {
+            by_actor: Mutex::default(),
+            queries: Semaphore::new(QUERY_PERMITS),
+        }
+    }
+}
 
 /// The readers' share of a feed. The feed's task ends when this is dropped.
 pub(crate) struct FeedHandle {
@@ -54,10 +69,16 @@ struct FeedBuffer {
     /// Consecutive events, each with the time of its arrival.
     events: VecDeque<(StoredEvent, u64)>,
     bytes: usize,
-    /// Its share of the node's memory budget, in bytes.
-    share: Option<usize>,
     /// Why the task has ended.
     end: Option<CallError>,
+}
+
+/// What decides how many events a feed keeps.
+#[derive(Clone, Copy)]
+pub(crate) struct FeedLimit {
+    pub(crate) now_ms: u64,
+    /// The feed's share of the node's memory budget, in bytes.
+    pub(crate) share: usize,
 }
 
 /// What a feed has for a reader.
@@ -73,7 +94,15 @@ pub(crate) enum FeedRead {
 impl Feeds {
     /// The share of each feed in that many bytes.
     pub(crate) fn share_of(&self, bytes: usize) -> usize {
-        bytes / lock(&self.0).len().max(1)
+        bytes / lock(&self.by_actor).len().max(1)
+    }
+
+    /// Waits, in order, until the replies to the open queries and to one more fit into that many
+    /// bytes. None if no number of queries would exceed them.
+    pub(crate) async fn admit_query(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        let count = (QUERY_PERMITS * QUERY_BYTES / bytes.max(QUERY_BYTES)) as u32;
+        let permit = self.queries.acquire_many(count).await.ok();
+        permit.filter(|_| count > 0)
     }
 
     /// The feed of an actor. If it is new, the caller must start its task.
@@ -81,7 +110,7 @@ impl Feeds {
         self: &Arc<Self>,
         key: FeedKey,
     ) -> (Arc<FeedHandle>, Option<AbortRegistration>) {
-        let mut feeds = lock(&self.0);
+        let mut feeds = lock(&self.by_actor);
         let known = feeds.get(&key).and_then(Weak::upgrade);
         if let Some(handle) = known.as_ref().filter(|it| !it.feed.has_ended()) {
             return (Arc::clone(handle), None);
@@ -103,7 +132,7 @@ impl Feeds {
 impl Drop for FeedHandle {
     fn drop(&mut self) {
         self.task.abort();
-        let mut feeds = lock(&self.registry.0);
+        let mut feeds = lock(&self.registry.by_actor);
         if feeds
             .get(&self.key)
             .is_some_and(|it| it.strong_count() == 0)
@@ -144,13 +173,14 @@ impl Feed {
         }
     }
 
-    /// Limits the buffer to that many bytes, from its next change on.
-    pub(crate) fn set_share(&self, bytes: usize) {
-        lock(&self.buffer).share = Some(bytes);
-    }
-
     /// Appends the pages that follow `before`, and drops the events up to the history's `floor`.
-    pub(crate) fn push(&self, before: Position, pages: &[HistoryPage], floor: u64, now_ms: u64) {
+    pub(crate) fn push(
+        &self,
+        before: Position,
+        pages: &[HistoryPage],
+        floor: u64,
+        limit: FeedLimit,
+    ) {
         let mut buffer = lock(&self.buffer);
         if buffer
             .events
@@ -163,17 +193,17 @@ impl Feed {
         }
         for event in pages.iter().flat_map(HistoryPage::events) {
             buffer.bytes += weight(&event);
-            buffer.events.push_back((event, now_ms));
+            buffer.events.push_back((event, limit.now_ms));
         }
-        buffer.evict(floor, now_ms);
+        buffer.evict(floor, limit);
         drop(buffer);
         self.changed.notify_waiters();
     }
 
     /// Evicts old events, and those up to `floor`. Returns whether time will evict further ones.
-    pub(crate) fn shrink(&self, floor: u64, now_ms: u64) -> bool {
+    pub(crate) fn shrink(&self, floor: u64, limit: FeedLimit) -> bool {
         let mut buffer = lock(&self.buffer);
-        buffer.evict(floor, now_ms);
+        buffer.evict(floor, limit);
         buffer.bytes > IDLE_BYTES_MAX
     }
 
@@ -188,12 +218,11 @@ impl Feed {
 }
 
 impl FeedBuffer {
-    fn evict(&mut self, floor: u64, now_ms: u64) {
+    fn evict(&mut self, floor: u64, limit: FeedLimit) {
         while let Some((event, arrival_ms)) = self.events.front() {
-            let is_old = now_ms.abs_diff(*arrival_ms) >= KEPT_MS;
+            let is_old = limit.now_ms.abs_diff(*arrival_ms) >= KEPT_MS;
             let bytes_max = if is_old { IDLE_BYTES_MAX } else { BYTES_MAX };
-            let bytes_max = bytes_max.min(self.share.unwrap_or(usize::MAX));
-            if self.bytes <= bytes_max && event.position.number() > floor {
+            if self.bytes <= bytes_max.min(limit.share) && event.position.number() > floor {
                 break;
             }
             (self.before, self.bytes) = (Some(event.position), self.bytes - weight(event));
@@ -205,4 +234,39 @@ impl FeedBuffer {
 
 fn weight(event: &StoredEvent) -> usize {
     size_of::<(StoredEvent, u64)>() + event.data.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_feed_keeps_only_the_events_that_fit_into_its_share() {
+        let event = |number: u64| StoredEvent {
+            position: format!("{number}-1-{:016x}", 7)
+                .parse()
+                .expect("a position"),
+            time_ms: 0,
+            data: vec![7; 1_000].into(),
+        };
+        let page = HistoryPage::new(1, Position::START, &[1, 2, 3].map(event));
+        let (feed, limit) = (Feed::default(), |share| FeedLimit { now_ms: 0, share });
+        feed.push(Position::START, &[page], 0, limit(usize::MAX));
+        assert!(matches!(feed.read(Position::START), FeedRead::Events(it) if it.len() == 3));
+        feed.shrink(0, limit(2_500));
+        assert!(matches!(feed.read(Position::START), FeedRead::Elsewhere));
+        assert!(matches!(feed.read(event(1).position), FeedRead::Events(it) if it.len() == 2));
+    }
+
+    #[test]
+    fn a_query_waits_while_the_replies_of_others_may_fill_the_limit() {
+        let feeds = Feeds::default();
+        let admit = || feeds.admit_query(2 * QUERY_BYTES).now_or_never();
+        let (first, second) = (admit(), admit());
+        assert!(first.is_some() && second.is_some() && admit().is_none());
+        drop(first);
+        assert!(admit().is_some());
+    }
 }

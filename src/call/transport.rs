@@ -89,8 +89,8 @@ pub(crate) trait Changes {
     /// The feeds that the readers of this node share.
     fn feeds(&self) -> Arc<Feeds>;
 
-    /// How many bytes the memory budget leaves for each feed.
-    fn feed_share(&self) -> usize {
+    /// How many bytes the memory budget leaves for all feeds.
+    fn memory_for_feeds(&self) -> usize {
         usize::MAX
     }
 }

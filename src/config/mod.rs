@@ -86,9 +86,9 @@ pub struct Config {
     /// Backpressure: the most bytes of requests, replies and messages that may wait in all queues
     /// of this node, divided equally among the shards. A request counts about 0.5 KiB more than its
     /// call. Requests that would exceed this are refused as overloaded, whoever sent them. At least
-    /// [`WAITING_BYTES_MIN`]. Network buffers are not included: up to 64 MiB to each node, and up
-    /// to 112 MiB from it. Nor are the replies that other nodes have not acknowledged yet: beyond
-    /// half as many bytes, actors delay their queued calls.
+    /// [`WAITING_BYTES_MIN`]. Network buffers are not included: the [memory
+    /// budget](crate::guide::memory) limits them. Nor are the replies that other nodes have not
+    /// acknowledged yet: beyond half as many bytes, actors delay their queued calls.
     #[doc(alias = "backpressure")]
     pub waiting_bytes_max: usize,
 }

@@ -1,6 +1,7 @@
 //! The HTTP routes for actors: read, call, cast, delete, list, count, locate, follow as
 //! server-sent events, and read the history.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,14 +16,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::try_join_all;
 use futures_util::stream;
-use rmpv::Value;
 use serde::Deserialize;
 use serde_json::json;
-use statekeeper::{CallId, Node, NodeName, Version, untyped};
+use statekeeper::{CallId, Node, NodeName, VALUE_BYTES_MAX, Version, untyped};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::exposed::{Address, ExposedTypes};
+use super::memory::RequestMemory;
 use super::problem::{Problem, answer};
 use super::{body, events};
 
@@ -54,6 +55,7 @@ pub(super) struct ActorsApi {
     node: Node,
     types: ExposedTypes,
     refuses_reused_keys: bool,
+    memory: RequestMemory,
     lists: Semaphore,
     streams: Arc<Semaphore>,
     event_streams: Arc<Semaphore>,
@@ -149,6 +151,7 @@ impl ActorsApi {
             node: node.clone(),
             types,
             refuses_reused_keys,
+            memory: RequestMemory::new(node),
             lists: Semaphore::new(LISTS_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
@@ -173,6 +176,7 @@ impl ActorsApi {
         is_committed: bool,
     ) -> Result<Response, Problem> {
         let exposed = self.types.get(kind)?;
+        let _memory = self.memory.reserve_state().await?;
         let state = exposed.state(self.at(key, None), is_committed).await?;
         Ok(answer(&state.ok_or_else(|| no_actor(kind, key))?))
     }
@@ -184,7 +188,7 @@ impl ActorsApi {
         body: Body,
     ) -> Result<Response, Problem> {
         let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
-        let call = body::read(headers, body).await?;
+        let (call, _memory) = body::read(headers, body, &self.memory).await?;
         let (reply, is_reused) = exposed.call(self.at(key, id), call).await;
         let mut response = match reply {
             _ if is_reused && self.refuses_reused_keys => key_reused().into_response(),
@@ -240,7 +244,7 @@ async fn cast(
     body: Body,
 ) -> Result<StatusCode, Problem> {
     let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
-    let call = body::read(&headers, body).await?;
+    let (call, _memory) = body::read(&headers, body, &s.memory).await?;
     exposed.cast(s.at(&of.server_key, id), call)?;
     Ok(StatusCode::ACCEPTED)
 }
@@ -309,7 +313,8 @@ async fn places(
     body: Body,
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
-    let keys: Vec<String> = untyped::convert(&body::read(&headers, body).await?)
+    let (keys, _memory) = body::read(&headers, body, &s.memory).await?;
+    let keys: Vec<String> = untyped::convert(&keys)
         .map_err(|why| Problem::bad(format_args!("the body is not an array of keys: {why}")))?;
     if keys.len() > PLACES_MAX {
         return Err(Problem::bad(format_args!(
@@ -333,12 +338,14 @@ async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem>
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
     // stream cannot change its status later.
     let exposed = s.types.get(&of.server_type)?;
+    let _memory = s.memory.reserve_state().await?;
     exposed.state(s.at(&of.server_key, None), false).await?;
     let follower = Follower {
         actors: Arc::clone(&s),
         of,
         seen: Version::default(),
         last_sent: None,
+        hasher: RandomState::new(),
         _permit: permit,
     };
     let frames = stream::unfold(follower, async |mut it| Some((it.next().await?, it)));
@@ -355,6 +362,7 @@ async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Res
 
 async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
+    let _memory = s.memory.reserve(VALUE_BYTES_MAX).await?;
     events::page(exposed.events(s.at(&of.server_key, None)), &uri).await
 }
 
@@ -364,8 +372,9 @@ struct Follower {
     actors: Arc<ActorsApi>,
     of: ActorPath,
     seen: Version,
-    /// The state in the last event.
-    last_sent: Option<Option<Value>>,
+    /// The hash of the last event. Its state may be large, and there may be many streams.
+    last_sent: Option<u64>,
+    hasher: RandomState,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -388,6 +397,9 @@ impl Follower {
                 sleep(EVENT_PAUSE).await;
             }
             let version = exposed.changed(at, self.seen).await.ok()?;
+            let Ok(_memory) = self.actors.memory.reserve_state().await else {
+                continue;
+            };
             let state = match exposed.state(at, false).await {
                 Ok(state) => state,
                 // The actor may be failing over.
@@ -395,10 +407,10 @@ impl Follower {
                 Err(_) => return None,
             };
             self.seen = version;
-            if self.last_sent.as_ref() != Some(&state) {
-                let name = if state.is_some() { "state" } else { "absent" };
-                let text = super::json::line(&state).ok()?;
-                self.last_sent = Some(state);
+            let name = if state.is_some() { "state" } else { "absent" };
+            let text = super::json::line(&state).ok()?;
+            let hash = self.hasher.hash_one((name, &text));
+            if self.last_sent.replace(hash) != Some(hash) {
                 return Some(Event::default().event(name).data(text));
             }
         }

@@ -1,4 +1,4 @@
-//! Reads the JSON body of a request, within limits on its size and its time.
+//! Reads the JSON body of a request, within limits on its size, its time and its memory.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use rmpv::Value;
 use tokio::time::timeout;
 
 use super::json;
+use super::memory::{RequestMemory, Reservation, SMALL_BYTES};
 use super::problem::Problem;
 use super::text::TextDecoder;
 
@@ -19,10 +20,15 @@ const BODY_MAX: usize = 1 << 20;
 /// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Reads and parses a body.
-pub(super) async fn read(headers: &HeaderMap, body: Body) -> Result<Value, Problem> {
+/// Reads and parses a body. The caller must keep the reservation for as long as it has the value.
+pub(super) async fn read<'a>(
+    headers: &HeaderMap,
+    body: Body,
+    memory: &'a RequestMemory,
+) -> Result<(Value, Reservation<'a>), Problem> {
     check_type(headers)?;
-    let bytes = timeout(BODY_TIME_MAX, bytes_of(body)).await.map_err(|_| {
+    let received = timeout(BODY_TIME_MAX, bytes_of(body, memory)).await;
+    let (bytes, reservation) = received.map_err(|_| {
         let detail = format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
         Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
     })??;
@@ -39,7 +45,7 @@ pub(super) async fn read(headers: &HeaderMap, body: Body) -> Result<Value, Probl
     })?;
     let value = serde_json::from_str(text);
     let value = value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))?;
-    json::original(value).map_err(Problem::bad)
+    Ok((json::original(value).map_err(Problem::bad)?, reservation))
 }
 
 /// Accepts the content types of JSON, which a cross-site form cannot send.
@@ -59,16 +65,25 @@ fn check_type(headers: &HeaderMap) -> Result<(), Problem> {
     ))
 }
 
-async fn bytes_of(body: Body) -> Result<Vec<u8>, Problem> {
+async fn bytes_of(
+    body: Body,
+    memory: &RequestMemory,
+) -> Result<(Vec<u8>, Reservation<'_>), Problem> {
     // Check the announced length first, so that a client with `Expect` need not send the body.
-    check_size(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX))?;
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    check_size(announced)?;
+    let mut reservation = memory.reserve(announced).await?;
     let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
         check_size(bytes.len() + piece.len())?;
+        // A chunked body announces no length.
+        if reservation.is_none() && bytes.len() + piece.len() > SMALL_BYTES {
+            reservation = memory.reserve(BODY_MAX).await?;
+        }
         bytes.extend_from_slice(&piece);
     }
-    Ok(bytes)
+    Ok((bytes, reservation))
 }
 
 fn check_size(bytes: usize) -> Result<(), Problem> {

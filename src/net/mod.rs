@@ -39,6 +39,7 @@ mod partitions;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 #[cfg(feature = "ractor_cluster")]
@@ -250,6 +251,11 @@ impl Net {
     /// Backpressure: whether the send queue to that peer is short enough for more frames.
     pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
         self.hub.has_capacity(to)
+    }
+
+    /// Lowers the backpressure thresholds of each link to this many bytes.
+    pub(crate) fn set_link_bytes_max(&self, bytes: usize) {
+        self.hub.link_bytes_max.store(bytes, Relaxed);
     }
 
     /// Creates the path monitor. The caller must run its check periodically.

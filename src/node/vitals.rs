@@ -117,10 +117,17 @@ impl Node {
         self.shared.stats.meters.get_or_init(Meters::new);
     }
 
-    /// How many bytes the HTTP server may hold for clients that do not read.
+    /// How many bytes the HTTP requests in progress may hold, and so may the clients that do not
+    /// read.
     #[doc(hidden)]
-    pub fn memory_for_slow_clients(&self) -> usize {
-        self.shared.memory().for_slow_clients()
+    pub fn memory_for_http(&self) -> usize {
+        self.shared.memory().for_http()
+    }
+
+    /// The size of the largest state on this node.
+    #[doc(hidden)]
+    pub fn largest_state_bytes(&self) -> usize {
+        self.shared.memory().largest_state()
     }
 
     /// The statistics that the HTTP API and the HTTP server share.

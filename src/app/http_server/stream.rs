@@ -103,7 +103,7 @@ impl<S: Unpin> CountedStream<S> {
             }
             (Poll::Pending, None) => {
                 let node = self.share.node.get();
-                let bytes_max = node.map_or(usize::MAX, Node::memory_for_slow_clients);
+                let bytes_max = node.map_or(usize::MAX, Node::memory_for_http);
                 let mut blocked = self.share.blocked();
                 self.number = Some(blocked.insert(OVERHEAD_BYTES + len, cx.waker(), bytes_max));
             }

@@ -1,7 +1,10 @@
 //! Sends the queries of a history's readers to its actor and its pages.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+use futures_util::future::{Either, select};
 
 use crate::call::{self, CallTransport};
 use crate::error::CallError;
@@ -15,6 +18,10 @@ use super::super::retry;
 /// How often a query is repeated after it was taken for a poison message. It runs no code of the
 /// application, so only a cluster with a node of release 0.2.17 does that.
 const CRASH_RETRIES_MAX: u32 = 3;
+
+/// For how long a query holds its permit. An actor that is unavailable must not hold up the readers
+/// of all others.
+const PERMIT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The history of one actor, with the options of a reader.
 #[derive(Clone)]
@@ -68,8 +75,21 @@ impl HistorySource {
         let since = waits_for_disks
             .then(|| transport.begin_durable())
             .transpose()?;
+        let feeds = transport.feeds();
+        let permit = feeds.admit_query(transport.memory_for_feeds()).await;
         let asked = transport.ask(key.borrowed(), Request::of_history(query), self.timeout)?;
-        let outcome = asked.outcome().await?;
+        let mut outcome = pin!(asked.outcome());
+        let early = match permit {
+            Some(_permit) => match select(&mut outcome, transport.sleep(PERMIT_TIME_MAX)).await {
+                Either::Left((outcome, _)) => Some(outcome),
+                Either::Right(_) => None,
+            },
+            None => None,
+        };
+        let outcome = match early {
+            Some(outcome) => outcome?,
+            None => outcome.await?,
+        };
         if let Some(since) = since {
             transport.on_disk(since, self.timeout).await?;
         }

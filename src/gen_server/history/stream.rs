@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde::de::DeserializeOwned;
 
 use crate::call::Version;
-use crate::call::feeds::{Feed, FeedHandle, FeedRead, KEPT_MS};
+use crate::call::feeds::{Feed, FeedHandle, FeedLimit, FeedRead, KEPT_MS};
 use crate::error::CallError;
 use crate::protocol::defect::Planted;
 use crate::protocol::history::{
@@ -127,8 +127,7 @@ async fn fill(source: &HistorySource, feed: &Feed) -> Result<Infallible, CallErr
         }
         let mut changed = pin!(later(&mut versions, seen));
         seen = loop {
-            feed.set_share(transport.feed_share());
-            if !feed.shrink(0, transport.now_ms()) {
+            if !feed.shrink(0, limit_of(source)) {
                 break changed.await?;
             }
             let pause = transport.sleep(Duration::from_millis(KEPT_MS));
@@ -139,6 +138,14 @@ async fn fill(source: &HistorySource, feed: &Feed) -> Result<Infallible, CallErr
     }
 }
 
+fn limit_of(source: &HistorySource) -> FeedLimit {
+    let transport = &source.transport;
+    FeedLimit {
+        now_ms: transport.now_ms(),
+        share: transport.feeds().share_of(transport.memory_for_feeds()),
+    }
+}
+
 /// Brings a feed to the end of its history. Returns None after a gap: the feed then begins again
 /// with the recent events, and each reader meets the gap by itself.
 async fn catch_up(
@@ -146,12 +153,10 @@ async fn catch_up(
     feed: &Feed,
     reader: Option<HistoryReader>,
 ) -> Result<Option<HistoryReader>, CallError> {
-    let now_ms = || source.transport.now_ms();
-    feed.set_share(source.transport.feed_share());
     let Some(mut reader) = reader else {
         let recent = source.ask((None, HistoryQuery::Recent)).await?;
         let before = recent.pages.first().map_or(recent.end, |it| it.before);
-        feed.push(before, &recent.pages, 0, now_ms());
+        feed.push(before, &recent.pages, 0, limit_of(source));
         return Ok(Some(HistoryReader::new(recent.end, Planted::NONE)));
     };
     loop {
@@ -161,8 +166,8 @@ async fn catch_up(
         let bounds = is_of_actor.then_some((reply.floor.number(), reply.end));
         let floor = bounds.map_or(0, |it| it.0);
         match reader.advance(reply) {
-            Ok(ReadProgress::Events(pages)) => feed.push(before, &pages, floor, now_ms()),
-            Ok(ReadProgress::AtEnd) => _ = feed.shrink(floor, now_ms()),
+            Ok(ReadProgress::Events(pages)) => feed.push(before, &pages, floor, limit_of(source)),
+            Ok(ReadProgress::AtEnd) => _ = feed.shrink(floor, limit_of(source)),
             Ok(ReadProgress::Continues) => {}
             Err(_) => return Ok(None),
         }

@@ -45,6 +45,8 @@ pub(crate) const HEAD_BYTES: usize = 2;
 const TAG_BYTES: usize = 16;
 /// The maximum plaintext of one record.
 pub(crate) const PLAIN_MAX: usize = u16::MAX as usize - TAG_BYTES;
+/// The space for a ciphertext. Without optimisation, copying it is far faster than `Vec::resize`.
+static ZEROS: [u8; PLAIN_MAX + TAG_BYTES] = [0; _];
 /// The rekeying interval, in records. TLS 1.3 allows 2^24.5 records of 16 KiB for AES-GCM (RFC
 /// 8446, section 5.5). Ours are four times as long, so 2^22.5 would do. Tests rekey all the time.
 const REKEY_RECORDS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
@@ -203,7 +205,7 @@ impl Sealer {
         let (begin, length) = (to.len(), plain.len() + TAG_BYTES);
         let head = u16::try_from(length).map_err(io::Error::other)?;
         to.extend(head.to_be_bytes());
-        to.resize(begin + HEAD_BYTES + length, 0);
+        to.extend_from_slice(&ZEROS[..length]);
         let body = &mut to[begin + HEAD_BYTES..];
         let keys = self.keys.read().unwrap_or_else(PoisonError::into_inner);
         keys.write_message(self.sealed, plain, body)

@@ -189,9 +189,9 @@ impl Outgoing {
         Held(self)
     }
 
-    /// Backpressure: whether the queue is short enough for more frames.
-    pub(crate) fn has_capacity(&self) -> bool {
-        lock(&self.state).queue.has_capacity()
+    /// How many bytes wait for the socket.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        lock(&self.state).queue.bytes()
     }
 
     /// Flushes the queue, unless another thread is writing, or other shards are about to add
@@ -436,7 +436,7 @@ mod tests {
                         // Now and then a frame is too long for a socket to take at once.
                         let length = if n % 500 == 7 { 6_000_000 } else { n % 300 };
                         body.resize(8 + length, lane as u8);
-                        while !out.has_capacity() {
+                        while out.queued_bytes() >= 4 << 20 {
                             std::thread::yield_now();
                         }
                         out.send(lane, AckFlags::default(), body).unwrap();
@@ -561,13 +561,13 @@ mod tests {
             }
             let refused = out.send(0, AckFlags::default(), body.clone());
             assert_eq!(refused, Err(EnqueueError::Full));
-            assert!(!out.has_capacity());
+            assert!(out.queued_bytes() > 60 << 20);
             assert!(sent * body.len() > 60 << 20, "the queue's capacity is used");
             for _ in 0..sent {
                 assert!(theirs.next(&out).await.1 == body);
             }
             until("all is written", || is_idle(&out)).await;
-            assert!(out.has_capacity());
+            assert_eq!(out.queued_bytes(), 0);
         }
     }
 

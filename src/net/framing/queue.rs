@@ -19,8 +19,6 @@ use crate::net::auth::noise::PLAIN_MAX;
 
 /// The hard limit on queued bytes.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The backpressure threshold: with more queued bytes than this, senders wait if they can.
-const BACKPRESSURE_BYTES: usize = 4 * 1024 * 1024;
 /// The flow control window: how many bytes of pieces a lane may have in flight. A lane sends one
 /// window per round trip, which is 256 MB a second at 1 ms. A larger window would delay small
 /// frames for longer.
@@ -66,9 +64,9 @@ impl SendQueue {
         self.bytes + length <= BYTES_MAX
     }
 
-    /// Whether the queue is short enough for more frames.
-    pub(super) fn has_capacity(&self) -> bool {
-        self.bytes < BACKPRESSURE_BYTES
+    /// How many bytes are queued.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Whether nothing is queued.

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use tokio::sync::watch;
@@ -26,6 +27,11 @@ use crate::net::framing::frames::AckFlags;
 use crate::net::framing::outgoing::EnqueueError;
 use crate::protocol::types::{Member, NodeId, NodeName};
 use crate::util::clock;
+
+/// The backpressure thresholds of a link, unless memory is short. With more queued bytes, senders
+/// wait if they can. With more unhandled bytes, we stop reading, and the peer has to wait.
+const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
+const UNHANDLED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The data that all tasks of the network layer share.
 pub(crate) struct Hub {
@@ -56,6 +62,8 @@ pub(crate) struct Hub {
     pub(crate) seen: SeenAddresses,
     /// The handler for proxied admin requests. Whoever has set it keeps it alive.
     answerer: OnceLock<Weak<Answerer>>,
+    /// How many bytes the node's memory budget allows each link in each direction.
+    pub(crate) link_bytes_max: AtomicUsize,
     table: RwLock<LinkTable>,
     /// Counts the changes of the table, and wakes tasks that wait for one.
     changes: watch::Sender<u64>,
@@ -132,6 +140,7 @@ impl Hub {
             clocks: Clocks::default(),
             seen: SeenAddresses::default(),
             answerer: OnceLock::new(),
+            link_bytes_max: AtomicUsize::new(usize::MAX),
             table: RwLock::new(table),
             changes: watch::Sender::new(0),
         }
@@ -428,7 +437,14 @@ impl Hub {
     /// Backpressure: whether the send queue to a peer is short enough for more frames. True if the
     /// peer is not linked.
     pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
-        self.current(to).is_none_or(|link| link.out.has_capacity())
+        let bytes_max = QUEUED_BYTES_MAX.min(self.link_bytes_max.load(Relaxed));
+        self.current(to)
+            .is_none_or(|link| link.out.queued_bytes() < bytes_max)
+    }
+
+    /// Backpressure: whether so many bytes of a link are unhandled that we should stop reading.
+    pub(super) fn is_flooded(&self, link: &Link) -> bool {
+        link.unhandled_bytes() > UNHANDLED_BYTES_MAX.min(self.link_bytes_max.load(Relaxed))
     }
 
     /// Begins a new incarnation of this node. From now on, the links of the old one deliver nothing

@@ -89,7 +89,7 @@ impl LinkReader {
         let mut reads = 0;
         loop {
             // Backpressure: meanwhile the socket buffers fill up, and the peer has to wait.
-            while self.link.is_flooded() {
+            while self.hub.is_flooded(&self.link) {
                 sleep(BACKPRESSURE_POLL_INTERVAL).await;
             }
             let filled = poll_fn(|cx| {
@@ -198,6 +198,7 @@ mod tests {
     //! Tests of what a link delivers, and what ends it.
 
     use std::sync::Mutex;
+    use std::sync::atomic::Ordering;
 
     use tokio::task::JoinHandle;
     use tokio::time::timeout;
@@ -376,6 +377,7 @@ mod tests {
         const FRAMES: usize = 4_000;
         let mut f = Fixture::start().await;
         let (seen, link) = (Arc::clone(&f.seen), Arc::clone(&f.link));
+        let hub = Arc::clone(&f.hub);
         let sent = tokio::spawn(async move {
             for _ in 0..FRAMES {
                 f.say(&whole(0, &[1; 16_000])).await;
@@ -385,7 +387,7 @@ mod tests {
         let handle = async {
             let mut handled = 0;
             while handled < FRAMES {
-                if link.is_flooded() || sent.is_finished() {
+                if hub.is_flooded(&link) || sent.is_finished() {
                     let n = frames(&seen).len();
                     assert!(n <= 1_200, "{n} at once");
                     handled += n;
@@ -400,9 +402,18 @@ mod tests {
     async fn very_short_frames_count_as_well() {
         let f = Fixture::start().await;
         let frames: Vec<_> = (0..200_000).map(|_| f.link.frame(0, Vec::new())).collect();
-        assert!(f.link.is_flooded());
+        assert!(f.hub.is_flooded(&f.link));
         drop(frames);
-        assert!(!f.link.is_flooded());
+        assert!(!f.hub.is_flooded(&f.link));
+    }
+
+    #[tokio::test]
+    async fn a_small_memory_budget_lowers_the_limit() {
+        let f = Fixture::start().await;
+        let _frame = f.link.frame(0, vec![0; 2_000]);
+        assert!(!f.hub.is_flooded(&f.link));
+        f.hub.link_bytes_max.store(1_000, Ordering::Relaxed);
+        assert!(f.hub.is_flooded(&f.link));
     }
 
     #[tokio::test]

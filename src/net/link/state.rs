@@ -23,10 +23,6 @@ use crate::net::framing::outgoing::Outgoing;
 use crate::net::framing::stream::Inlet;
 use crate::protocol::types::NodeId;
 
-/// The backpressure limit: while more received bytes than this are unhandled, we stop reading, and
-/// the peer has to wait.
-const UNHANDLED_BYTES_MAX: usize = 16 * 1024 * 1024;
-
 /// The state of a link. It never returns to an earlier stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
@@ -175,8 +171,8 @@ impl Link {
         }
     }
 
-    /// Whether so many received bytes are unhandled that we should stop reading.
-    pub(super) fn is_flooded(&self) -> bool {
-        self.unhandled.load(Relaxed) > UNHANDLED_BYTES_MAX
+    /// How many received bytes are not handled yet.
+    pub(super) fn unhandled_bytes(&self) -> usize {
+        self.unhandled.load(Relaxed)
     }
 }

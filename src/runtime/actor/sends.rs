@@ -234,6 +234,14 @@ fn changing(send_change: SendChange) -> BackupChange {
     }
 }
 
+/// Whether a courier collects the actor's sends with this request.
+pub(super) fn is_collection(request: &Request) -> bool {
+    matches!(
+        requests::send_request_of(request.call()),
+        Some(SendRequest::Collect(_))
+    )
+}
+
 /// The send in a request, which may be quarantined.
 pub(super) fn delivery_in(request: &Request) -> Option<Delivery> {
     let call = request.quarantined().map_or(request.call(), |it| it.1);

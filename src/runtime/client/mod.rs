@@ -322,9 +322,8 @@ impl Changes for NodeTransport {
         feeds.unwrap_or_default()
     }
 
-    fn feed_share(&self) -> usize {
-        let bytes = self.node().map_or(0, |it| it.memory().for_feeds());
-        self.feeds().share_of(bytes)
+    fn memory_for_feeds(&self) -> usize {
+        self.node().map_or(0, |it| it.memory().for_feeds())
     }
 }
 

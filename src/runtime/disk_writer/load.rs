@@ -145,7 +145,7 @@ impl<'a> Footprint<'a> {
         if let Some((memory, budget)) = self.limit.filter(|_| self.unmeasured >= MEASURE_EVERY) {
             self.unmeasured = 0;
             let counted = self.before + records.bytes();
-            let used = memory.resident().unwrap_or(counted);
+            let used = memory.charged().unwrap_or(counted);
             if used > budget / 100 * FILLED_MAX {
                 self.overhead = Some(used.saturating_sub(counted));
                 let records = std::mem::replace(records, RecordsByShard::new()).0;

@@ -16,6 +16,7 @@ use crate::protocol::SHARDS;
 use crate::protocol::durability::DiskStatus;
 use crate::protocol::engine::Headroom;
 use crate::protocol::memory::{Gauge, MemoryLedger, NoHeadroom, PASSIVATE, Usage, WriteCost};
+use crate::protocol::shard::FRAME_BYTES;
 use crate::protocol::types::{Key, NodeId, NodeName};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
@@ -53,11 +54,17 @@ const COURIER_SHARE: u64 = 64;
 /// The share is small, since an export copies each page several times.
 const EXPORT_SHARE: u64 = 256;
 
-/// The buffers of the latest events take at most this fraction of the budget.
+/// The buffers of the latest events take at most this fraction of the budget. So do the replies to
+/// the open queries of their readers.
 const FEEDS_SHARE: u64 = 64;
 
-/// The HTTP clients that do not read may always take this fraction of the budget.
-const SLOW_CLIENTS_SHARE: u64 = 16;
+/// The queues of all links take at most this fraction of the budget in each direction. Each may
+/// always take a frame.
+const LINKS_SHARE: u64 = 32;
+
+/// The HTTP requests in progress may always take this fraction of the budget. So may the responses
+/// that wait for their clients.
+const HTTP_SHARE: u64 = 16;
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -88,6 +95,7 @@ pub(crate) struct NodeMemory {
     is_any_member_short: AtomicBool,
     is_exhausted: AtomicBool,
     refused: AtomicU64,
+    largest_state: AtomicU64,
 }
 
 #[derive(Default)]
@@ -97,6 +105,12 @@ struct MemoryState {
     gauge: Gauge,
     ledger: MemoryLedger,
     limits: Option<MemoryLimits>,
+}
+
+impl MemoryState {
+    fn charged(&self) -> Option<u64> {
+        Some(self.process.as_ref()?.bytes()? + self.budget.beside_process())
+    }
 }
 
 impl NodeMemory {
@@ -123,18 +137,24 @@ impl NodeMemory {
         self.share(COURIER_SHARE)
     }
 
-    /// How many bytes the feeds of all actors may buffer.
+    /// How many bytes the feeds of all actors may buffer, and how many their queries may fetch.
     pub(crate) fn for_feeds(&self) -> usize {
         self.share(FEEDS_SHARE)
     }
 
-    /// How many bytes the HTTP clients that do not read may hold. A node with free memory gives
-    /// them up to half of it.
-    pub(crate) fn for_slow_clients(&self) -> usize {
+    /// How many bytes each link may queue in each direction.
+    pub(crate) fn for_link(&self) -> usize {
+        let peers = lock(&self.state).ledger.peers().count().max(1);
+        FRAME_BYTES.max(self.share(LINKS_SHARE) / peers)
+    }
+
+    /// How many bytes the HTTP requests in progress may hold, and so may the clients that do not
+    /// read. A node with free memory gives each up to half of it.
+    pub(crate) fn for_http(&self) -> usize {
         let usage = self.usage();
         let free = usage.watermark(PASSIVATE).saturating_sub(usage.resident);
         let half = usize::try_from(free / 2).unwrap_or(usize::MAX);
-        half.max(self.share(SLOW_CLIENTS_SHARE))
+        half.max(self.share(HTTP_SHARE))
     }
 
     /// Divides the budget by `fraction`. Without a budget, there is no limit.
@@ -146,6 +166,16 @@ impl NodeMemory {
     /// The resident size of the process right now. None if it is not measured.
     pub(crate) fn resident(&self) -> Option<u64> {
         lock(&self.state).process.as_ref()?.bytes()
+    }
+
+    /// The resident size, plus what counts against the budget beside the process.
+    pub(crate) fn charged(&self) -> Option<u64> {
+        lock(&self.state).charged()
+    }
+
+    /// The size of the largest state on this node, as of the latest sample.
+    pub(crate) fn largest_state(&self) -> usize {
+        self.largest_state.load(Relaxed) as usize
     }
 
     /// The last known memory use of all members.
@@ -193,10 +223,9 @@ impl NodeMemory {
         // Writes wait for the lock, so the files are read without it.
         let limit = is_due.then(config::memory::budget).flatten();
         let state = &mut *lock(&self.state);
+        self.largest_state.store(counts.largest_state, Relaxed);
         let counted = counts.stored + counts.active;
-        let measured = state.process.as_ref().and_then(RssReader::bytes);
-        let measured = measured.map(|it| it + state.budget.beside_process());
-        let resident = measured.unwrap_or(counted + counts.waiting);
+        let resident = state.charged().unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes().unwrap_or(u64::MAX);
         let buffers =
             (counts.largest_state * BUFFERED_STATES).min(budget / 100 * BUFFERED_PERCENT_MAX);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::blob::Blob;
 use crate::types::{Epoch, Key};
 
-/// The most bytes of these states. Beyond that all are evicted, and the next copies are sent in
-/// full.
+/// The most bytes of these states, unless memory is short. Beyond that all are evicted, and the
+/// next copies are sent in full.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A state with its generation and version.
@@ -38,13 +38,17 @@ impl Bases {
         (*of == gen_).then(|| (*ver, state.clone()))
     }
 
+    /// Evicts all versions if they exceed this many bytes.
+    pub(crate) fn limit_to(&mut self, bytes_max: usize) {
+        if self.bytes > bytes_max {
+            *self = Self::default();
+        }
+    }
+
     /// Records a version that is being sent.
     pub(crate) fn send(&mut self, key: &Key, (gen_, ver): (Epoch, u64), state: Blob) {
+        self.limit_to(BYTES_MAX.saturating_sub(state.len()));
         self.bytes += state.len();
-        if self.bytes > BYTES_MAX {
-            *self = Self::default();
-            self.bytes = state.len();
-        }
         let base = self.of.entry(key.clone()).or_default();
         let before = base.sent.replace((gen_, ver, state));
         self.bytes -= before.map_or(0, |(.., state)| state.len());
@@ -101,5 +105,9 @@ mod tests {
             bases.send(&Key::new(ActorKind(1), name), (Epoch(1), 1), large.clone());
         }
         assert_eq!((bases.of.len(), bases.bytes), (1, BYTES_MAX / 4));
+        bases.limit_to(BYTES_MAX / 4);
+        assert!(!bases.is_empty());
+        bases.limit_to(BYTES_MAX / 5);
+        assert!(bases.is_empty());
     }
 }

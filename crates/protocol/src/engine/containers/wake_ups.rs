@@ -7,6 +7,10 @@
 //! The home of each key then asks the actor to tell its node again. A walk takes ten seconds. After
 //! a view change it is up to ten times as fast, and wakes only the actors that have no owner: any
 //! other has told its node when it was activated.
+//!
+//! A node under memory pressure passivates a sender that waits for its receiver. Each wake-up would
+//! copy its whole outbox to the keepers again. So only every tenth slow walk wakes such an actor,
+//! unless it has jobs.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -20,6 +24,9 @@ const SLOW_WALK_TICKS: usize = 100;
 /// How many walks after a view change are fast. Copies keep arriving for a while.
 const FAST_WALKS: u8 = 10;
 
+/// Under memory pressure, one of this many slow walks wakes the passivated actors without jobs.
+const WALKS_PER_FULL_WALK: u8 = 10;
+
 /// The most keys that one tick visits: in a fast walk, unless a slow one visits more, and in any.
 /// Activating many actors at once would delay the calls to others.
 const FAST_VISITED_MAX: usize = 25;
@@ -32,7 +39,8 @@ pub(crate) struct WakeUpIndex {
     /// The last key that the current walk has visited, and the ticks since it began.
     cursor: Option<Key>,
     ticks: usize,
-    /// The epoch of the last tick, and how many walks have ended in it, up to [`FAST_WALKS`].
+    /// The epoch of the last tick, and how many walks have ended in it. A full walk resets that to
+    /// [`FAST_WALKS`].
     epoch: Epoch,
     walks: u8,
 }
@@ -53,6 +61,11 @@ impl WakeUpIndex {
     /// Whether the current walk is one of the fast ones after a view change.
     pub(crate) fn is_fast(&self) -> bool {
         self.walks < FAST_WALKS
+    }
+
+    /// Whether the current walk is a slow one that wakes all actors, also under memory pressure.
+    pub(crate) fn is_full(&self) -> bool {
+        self.walks == FAST_WALKS + WALKS_PER_FULL_WALK - 1
     }
 
     /// The keys that this tick visits.
@@ -78,8 +91,28 @@ impl WakeUpIndex {
             self.cursor = Some(last.clone());
         } else if self.ticks >= walk_ticks {
             (self.cursor, self.ticks) = (None, 0);
-            self.walks = FAST_WALKS.min(self.walks + 1);
+            self.walks = if self.is_full() {
+                FAST_WALKS
+            } else {
+                self.walks + 1
+            };
         }
         visited
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::ActorKind;
+
+    #[test]
+    fn every_tenth_slow_walk_is_a_full_one() {
+        let mut index = WakeUpIndex::default();
+        index.set(|| Key::new(ActorKind(1), "a"), true);
+        let visit = |_| (!index.tick(Epoch(1)).is_empty()).then(|| index.is_full());
+        let walks = (0..30 * SLOW_WALK_TICKS).filter_map(visit).enumerate();
+        let full = walks.filter_map(|(number, is_full)| is_full.then_some(number));
+        assert_eq!(Vec::from_iter(full), [19, 29]);
     }
 }

@@ -217,6 +217,9 @@ impl Engine {
         copied: Copied<'_>,
         bases: &mut Bases,
     ) -> Option<Patch> {
+        if let Some(bytes) = self.cx.headroom.for_caches.filter(|_| !bases.is_empty()) {
+            bases.limit_to(bytes / self.view().members.len().saturating_sub(1).max(1));
+        }
         self.patches
             .make(key, || self.own(key), peer, copied, bases)
     }

@@ -303,6 +303,8 @@ impl Engine {
     /// now full, and copies for one that has headroom again.
     fn set_headroom(&mut self, leased: bool, headroom: Headroom, out: &mut dyn Effects) {
         self.slots.limit_dropped(&headroom);
+        let reply_cache = &mut self.pending_requests.reply_cache;
+        reply_cache.set_headroom(headroom.for_caches);
         let before =
             std::mem::replace(&mut self.cx.headroom, headroom.above(self.slots.bytes())).refusing;
         let now = &self.cx.headroom.refusing;

@@ -64,6 +64,8 @@ pub(crate) struct ReplyCache {
     peers: Vec<PeerReplies>,
     bytes: usize,
     full_at: usize,
+    /// The size at which it is full for lack of memory.
+    headroom: usize,
     is_enabled: bool,
     /// Whether this node waits for the acknowledgements, since it is about to leave.
     is_draining: bool,
@@ -93,6 +95,7 @@ impl ReplyCache {
             peers: Vec::new(),
             bytes: 0,
             full_at: usize::MAX,
+            headroom: usize::MAX,
             is_enabled: view.is_upgraded(),
             is_draining: false,
         }
@@ -103,9 +106,14 @@ impl ReplyCache {
         self.full_at = bytes_max / SHARE;
     }
 
+    /// Sets how many bytes the node's memory has headroom for. That never drops a reply.
+    pub(crate) fn set_headroom(&mut self, bytes: Option<usize>) {
+        self.headroom = bytes.unwrap_or(usize::MAX).max(2 * ASK_BYTES);
+    }
+
     /// Whether actors must wait with their queued calls.
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes > self.full_at
+        self.bytes > self.full_at.min(self.headroom)
     }
 
     /// Whether this node is about to leave, and a peer may still ask for a reply.
@@ -257,7 +265,7 @@ mod tests {
     use super::*;
     use crate::defect::{Defect, Planted, breaks};
     use crate::engine::tests::*;
-    use crate::engine::{CallAnswer, Effect, Engine, Input, Ran, Request};
+    use crate::engine::{CallAnswer, Effect, Engine, Headroom, Input, Ran, Request};
     use crate::types::Epoch;
 
     const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
@@ -444,6 +452,21 @@ mod tests {
             free(&mut owner);
             assert!(!owner.engine.is_reply_cache_full());
         }
+    }
+
+    #[test]
+    fn the_cache_is_full_earlier_while_memory_is_short() {
+        let mut owner = member("a@h", Planted::NONE);
+        let headroom = Headroom {
+            for_caches: Some(3 * ASK_BYTES),
+            ..Headroom::default()
+        };
+        owner.step(Input::Headroom(Box::new(headroom)));
+        for n in 1..=20 {
+            assert_eq!(owner.engine.is_reply_cache_full(), n > 3);
+            handle(&mut owner, n, &vec![7; ASK_BYTES], false);
+        }
+        assert!(cached(&mut owner, 20).is_some());
     }
 
     #[test]

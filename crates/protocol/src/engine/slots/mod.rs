@@ -37,7 +37,7 @@ use super::epoch::layout::ViewDiff;
 use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::snapshot::is_tombstone;
+use crate::snapshot::{is_tombstone, job_count};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use inventory::Inventory;
 use repair::{Repair, Repairer};
@@ -419,6 +419,12 @@ impl Slots {
                 Some(Slot::Rec(rec)) => !rec.owner.as_ref().is_some_and(is_member),
                 Some(Slot::Own(own)) => own.status != ActorStatus::Up,
                 None => false,
+            });
+        } else if cx.headroom.short.contains(cx.layout.me()) && !self.inventory.wake_ups().is_full()
+        {
+            keys.retain(|key| match self.inventory.table().get(key) {
+                Some(Slot::Rec(rec)) => rec.owner.is_some() || job_count(&rec.data) > 0,
+                Some(Slot::Own(_)) | None => true,
             });
         }
         keys

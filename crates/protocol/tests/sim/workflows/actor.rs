@@ -139,7 +139,13 @@ impl Actor {
 
     /// Answers a request, or begins its handler.
     pub fn begin(&mut self, request: &Request, cx: &mut Context<'_>) -> Turn {
-        if !std::mem::replace(&mut self.is_called, true) && !self.send_state().outbox.is_empty() {
+        if !std::mem::replace(&mut self.is_called, true)
+            && !self.send_state().outbox.is_empty()
+            && !matches!(
+                Operation::of(request),
+                Operation::Sends(SendRequest::Collect(_))
+            )
+        {
             cx.wake_courier(false);
         }
         if let Some(retry) = self.backup.deduplicate(request) {

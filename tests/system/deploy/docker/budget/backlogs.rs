@@ -1,6 +1,4 @@
-//! A full cluster works off a backlog. Nodes without optimisation are too slow for that, so CI
-//! skips these tests. Run them with `cargo test --release --test all budget::backlogs:: --
-//! --include-ignored`.
+//! A full cluster works off a backlog.
 
 use std::fs;
 
@@ -11,7 +9,7 @@ use super::within_limits;
 use crate::support::wait_until;
 
 #[test]
-#[ignore = "needs Docker, and --release"]
+#[ignore = "needs Docker"]
 fn events_pile_up_beside_a_hung_disk_and_are_archived_after_it() {
     within_limits(|cluster| {
         let hang = cluster.sandbox.path("hang-c");
@@ -33,7 +31,7 @@ fn events_pile_up_beside_a_hung_disk_and_are_archived_after_it() {
 }
 
 #[test]
-#[ignore = "needs Docker, and --release"]
+#[ignore = "needs Docker"]
 fn a_cluster_that_sends_have_filled_delivers_them_all() {
     const SENDS: u64 = 10;
     within_limits(|cluster| {

@@ -1,6 +1,7 @@
 //! Three nodes of `program.rs`, each in a container with a memory limit and without swap.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::thread;
@@ -8,7 +9,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::super::engine::unique_name;
-use crate::support::http::{Request, http_addr, sample, write_token};
+use crate::support::http::{Request, Response, http_addr, sample, write_token};
 use crate::support::sandbox::{Sandbox, example, run};
 use crate::support::{wait_for, wait_until};
 
@@ -137,6 +138,21 @@ impl LimitedCluster {
         let is_full = |count: &usize| !self.call(&format!("item{}", count % actors), call);
         let count = (0..5_000).find(is_full);
         count.expect("the cluster becomes full")
+    }
+
+    /// Sends so many requests at once to the first node, and returns the responses, which are still
+    /// unread.
+    pub(super) fn at_once(
+        &self,
+        count: usize,
+        request: impl Fn(usize) -> Request,
+    ) -> Vec<Response> {
+        let (addr, requests) = (self.addr("a"), (0..count).map(request));
+        let sent = Vec::from_iter(requests.map(|it| thread::spawn(move || it.send(addr))));
+        let responses = sent.into_iter().map(|it| it.join().expect("a thread"));
+        let responses: io::Result<_> = responses.collect();
+        self.assert_all_run();
+        responses.expect("each request has a response")
     }
 
     /// Checks that each actor has its acknowledged state.

@@ -3,12 +3,13 @@
 mod backlogs;
 mod limited;
 
+use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use serde_json::json;
 
 use self::limited::{LIMIT, LimitedCluster, NODES};
-use crate::support::http::Request;
+use crate::support::http::{Request, Response};
 use crate::support::{lock, wait_until};
 
 /// Runs a scenario, and checks that no node was killed and no state is lost. The scenarios take
@@ -23,15 +24,30 @@ fn within_limits(scenario: fn(&mut LimitedCluster)) {
     }
 }
 
+/// A node may refuse a part of a burst as overloaded.
+fn assert_some_succeed(responses: &[Response]) {
+    let statuses = BTreeSet::from_iter(responses.iter().map(|it| it.status));
+    assert_eq!(&statuses - &[503].into(), [200].into());
+}
+
 #[test]
 #[ignore = "needs Docker"]
-fn a_full_cluster_survives_an_export_a_cold_start_and_a_failover_and_follows_its_limit() {
+fn a_full_cluster_survives_an_export_bursts_a_cold_start_and_a_failover_and_follows_its_limit() {
     within_limits(|cluster| {
         let put = json!({"Put": [200_000]});
         let count = cluster.fill(usize::MAX, &put);
         assert!(count * 200_000 > LIMIT as usize / 2, "only {count} actors");
         let lines = cluster.eval("export -", "| grep -c xxxxxxxx");
         assert_eq!(lines, count.to_string());
+
+        for target in ["", "?committed=true", "/changes"] {
+            let read = |at| Request::new(&format!("GET /servers/item/item{at}{target}"));
+            assert_some_succeed(&cluster.at_once(count.min(400), read));
+        }
+        let large = json!({"Receive": "x".repeat(1_000_000)}).to_string();
+        let call = |at| Request::new(&format!("POST /servers/item/large{at}")).json(&large);
+        let responses = cluster.at_once(128, call);
+        assert!(responses.iter().all(|it| it.status == 503));
 
         cluster.restart("");
         cluster.read_all();
@@ -59,12 +75,9 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
     const ACTORS: usize = 12;
     within_limits(|cluster| {
         cluster.fill(ACTORS, &json!({"Emit": [4, 60_000]}));
-        let follow = |number: usize| {
-            let request =
-                Request::new(&format!("GET /servers/item/item{}/events", number % ACTORS));
-            request.send(cluster.addr("a")).expect("a stream")
-        };
-        let streams = Vec::from_iter((0..300).map(follow));
+        let get = |at, what| Request::new(&format!("GET /servers/item/item{}/{what}", at % ACTORS));
+        assert_some_succeed(&cluster.at_once(100, |at| get(at, "history")));
+        let streams = cluster.at_once(300, |at| get(at, "events"));
         assert!(streams.iter().all(|it| it.status == 200));
         let stalled = r#"http_connections_closed_total{reason="stalled"}"#;
         wait_until("most streams are closed", || {
