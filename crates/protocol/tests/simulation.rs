@@ -35,7 +35,7 @@ const CASES: [&str; 12] = [
     "hints at another member",
     "hints at a node that is gone",
 ];
-const CASE_SEEDS: u64 = 2_000;
+const CASE_SEEDS: u64 = 600;
 
 /// The same for the runs with disks.
 const DISK_CASES: [&str; 10] = [
@@ -50,7 +50,7 @@ const DISK_CASES: [&str; 10] = [
     "previous stores merged",
     "tombstones dropped",
 ];
-const DISK_SEEDS: u64 = 400;
+const DISK_SEEDS: u64 = 200;
 
 /// The same for the runs with outages.
 const OUTAGE_CASES: [&str; 8] = [

@@ -485,22 +485,9 @@ mod defects {
 
     #[test]
     #[ignore = "slow"]
-    fn a_forgetful_restart_under_the_same_identity_forks() {
-        let crashes = 1;
-        forks(Defect::Amnesia, Config { crashes, ..THREE });
-    }
-
-    #[test]
-    #[ignore = "slow"]
     fn proposing_without_promises_forks() {
         let crashes = 0;
         forks(Defect::NoPhase1, Config { crashes, ..THREE });
-    }
-
-    #[test]
-    #[ignore = "slow"]
-    fn a_proposer_that_takes_up_the_lowest_accepted_view_forks() {
-        forks(Defect::LowestAccepted, THREE_BALLOTS);
     }
 
     #[test]
@@ -522,9 +509,27 @@ mod defects {
         );
     }
 
-    #[test]
-    #[ignore = "slow"]
-    fn an_outsider_that_counts_votes_forks() {
-        forks(Defect::Outsider, PAIR);
+    /// These searches take longest, so CI leaves them to the nightly run.
+    mod nightly {
+        use super::*;
+
+        #[test]
+        #[ignore = "slow"]
+        fn a_forgetful_restart_under_the_same_identity_forks() {
+            let crashes = 1;
+            forks(Defect::Amnesia, Config { crashes, ..THREE });
+        }
+
+        #[test]
+        #[ignore = "slow"]
+        fn a_proposer_that_takes_up_the_lowest_accepted_view_forks() {
+            forks(Defect::LowestAccepted, THREE_BALLOTS);
+        }
+
+        #[test]
+        #[ignore = "slow"]
+        fn an_outsider_that_counts_votes_forks() {
+            forks(Defect::Outsider, PAIR);
+        }
     }
 }

@@ -70,31 +70,6 @@ fn a_home_that_does_not_wait_for_all_reports_loses_what_was_acknowledged() {
 
 #[test]
 #[ignore = "slow"]
-fn a_write_of_an_earlier_epoch_loses_what_was_acknowledged() {
-    let new_keeper = Cfg {
-        crashes: 1,
-        joiners: set(&[1]),
-        init: set(&[0, 2, 3]),
-        ..new_home()
-    };
-    violates(I2_DURABLE, Defect::NoEpochCheckOnPut, new_keeper);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_leaver_that_counts_on_keepers_that_are_gone_loses_what_was_acknowledged() {
-    let leaving = Cfg {
-        leaves: 1,
-        slow_reports: false,
-        init: set(&[0, 1, 2]),
-        joiners: set(&[3]),
-        ..new_home()
-    };
-    violates(I2_DURABLE, Defect::KeepersPresumed, leaving);
-}
-
-#[test]
-#[ignore = "slow"]
 fn an_acknowledgement_that_counts_for_another_frame_loses_what_was_acknowledged() {
     let timed_out = Cfg {
         framed: true,
@@ -187,18 +162,6 @@ fn a_retry_answered_before_the_copy_is_there_is_lost() {
 #[ignore = "slow"]
 fn a_second_grant_before_the_first_is_confirmed_makes_two_owners() {
     violates(I1_OWN, Defect::RegrantUnconfirmed, RETRIED);
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_grant_taken_for_an_acknowledgement_makes_two_owners() {
-    let read = Cfg {
-        clients: 2,
-        reads: true,
-        lease: true,
-        ..new_home()
-    };
-    violates(I1_OWN, Defect::GrantIsAck, read);
 }
 
 #[test]
@@ -353,4 +316,46 @@ fn a_surplus_record_dropped_before_its_holders_have_it_is_lost() {
             ..new_home()
         },
     );
+}
+
+/// These searches take longest, so CI leaves them to the nightly run.
+mod nightly {
+    use super::*;
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_write_of_an_earlier_epoch_loses_what_was_acknowledged() {
+        let new_keeper = Cfg {
+            crashes: 1,
+            joiners: set(&[1]),
+            init: set(&[0, 2, 3]),
+            ..new_home()
+        };
+        violates(I2_DURABLE, Defect::NoEpochCheckOnPut, new_keeper);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_leaver_that_counts_on_keepers_that_are_gone_loses_what_was_acknowledged() {
+        let leaving = Cfg {
+            leaves: 1,
+            slow_reports: false,
+            init: set(&[0, 1, 2]),
+            joiners: set(&[3]),
+            ..new_home()
+        };
+        violates(I2_DURABLE, Defect::KeepersPresumed, leaving);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_grant_taken_for_an_acknowledgement_makes_two_owners() {
+        let read = Cfg {
+            clients: 2,
+            reads: true,
+            lease: true,
+            ..new_home()
+        };
+        violates(I1_OWN, Defect::GrantIsAck, read);
+    }
 }
