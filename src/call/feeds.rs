@@ -3,11 +3,13 @@
 //! buffer has left behind reads the history by itself, and holds up nobody.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::{AbortHandle, AbortRegistration};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::Notify;
 
+use super::reads::ReadLimit;
 use crate::error::CallError;
 use crate::protocol::history::{HistoryPage, Position, StoredEvent};
 use crate::protocol::types::Key;
@@ -24,24 +26,23 @@ pub(crate) const KEPT_MS: u64 = 5_000;
 const BATCH_MAX: usize = 32;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 
-/// The permits for all queries of a node's readers, and the bytes that one query counts.
-const QUERY_PERMITS: usize = 4_096;
-const QUERY_BYTES: usize = 256 * 1024;
-
 /// An actor, and whether its readers see only durable events.
 type FeedKey = (Key, bool);
 
-/// The feeds that have readers, and the limit on the queries of all readers.
+/// The feeds that have readers, and the limits of all readers.
 pub(crate) struct Feeds {
     by_actor: Mutex<HashMap<FeedKey, Weak<FeedHandle>>>,
-    queries: Semaphore,
+    /// How many bytes the memory budget leaves for all buffers.
+    pub(crate) bytes_max: AtomicUsize,
+    pub(crate) reads: Arc<ReadLimit>,
 }
 
 impl Default for Feeds {
     fn default() -> Self {
         Self {
             by_actor: Mutex::default(),
-            queries: Semaphore::new(QUERY_PERMITS),
+            bytes_max: AtomicUsize::new(usize::MAX),
+            reads: Arc::default(),
         }
     }
 }
@@ -92,17 +93,9 @@ pub(crate) enum FeedRead {
 }
 
 impl Feeds {
-    /// The share of each feed in that many bytes.
-    pub(crate) fn share_of(&self, bytes: usize) -> usize {
-        bytes / lock(&self.by_actor).len().max(1)
-    }
-
-    /// Waits, in order, until the replies to the open queries and to one more fit into that many
-    /// bytes. None if no number of queries would exceed them.
-    pub(crate) async fn admit_query(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        let count = (QUERY_PERMITS * QUERY_BYTES / bytes.max(QUERY_BYTES)) as u32;
-        let permit = self.queries.acquire_many(count).await.ok();
-        permit.filter(|_| count > 0)
+    /// How many bytes the memory budget leaves for each buffer.
+    pub(crate) fn share(&self) -> usize {
+        self.bytes_max.load(Relaxed) / lock(&self.by_actor).len().max(1)
     }
 
     /// The feed of an actor. If it is new, the caller must start its task.
@@ -238,8 +231,6 @@ fn weight(event: &StoredEvent) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
 
     #[test]
@@ -258,15 +249,5 @@ mod tests {
         feed.shrink(0, limit(2_500));
         assert!(matches!(feed.read(Position::START), FeedRead::Elsewhere));
         assert!(matches!(feed.read(event(1).position), FeedRead::Events(it) if it.len() == 2));
-    }
-
-    #[test]
-    fn a_query_waits_while_the_replies_of_others_may_fill_the_limit() {
-        let feeds = Feeds::default();
-        let admit = || feeds.admit_query(2 * QUERY_BYTES).now_or_never();
-        let (first, second) = (admit(), admit());
-        assert!(first.is_some() && second.is_some() && admit().is_none());
-        drop(first);
-        assert!(admit().is_some());
     }
 }

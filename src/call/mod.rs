@@ -12,6 +12,7 @@
 //! | `stub.rs` | a stub transport for an actor in isolation |
 //! | `handler.rs` | what a running handler needs to call other actors |
 //! | `feeds.rs` | the buffers of events that the live readers of a node share |
+//! | `reads.rs` | the limit on the memory of reads in progress |
 //! | `meter.rs` | call counts and latency histograms |
 
 pub(crate) mod feeds;
@@ -20,6 +21,7 @@ mod id;
 pub(crate) mod meter;
 mod outcome;
 mod payload;
+pub(crate) mod reads;
 mod stub;
 mod timers;
 mod transport;

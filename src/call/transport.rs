@@ -88,11 +88,6 @@ pub(crate) trait Changes {
 
     /// The feeds that the readers of this node share.
     fn feeds(&self) -> Arc<Feeds>;
-
-    /// How many bytes the memory budget leaves for all feeds.
-    fn memory_for_feeds(&self) -> usize {
-        usize::MAX
-    }
 }
 
 /// Tasks, time and randomness, which a simulation makes deterministic.

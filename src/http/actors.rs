@@ -18,14 +18,14 @@ use futures_util::future::try_join_all;
 use futures_util::stream;
 use serde::Deserialize;
 use serde_json::json;
-use statekeeper::{CallId, Node, NodeName, VALUE_BYTES_MAX, Version, untyped};
+use statekeeper::{CallId, Node, NodeName, Version, untyped};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
+use super::body::BodyReader;
+use super::events;
 use super::exposed::{Address, ExposedTypes};
-use super::memory::RequestMemory;
 use super::problem::{Problem, answer};
-use super::{body, events};
 
 /// The size limit of an `Idempotency-Key`, in bytes.
 const ID_MAX: usize = 255;
@@ -55,7 +55,7 @@ pub(super) struct ActorsApi {
     node: Node,
     types: ExposedTypes,
     refuses_reused_keys: bool,
-    memory: RequestMemory,
+    bodies: BodyReader,
     lists: Semaphore,
     streams: Arc<Semaphore>,
     event_streams: Arc<Semaphore>,
@@ -151,7 +151,7 @@ impl ActorsApi {
             node: node.clone(),
             types,
             refuses_reused_keys,
-            memory: RequestMemory::new(node),
+            bodies: BodyReader::new(node),
             lists: Semaphore::new(LISTS_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
@@ -176,7 +176,7 @@ impl ActorsApi {
         is_committed: bool,
     ) -> Result<Response, Problem> {
         let exposed = self.types.get(kind)?;
-        let _memory = self.memory.reserve_state().await?;
+        let _memory = self.node.admit_state_read().await?;
         let state = exposed.state(self.at(key, None), is_committed).await?;
         Ok(answer(&state.ok_or_else(|| no_actor(kind, key))?))
     }
@@ -188,7 +188,7 @@ impl ActorsApi {
         body: Body,
     ) -> Result<Response, Problem> {
         let (exposed, id) = (self.types.get(kind)?, id_of(headers)?);
-        let (call, _memory) = body::read(headers, body, &self.memory).await?;
+        let (call, _memory) = self.bodies.read(headers, body).await?;
         let (reply, is_reused) = exposed.call(self.at(key, id), call).await;
         let mut response = match reply {
             _ if is_reused && self.refuses_reused_keys => key_reused().into_response(),
@@ -244,7 +244,7 @@ async fn cast(
     body: Body,
 ) -> Result<StatusCode, Problem> {
     let (exposed, id) = (s.types.get(&of.server_type)?, id_of(&headers)?);
-    let (call, _memory) = body::read(&headers, body, &s.memory).await?;
+    let (call, _memory) = s.bodies.read(&headers, body).await?;
     exposed.cast(s.at(&of.server_key, id), call)?;
     Ok(StatusCode::ACCEPTED)
 }
@@ -313,7 +313,7 @@ async fn places(
     body: Body,
 ) -> Result<Response, Problem> {
     let exposed = s.types.get(&parameters(path)?.server_type)?;
-    let (keys, _memory) = body::read(&headers, body, &s.memory).await?;
+    let (keys, _memory) = s.bodies.read(&headers, body).await?;
     let keys: Vec<String> = untyped::convert(&keys)
         .map_err(|why| Problem::bad(format_args!("the body is not an array of keys: {why}")))?;
     if keys.len() > PLACES_MAX {
@@ -338,7 +338,7 @@ async fn changes(State(s): ApiState, of: ActorPath) -> Result<Response, Problem>
     // Read once first, so that a bad name or a node that does not serve gets an error status. A
     // stream cannot change its status later.
     let exposed = s.types.get(&of.server_type)?;
-    let _memory = s.memory.reserve_state().await?;
+    let _memory = s.node.admit_state_read().await?;
     exposed.state(s.at(&of.server_key, None), false).await?;
     let follower = Follower {
         actors: Arc::clone(&s),
@@ -362,7 +362,6 @@ async fn follow(State(s): ApiState, of: ActorPath, request: Parts) -> Result<Res
 
 async fn history(State(s): ApiState, of: ActorPath, uri: Uri) -> Result<Response, Problem> {
     let exposed = s.types.get(&of.server_type)?;
-    let _memory = s.memory.reserve(VALUE_BYTES_MAX).await?;
     events::page(exposed.events(s.at(&of.server_key, None)), &uri).await
 }
 
@@ -397,7 +396,7 @@ impl Follower {
                 sleep(EVENT_PAUSE).await;
             }
             let version = exposed.changed(at, self.seen).await.ok()?;
-            let Ok(_memory) = self.actors.memory.reserve_state().await else {
+            let Ok(_memory) = self.actors.node.admit_state_read().await else {
                 continue;
             };
             let state = match exposed.state(at, false).await {

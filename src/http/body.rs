@@ -8,10 +8,11 @@ use axum::http::{HeaderMap, StatusCode};
 use futures_util::StreamExt;
 use http_body::Body as _;
 use rmpv::Value;
+use statekeeper::Node;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 use super::json;
-use super::memory::{RequestMemory, Reservation, SMALL_BYTES};
 use super::problem::Problem;
 use super::text::TextDecoder;
 
@@ -20,18 +21,86 @@ const BODY_MAX: usize = 1 << 20;
 /// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Reads and parses a body. The caller must keep the reservation for as long as it has the value.
-pub(super) async fn read<'a>(
-    headers: &HeaderMap,
-    body: Body,
-    memory: &'a RequestMemory,
-) -> Result<(Value, Reservation<'a>), Problem> {
-    check_type(headers)?;
-    let received = timeout(BODY_TIME_MAX, bytes_of(body, memory)).await;
-    let (bytes, reservation) = received.map_err(|_| {
-        let detail = format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
-        Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
-    })??;
+/// A body takes this multiple of its size: as JSON, deserialized, and as a call.
+const COPIES: usize = 3;
+/// A body of at most this size reserves no memory. The limit on concurrent requests bounds those.
+const SMALL_BYTES: usize = 4 * 1024;
+/// The memory for bodies is divided into so many permits, since its size changes.
+const PERMITS: usize = 4_096;
+/// How long a body waits for memory.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// Reads the bodies of one HTTP API. A large one that does not fit into the memory budget waits for
+/// earlier ones, in order.
+pub(super) struct BodyReader {
+    node: Node,
+    permits: Semaphore,
+}
+
+/// Holds the memory of a large body until it is dropped.
+type Reservation<'a> = Option<SemaphorePermit<'a>>;
+
+impl BodyReader {
+    pub(super) fn new(node: &Node) -> Self {
+        Self {
+            node: node.clone(),
+            permits: Semaphore::new(PERMITS),
+        }
+    }
+
+    /// Reads and parses a body. The caller must keep the reservation for as long as the value.
+    pub(super) async fn read(
+        &self,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<(Value, Reservation<'_>), Problem> {
+        check_type(headers)?;
+        // Check the announced length first, so that a client with `Expect` need not send the body.
+        let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        check_size(announced)?;
+        let mut reservation = self.reserve(announced).await?;
+        let bytes = timeout(BODY_TIME_MAX, self.bytes_of(body, &mut reservation)).await;
+        let bytes = bytes.map_err(|_| {
+            let detail =
+                format!("the body has not arrived within {BODY_TIME_MAX:?}; send it again");
+            Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", detail)
+        })??;
+        Ok((parse(headers, bytes)?, reservation))
+    }
+
+    async fn bytes_of<'a>(
+        &'a self,
+        body: Body,
+        reservation: &mut Reservation<'a>,
+    ) -> Result<Vec<u8>, Problem> {
+        let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
+        while let Some(piece) = pieces.next().await {
+            let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
+            check_size(bytes.len() + piece.len())?;
+            bytes.extend_from_slice(&piece);
+            // A chunked body announces no length.
+            if reservation.is_none() && bytes.len() > SMALL_BYTES {
+                *reservation = self.reserve(BODY_MAX).await?;
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Reserves the memory for a body of this size. One that exceeds the limit is handled alone.
+    async fn reserve(&self, bytes: usize) -> Result<Reservation<'_>, Problem> {
+        if bytes <= SMALL_BYTES {
+            return Ok(None);
+        }
+        let permit_bytes = (self.node.memory_for_http() / PERMITS).max(1);
+        let count = (COPIES * bytes).div_ceil(permit_bytes).min(PERMITS);
+        match timeout(WAIT_MAX, self.permits.acquire_many(count as u32)).await {
+            Ok(permit) => Ok(permit.ok()),
+            Err(_) => Err(Problem::busy("large bodies for its memory budget")),
+        }
+    }
+}
+
+fn parse(headers: &HeaderMap, bytes: Vec<u8>) -> Result<Value, Problem> {
     let bytes = TextDecoder::whole(bytes);
     let text = str::from_utf8(&bytes).map_err(|error| {
         let advice = match headers.contains_key(CONTENT_ENCODING) {
@@ -45,7 +114,7 @@ pub(super) async fn read<'a>(
     })?;
     let value = serde_json::from_str(text);
     let value = value.map_err(|why| Problem::bad(format_args!("the body is not JSON: {why}")))?;
-    Ok((json::original(value).map_err(Problem::bad)?, reservation))
+    json::original(value).map_err(Problem::bad)
 }
 
 /// Accepts the content types of JSON, which a cross-site form cannot send.
@@ -63,27 +132,6 @@ fn check_type(headers: &HeaderMap) -> Result<(), Problem> {
         "not_json",
         detail,
     ))
-}
-
-async fn bytes_of(
-    body: Body,
-    memory: &RequestMemory,
-) -> Result<(Vec<u8>, Reservation<'_>), Problem> {
-    // Check the announced length first, so that a client with `Expect` need not send the body.
-    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    check_size(announced)?;
-    let mut reservation = memory.reserve(announced).await?;
-    let (mut pieces, mut bytes) = (body.into_data_stream(), Vec::new());
-    while let Some(piece) = pieces.next().await {
-        let piece = piece.map_err(|_| Problem::bad("the body is incomplete; send it again"))?;
-        check_size(bytes.len() + piece.len())?;
-        // A chunked body announces no length.
-        if reservation.is_none() && bytes.len() + piece.len() > SMALL_BYTES {
-            reservation = memory.reserve(BODY_MAX).await?;
-        }
-        bytes.extend_from_slice(&piece);
-    }
-    Ok((bytes, reservation))
 }
 
 fn check_size(bytes: usize) -> Result<(), Problem> {

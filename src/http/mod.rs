@@ -52,7 +52,6 @@ mod health;
 pub mod json;
 #[doc(hidden)]
 pub mod keep_alive;
-mod memory;
 mod metrics;
 mod own_metrics;
 mod problem;

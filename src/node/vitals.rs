@@ -6,9 +6,11 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use crate::call::meter::Meters;
+use crate::call::reads;
 use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
+use crate::error::CallError;
 use crate::http_stats::HttpStats;
 use crate::protocol::engine::Holdings;
 use crate::protocol::types::NodeName;
@@ -25,6 +27,9 @@ use super::slow_handlers::{self, SlowHandler};
 /// The command with which one node requests another's vitals. An application's command function
 /// never sees it.
 const QUESTION: &str = "statekeeper:vitals";
+
+/// A state of at most this size is read without a limit on memory.
+const SMALL_STATE_BYTES: usize = 4 * 1024;
 
 impl Node {
     /// The metrics of this node, for a monitoring system. They are collected now; the actor counts
@@ -117,17 +122,22 @@ impl Node {
         self.shared.stats.meters.get_or_init(Meters::new);
     }
 
-    /// How many bytes the HTTP requests in progress may hold, and so may the clients that do not
-    /// read.
+    /// How many bytes the bodies of HTTP requests may take. So may the responses that are not read.
     #[doc(hidden)]
     pub fn memory_for_http(&self) -> usize {
-        self.shared.memory().for_http()
+        self.shared.memory().for_clients()
     }
 
-    /// The size of the largest state on this node.
+    /// Waits until this node has the memory to read a state, and returns a guard for that read. The
+    /// size of the state is not known yet, so the largest one on this node counts.
     #[doc(hidden)]
-    pub fn largest_state_bytes(&self) -> usize {
-        self.shared.memory().largest_state()
+    pub async fn admit_state_read(&self) -> Result<impl Send + use<>, CallError> {
+        match self.shared.memory().largest_state() {
+            ..=SMALL_STATE_BYTES => Ok(None),
+            bytes => reads::admit(&*self.shared.this_node.transport, bytes)
+                .await
+                .map(Some),
+        }
     }
 
     /// The statistics that the HTTP API and the HTTP server share.

@@ -363,7 +363,8 @@ impl MemoryLedger {
             refusing: those(|_, usage| usage.refuses_copies),
             for_copies: self.own.usage.map(|own| share(own.copy_headroom())),
             for_updates: self.own.usage.map(|own| share(own.hard_headroom())),
-            for_caches: self.own.usage.map(|own| share(own.hard_headroom() / 2)),
+            // Each of the two caches gets half of that.
+            for_caches: self.own.usage.map(|own| share(own.hard_headroom()) / 2),
             ..Headroom::default()
         }
     }

@@ -86,6 +86,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         position: Position,
         limit: usize,
     ) -> Result<EventPage<E>, HistoryError> {
+        let _permit = self.source.admit(limit).await?;
         let mut reader = HistoryReader::new(position, Planted::NONE);
         let (mut events, mut bytes) = (Vec::new(), 0);
         loop {
@@ -119,6 +120,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
     /// See [`HistoryError`].
     #[doc(alias = "tail")]
     pub async fn last(&self, limit: usize) -> Result<EventPage<E>, HistoryError> {
+        let _permit = self.source.admit(limit).await?;
         let mut tries = 0;
         loop {
             let recent = self.source.ask((None, HistoryQuery::Recent)).await?;
@@ -144,6 +146,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         position: Position,
         limit: usize,
     ) -> Result<EventPage<E>, HistoryError> {
+        let _permit = self.source.admit(limit).await?;
         self.extend_back(position, Vec::new(), limit).await
     }
 

@@ -1,15 +1,14 @@
 //! Sends the queries of a history's readers to its actor and its pages.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select};
-
+use crate::call::reads::{self, ReadPermit};
 use crate::call::{self, CallTransport};
 use crate::error::CallError;
+use crate::protocol::blob::VALUE_BYTES_MAX;
 use crate::protocol::engine::Request;
-use crate::protocol::history::{HistoryQuery, HistorySlice};
+use crate::protocol::history::{EVENT_BYTES_MAX, HistoryQuery, HistorySlice};
 use crate::protocol::types::Key;
 use crate::util::clock;
 
@@ -18,10 +17,6 @@ use super::super::retry;
 /// How often a query is repeated after it was taken for a poison message. It runs no code of the
 /// application, so only a cluster with a node of release 0.2.17 does that.
 const CRASH_RETRIES_MAX: u32 = 3;
-
-/// For how long a query holds its permit. An actor that is unavailable must not hold up the readers
-/// of all others.
-const PERMIT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The history of one actor, with the options of a reader.
 #[derive(Clone)]
@@ -37,6 +32,12 @@ pub(super) struct HistorySource {
 }
 
 impl HistorySource {
+    /// Waits until the node has the memory for so many events, and for the rest of one reply.
+    pub(super) async fn admit(&self, count: usize) -> Result<ReadPermit, CallError> {
+        let bytes = count.saturating_add(1).saturating_mul(EVENT_BYTES_MAX);
+        reads::admit(&*self.transport, bytes.min(VALUE_BYTES_MAX)).await
+    }
+
     /// Sends a query to this page, or else to the actor.
     pub(super) async fn ask(
         &self,
@@ -75,21 +76,8 @@ impl HistorySource {
         let since = waits_for_disks
             .then(|| transport.begin_durable())
             .transpose()?;
-        let feeds = transport.feeds();
-        let permit = feeds.admit_query(transport.memory_for_feeds()).await;
         let asked = transport.ask(key.borrowed(), Request::of_history(query), self.timeout)?;
-        let mut outcome = pin!(asked.outcome());
-        let early = match permit {
-            Some(_permit) => match select(&mut outcome, transport.sleep(PERMIT_TIME_MAX)).await {
-                Either::Left((outcome, _)) => Some(outcome),
-                Either::Right(_) => None,
-            },
-            None => None,
-        };
-        let outcome = match early {
-            Some(outcome) => outcome?,
-            None => outcome.await?,
-        };
+        let outcome = asked.outcome().await?;
         if let Some(since) = since {
             transport.on_disk(since, self.timeout).await?;
         }

@@ -79,7 +79,11 @@ impl LiveReader {
                 FeedRead::Nothing => changed.await,
                 FeedRead::Ended(error) => return Err(error.into()),
                 FeedRead::Elsewhere => {
+                    let Ok(permit) = Box::pin(self.source.admit(0)).await else {
+                        continue;
+                    };
                     let reply = Box::pin(self.source.ask(self.reader.query())).await?;
+                    drop(permit);
                     match self.reader.advance(reply)? {
                         ReadProgress::Events(pages) => {
                             self.batch = pages.iter().flat_map(HistoryPage::events).collect();
@@ -142,7 +146,7 @@ fn limit_of(source: &HistorySource) -> FeedLimit {
     let transport = &source.transport;
     FeedLimit {
         now_ms: transport.now_ms(),
-        share: transport.feeds().share_of(transport.memory_for_feeds()),
+        share: transport.feeds().share(),
     }
 }
 

@@ -137,8 +137,8 @@ impl<G: GenServer> ActiveActor<G> {
             let mut backup = backup
                 .unwrap_or_else(|reason| panic!("the backup of '{name}' cannot be read: {reason}"));
             backup.share(data);
-            // A collection needs no second one. Under memory pressure that one would activate the
-            // actor again, and so on without end.
+            // A courier that is collecting needs no wake-up. Under memory pressure, its next
+            // collection would activate the actor again, without end.
             let has_sends = backup.send_state().is_some_and(|it| !it.outbox.is_empty());
             if has_sends && !sends::is_collection(request) {
                 this_node.transport.wake_courier(&instance.key, false);

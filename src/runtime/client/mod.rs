@@ -321,10 +321,6 @@ impl Changes for NodeTransport {
         let feeds = self.node().map(|it| Arc::clone(&it.subscriptions.feeds));
         feeds.unwrap_or_default()
     }
-
-    fn memory_for_feeds(&self) -> usize {
-        self.node().map_or(0, |it| it.memory().for_feeds())
-    }
 }
 
 impl Executor for NodeTransport {

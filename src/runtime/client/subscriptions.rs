@@ -22,7 +22,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(WATCH_POLL_MS);
 pub(crate) struct Subscriptions {
     versions: Mutex<HashMap<Key, Subscription>>,
     /// The buffers of the readers of events.
-    pub(super) feeds: Arc<Feeds>,
+    pub(crate) feeds: Arc<Feeds>,
 }
 
 /// The subscription to one actor's version.

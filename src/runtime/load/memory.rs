@@ -54,17 +54,15 @@ const COURIER_SHARE: u64 = 64;
 /// The share is small, since an export copies each page several times.
 const EXPORT_SHARE: u64 = 256;
 
-/// The buffers of the latest events take at most this fraction of the budget. So do the replies to
-/// the open queries of their readers.
+/// The buffers of the latest events take at most this fraction of the budget.
 const FEEDS_SHARE: u64 = 64;
 
 /// The queues of all links take at most this fraction of the budget in each direction. Each may
 /// always take a frame.
 const LINKS_SHARE: u64 = 32;
 
-/// The HTTP requests in progress may always take this fraction of the budget. So may the responses
-/// that wait for their clients.
-const HTTP_SHARE: u64 = 16;
+/// Each kind of buffer for clients may always take this fraction of the budget.
+const CLIENTS_SHARE: u64 = 16;
 
 /// The memory that the shards of a node count, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -137,7 +135,7 @@ impl NodeMemory {
         self.share(COURIER_SHARE)
     }
 
-    /// How many bytes the feeds of all actors may buffer, and how many their queries may fetch.
+    /// How many bytes the feeds of all actors may buffer.
     pub(crate) fn for_feeds(&self) -> usize {
         self.share(FEEDS_SHARE)
     }
@@ -148,13 +146,13 @@ impl NodeMemory {
         FRAME_BYTES.max(self.share(LINKS_SHARE) / peers)
     }
 
-    /// How many bytes the HTTP requests in progress may hold, and so may the clients that do not
-    /// read. A node with free memory gives each up to half of it.
-    pub(crate) fn for_http(&self) -> usize {
+    /// The limit of each kind of buffer for clients: reads in progress, the bodies of HTTP requests,
+    /// and responses that are not read. A node with free memory gives each up to a third of it.
+    pub(crate) fn for_clients(&self) -> usize {
         let usage = self.usage();
         let free = usage.watermark(PASSIVATE).saturating_sub(usage.resident);
-        let half = usize::try_from(free / 2).unwrap_or(usize::MAX);
-        half.max(self.share(HTTP_SHARE))
+        let third = usize::try_from(free / 3).unwrap_or(usize::MAX);
+        third.max(self.share(CLIENTS_SHARE))
     }
 
     /// Divides the budget by `fraction`. Without a budget, there is no limit.

@@ -51,6 +51,9 @@ impl LoadSampler {
         let memory = shared.memory();
         let disks = shared.disk.progress().1.clone();
         memory.sample(&me, counts, status == Status::Syncing, &disks);
+        let feeds = &shared.subscriptions.feeds;
+        feeds.bytes_max.store(memory.for_feeds(), Relaxed);
+        feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);
         if let Some(net) = shared.net() {
             net.set_link_bytes_max(memory.for_link());
         }

@@ -25,7 +25,7 @@ const SLOW_WALK_TICKS: usize = 100;
 const FAST_WALKS: u8 = 10;
 
 /// Under memory pressure, one of this many slow walks wakes the passivated actors without jobs.
-const WALKS_PER_FULL_WALK: u8 = 10;
+const PRESSURE_WALKS: u8 = 10;
 
 /// The most keys that one tick visits: in a fast walk, unless a slow one visits more, and in any.
 /// Activating many actors at once would delay the calls to others.
@@ -39,8 +39,8 @@ pub(crate) struct WakeUpIndex {
     /// The last key that the current walk has visited, and the ticks since it began.
     cursor: Option<Key>,
     ticks: usize,
-    /// The epoch of the last tick, and how many walks have ended in it. A full walk resets that to
-    /// [`FAST_WALKS`].
+    /// The epoch of the last tick, and the number of the current walk in it. The numbers of the slow
+    /// walks repeat after [`PRESSURE_WALKS`].
     epoch: Epoch,
     walks: u8,
 }
@@ -64,8 +64,8 @@ impl WakeUpIndex {
     }
 
     /// Whether the current walk is a slow one that wakes all actors, also under memory pressure.
-    pub(crate) fn is_full(&self) -> bool {
-        self.walks == FAST_WALKS + WALKS_PER_FULL_WALK - 1
+    pub(crate) fn wakes_all(&self) -> bool {
+        self.walks == FAST_WALKS + PRESSURE_WALKS - 1
     }
 
     /// The keys that this tick visits.
@@ -91,7 +91,7 @@ impl WakeUpIndex {
             self.cursor = Some(last.clone());
         } else if self.ticks >= walk_ticks {
             (self.cursor, self.ticks) = (None, 0);
-            self.walks = if self.is_full() {
+            self.walks = if self.wakes_all() {
                 FAST_WALKS
             } else {
                 self.walks + 1
@@ -107,12 +107,12 @@ mod tests {
     use crate::types::ActorKind;
 
     #[test]
-    fn every_tenth_slow_walk_is_a_full_one() {
+    fn every_tenth_slow_walk_wakes_all() {
         let mut index = WakeUpIndex::default();
         index.set(|| Key::new(ActorKind(1), "a"), true);
-        let visit = |_| (!index.tick(Epoch(1)).is_empty()).then(|| index.is_full());
+        let visit = |_| (!index.tick(Epoch(1)).is_empty()).then(|| index.wakes_all());
         let walks = (0..30 * SLOW_WALK_TICKS).filter_map(visit).enumerate();
-        let full = walks.filter_map(|(number, is_full)| is_full.then_some(number));
-        assert_eq!(Vec::from_iter(full), [19, 29]);
+        let numbers = walks.filter_map(|(number, wakes_all)| wakes_all.then_some(number));
+        assert_eq!(Vec::from_iter(numbers), [19, 29]);
     }
 }

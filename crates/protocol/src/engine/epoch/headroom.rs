@@ -51,7 +51,7 @@ pub struct Headroom {
     pub for_final_versions: Option<usize>,
     /// The most bytes of backups in this member's page of a key scan.
     pub for_page: Option<usize>,
-    /// The most bytes of the reply cache, and of the bases of patches for all peers.
+    /// The most bytes of the reply cache. The bases of patches for all peers may take as many.
     pub for_caches: Option<usize>,
 }
 

@@ -7,6 +7,7 @@ use crate::engine::calls::timers;
 use crate::engine::containers::bases::Bases;
 use crate::engine::home::directory;
 use crate::engine::messages::{Copied, Patch, Record};
+use crate::engine::replication::patch::LARGE_BYTES;
 use crate::engine::replication::{leave, owner, passivation};
 use crate::engine::slots::{Holdings, Own};
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
@@ -217,8 +218,11 @@ impl Engine {
         copied: Copied<'_>,
         bases: &mut Bases,
     ) -> Option<Patch> {
-        if let Some(bytes) = self.cx.headroom.for_caches.filter(|_| !bases.is_empty()) {
-            bases.limit_to(bytes / self.view().members.len().saturating_sub(1).max(1));
+        let has_base = !bases.is_empty() && copied.data.len() >= LARGE_BYTES;
+        if let Some(bytes) = self.cx.headroom.for_caches.filter(|_| has_base) {
+            let peers = self.view().members.len().saturating_sub(1).max(1);
+            // The versions of one state always fit, since its whole copies would take more.
+            bases.limit_to((bytes / peers).max(2 * copied.data.len()));
         }
         self.patches
             .make(key, || self.own(key), peer, copied, bases)

@@ -65,7 +65,7 @@ pub(crate) struct ReplyCache {
     bytes: usize,
     full_at: usize,
     /// The size at which it is full for lack of memory.
-    headroom: usize,
+    short_at: usize,
     is_enabled: bool,
     /// Whether this node waits for the acknowledgements, since it is about to leave.
     is_draining: bool,
@@ -95,7 +95,7 @@ impl ReplyCache {
             peers: Vec::new(),
             bytes: 0,
             full_at: usize::MAX,
-            headroom: usize::MAX,
+            short_at: usize::MAX,
             is_enabled: view.is_upgraded(),
             is_draining: false,
         }
@@ -108,12 +108,12 @@ impl ReplyCache {
 
     /// Sets how many bytes the node's memory has headroom for. That never drops a reply.
     pub(crate) fn set_headroom(&mut self, bytes: Option<usize>) {
-        self.headroom = bytes.unwrap_or(usize::MAX).max(2 * ASK_BYTES);
+        self.short_at = bytes.unwrap_or(usize::MAX).max(2 * ASK_BYTES);
     }
 
     /// Whether actors must wait with their queued calls.
     pub(crate) fn is_full(&self) -> bool {
-        self.bytes > self.full_at.min(self.headroom)
+        self.bytes > self.full_at.min(self.short_at)
     }
 
     /// Whether this node is about to leave, and a peer may still ask for a reply.

@@ -420,7 +420,8 @@ impl Slots {
                 Some(Slot::Own(own)) => own.status != ActorStatus::Up,
                 None => false,
             });
-        } else if cx.headroom.short.contains(cx.layout.me()) && !self.inventory.wake_ups().is_full()
+        } else if cx.headroom.short.contains(cx.layout.me())
+            && !self.inventory.wake_ups().wakes_all()
         {
             keys.retain(|key| match self.inventory.table().get(key) {
                 Some(Slot::Rec(rec)) => rec.owner.is_some() || job_count(&rec.data) > 0,

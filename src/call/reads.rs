@@ -1,0 +1,131 @@
+//! Limits the memory of the reads in progress on a node: pages of events, and states for HTTP. A
+//! read counts with the most that it may fetch. At the limit, further reads wait.
+//!
+//! A read counts only for [`COUNTED_MS`]. One that takes longer waits for its actor, or is not
+//! polled. It must not hold up the reads of other actors.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::select;
+use tokio::sync::Notify;
+
+use super::transport::CallTransport;
+use crate::error::CallError;
+use crate::util::sync::lock;
+
+/// A value takes this multiple of its size: serialized, deserialized, and as JSON.
+const COPIES: usize = 3;
+
+/// For how long a read counts at most.
+const COUNTED_MS: u64 = 500;
+
+/// How long a read waits at the limit.
+const WAIT_MAX_MS: u64 = 5_000;
+
+/// The reads of one node.
+pub(crate) struct ReadLimit {
+    pub(crate) bytes_max: AtomicUsize,
+    open: Mutex<OpenReads>,
+    has_capacity: Notify,
+}
+
+#[derive(Default)]
+struct OpenReads {
+    /// Each has its bytes, and the time at which it began. The oldest comes first.
+    by_number: BTreeMap<u64, (usize, u64)>,
+    next: u64,
+    bytes: usize,
+}
+
+/// Counts a read until it is dropped.
+pub(crate) struct ReadPermit(Arc<ReadLimit>, u64);
+
+impl Default for ReadLimit {
+    fn default() -> Self {
+        Self {
+            bytes_max: AtomicUsize::new(usize::MAX),
+            open: Mutex::default(),
+            has_capacity: Notify::new(),
+        }
+    }
+}
+
+/// Waits until the node has the memory for a read of up to this many bytes.
+///
+/// # Errors
+/// The wait takes too long.
+pub(crate) async fn admit(
+    transport: &dyn CallTransport,
+    bytes: usize,
+) -> Result<ReadPermit, CallError> {
+    let (limit, began_ms) = (Arc::clone(&transport.feeds().reads), transport.now_ms());
+    loop {
+        let now_ms = transport.now_ms();
+        if let Some(permit) = limit.try_admit(COPIES * bytes, now_ms) {
+            return Ok(permit);
+        }
+        if now_ms.abs_diff(began_ms) >= WAIT_MAX_MS {
+            return Err(CallError::Overloaded);
+        }
+        let expiry = transport.sleep(Duration::from_millis(COUNTED_MS));
+        select(pin!(limit.has_capacity.notified()), expiry).await;
+    }
+}
+
+impl ReadLimit {
+    /// The last read may exceed the limit, so that a large one is admitted too.
+    fn try_admit(self: &Arc<Self>, bytes: usize, now_ms: u64) -> Option<ReadPermit> {
+        let (mut open, bytes_max) = (lock(&self.open), self.bytes_max.load(Relaxed));
+        while let Some((&number, &(_, began_ms))) = open.by_number.first_key_value()
+            && now_ms.abs_diff(began_ms) >= COUNTED_MS
+        {
+            open.remove(number);
+        }
+        if open.bytes >= bytes_max {
+            return None;
+        }
+        let number = open.next;
+        open.by_number.insert(number, (bytes, now_ms));
+        (open.next, open.bytes) = (number + 1, open.bytes + bytes);
+        if open.bytes < bytes_max {
+            self.has_capacity.notify_one();
+        }
+        Some(ReadPermit(Arc::clone(self), number))
+    }
+}
+
+impl OpenReads {
+    fn remove(&mut self, number: u64) {
+        self.bytes -= self.by_number.remove(&number).map_or(0, |(bytes, _)| bytes);
+    }
+}
+
+impl Drop for ReadPermit {
+    fn drop(&mut self) {
+        lock(&self.0.open).remove(self.1);
+        self.0.has_capacity.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_waits_at_the_limit_until_another_ends_or_no_longer_counts() {
+        let limit = Arc::new(ReadLimit::default());
+        limit.bytes_max.store(100, Relaxed);
+        let [first, second] = [60, 500].map(|bytes| limit.try_admit(bytes, 0));
+        assert!(first.is_some() && second.is_some() && limit.try_admit(1, 0).is_none());
+        drop(second);
+        let third = limit.try_admit(40, 1);
+        assert!(third.is_some() && limit.try_admit(1, COUNTED_MS - 1).is_none());
+        let fourth = limit.try_admit(60, COUNTED_MS);
+        drop(first);
+        assert!(fourth.is_some() && limit.try_admit(1, COUNTED_MS).is_none());
+    }
+}
