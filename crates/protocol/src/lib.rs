@@ -266,7 +266,7 @@
 //! - **Courier** (`sends/courier.rs`). The node of an actor takes the steps for it. Each pair of
 //!   actors has its own batch and backoff. Settling and forgetting are lazy.
 //! - **Wake-ups** (`engine/containers/wake_ups.rs`). The home of a key wakes the actor periodically
-//!   while it has sends, high-water marks or jobs. Under memory pressure it does so less often.
+//!   while it has sends, high-water marks or jobs. Under memory pressure it limits their bytes.
 //! - **Export pause** (`sends/pause.rs`). All couriers stand still while any member exports, so an
 //!   export has the cause of each send that has taken effect in it.
 //! - **Import pause** (`shard/import_pause.rs`). The timers, sends and jobs of an imported actor
@@ -337,6 +337,8 @@
 //!   that cluster is installed.
 //! - **Shard validation** (`engine/epoch/validate.rs`). A shard accepts only messages that a
 //!   correct member can have sent in the installed epoch.
+
+#![forbid(unsafe_code)]
 
 pub mod agreement;
 pub mod attempts;

@@ -62,6 +62,10 @@ const LAST_RESERVE_SHARE: u64 = 8;
 /// it does not flap with each buffer.
 const RESUME: u64 = 3;
 
+/// Under memory pressure, the wake-ups of a shard activate this fraction of the budget in a tick.
+/// For a node, that is a hundredth in a second.
+const WAKE_UP_SHARE: u64 = 4_000;
+
 /// How many keys of a member are sampled to estimate who would take over from it.
 const SAMPLES: u64 = 128;
 
@@ -357,6 +361,7 @@ impl MemoryLedger {
         };
         // Half, since a copy also occupies a buffer.
         let share = |headroom: u64| usize::try_from(headroom / 2).unwrap_or(usize::MAX) / SHARDS;
+        let pressed = self.own.usage.filter(Usage::is_under_pressure);
         Headroom {
             short: those(|_, usage| usage.is_under_pressure()),
             full: those(|account, _| account.is_full),
@@ -365,6 +370,7 @@ impl MemoryLedger {
             for_updates: self.own.usage.map(|own| share(own.hard_headroom())),
             // Each of the two caches gets half of that.
             for_caches: self.own.usage.map(|own| share(own.hard_headroom()) / 2),
+            for_wake_ups: pressed.map(|own| (own.budget / WAKE_UP_SHARE) as usize),
             ..Headroom::default()
         }
     }

@@ -34,7 +34,7 @@ const WINDOW_PER_RECORD: u64 = 64;
 /// This many copies of the largest state may be in buffers at once. They count for at most this
 /// percentage of the budget.
 const BUFFERED_STATES: u64 = 12;
-const BUFFERED_PERCENT_MAX: u64 = 15;
+const BUFFERED_PERCENT_MAX: u64 = 30;
 
 /// A waiting call takes up to this multiple of its size, once it is deserialized and its result is
 /// serialized.

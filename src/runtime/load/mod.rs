@@ -5,9 +5,11 @@
 //! | `sampler.rs` | sums the counters of the shards |
 //! | `memory.rs` | memory admission control |
 //! | `budget.rs` | the memory budget, which follows the container's limit |
+//! | `heap.rs` | returns the free pages of the heap to the kernel |
 //! | `rebalancer.rs` | decides when actors move, and how many |
 
 pub(crate) mod budget;
+mod heap;
 pub(crate) mod memory;
 pub(crate) mod rebalancer;
 pub(crate) mod sampler;

@@ -17,15 +17,20 @@ use crate::protocol::types::{ActorKind, NodeId};
 use crate::protocol::view::View;
 use crate::util::sync::lock;
 
+use super::heap::HeapTrimmer;
 use super::memory::MemoryCounts;
 use super::rebalancer::MoveProgress;
 use crate::runtime::client::durable;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::shared::Shared;
 
-/// The sampler. It holds the task that drops surplus records, while one is running.
+/// The sampler.
 #[derive(Default)]
-pub(crate) struct LoadSampler(Option<JoinHandle<()>>);
+pub(crate) struct LoadSampler {
+    /// The task that drops surplus records, while one is running.
+    dropping: Option<JoinHandle<()>>,
+    heap: HeapTrimmer,
+}
 
 impl LoadSampler {
     /// Takes a sample. The shards read the result on their next tick.
@@ -51,6 +56,7 @@ impl LoadSampler {
         let memory = shared.memory();
         let disks = shared.disk.progress().1.clone();
         memory.sample(&me, counts, status == Status::Syncing, &disks);
+        self.heap.sample(&memory.usage());
         let feeds = &shared.subscriptions.feeds;
         feeds.bytes_max.store(memory.for_feeds(), Relaxed);
         feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);
@@ -66,8 +72,8 @@ impl LoadSampler {
         lock(&shared.rebalancer).tick((&me, Instant::now()), is_available, counted, &short);
         shared.sends.change_pause(|it| it.tick(shared.lease.now()));
         let needs_headroom = status == Status::Syncing && memory.usage().refuses_copies;
-        if needs_headroom && self.0.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.0 = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
+        if needs_headroom && self.dropping.as_ref().is_none_or(JoinHandle::is_finished) {
+            self.dropping = Some(tokio::spawn(drop_surplus(Arc::clone(shared))));
         }
     }
 }

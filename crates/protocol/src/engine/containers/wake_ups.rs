@@ -8,9 +8,8 @@
 //! a view change it is up to ten times as fast, and wakes only the actors that have no owner: any
 //! other has told its node when it was activated.
 //!
-//! A node under memory pressure passivates a sender that waits for its receiver. Each wake-up would
-//! copy its whole outbox to the keepers again. So only every tenth slow walk wakes such an actor,
-//! unless it has jobs.
+//! An activation copies the whole record, with its outbox. So under memory pressure, a walk wakes
+//! only a limited number of bytes in each tick, and may take longer.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -24,9 +23,6 @@ const SLOW_WALK_TICKS: usize = 100;
 /// How many walks after a view change are fast. Copies keep arriving for a while.
 const FAST_WALKS: u8 = 10;
 
-/// Under memory pressure, one of this many slow walks wakes the passivated actors without jobs.
-const PRESSURE_WALKS: u8 = 10;
-
 /// The most keys that one tick visits: in a fast walk, unless a slow one visits more, and in any.
 /// Activating many actors at once would delay the calls to others.
 const FAST_VISITED_MAX: usize = 25;
@@ -39,10 +35,11 @@ pub(crate) struct WakeUpIndex {
     /// The last key that the current walk has visited, and the ticks since it began.
     cursor: Option<Key>,
     ticks: usize,
-    /// The epoch of the last tick, and the number of the current walk in it. The numbers of the slow
-    /// walks repeat after [`PRESSURE_WALKS`].
+    /// The epoch of the last tick, and how many walks have ended in it, up to [`FAST_WALKS`].
     epoch: Epoch,
     walks: u8,
+    /// By how many bytes the last wake-ups have exceeded their limit. The walk pauses for that.
+    excess_bytes: usize,
 }
 
 impl WakeUpIndex {
@@ -63,19 +60,33 @@ impl WakeUpIndex {
         self.walks < FAST_WALKS
     }
 
-    /// Whether the current walk is a slow one that wakes all actors, also under memory pressure.
-    pub(crate) fn wakes_all(&self) -> bool {
-        self.walks == FAST_WALKS + PRESSURE_WALKS - 1
+    /// Takes the visited keys that need a wake-up, each with the bytes that it would activate.
+    /// Returns the first ones, up to the one that exceeds `bytes_max`. The walk resumes after it.
+    pub(crate) fn limit(&mut self, due: Vec<(Key, usize)>, bytes_max: usize) -> Vec<Key> {
+        let (mut woken, mut bytes) = (Vec::new(), 0);
+        for (key, size) in due {
+            bytes += size;
+            woken.push(key);
+            if bytes > bytes_max {
+                (self.cursor, self.excess_bytes) = (woken.last().cloned(), bytes - bytes_max);
+                break;
+            }
+        }
+        woken
     }
 
-    /// The keys that this tick visits.
-    pub(crate) fn tick(&mut self, epoch: Epoch) -> Vec<Key> {
+    /// The keys that this tick visits. `bytes_max` is as for [`limit`](Self::limit).
+    pub(crate) fn tick(&mut self, epoch: Epoch, bytes_max: usize) -> Vec<Key> {
         if self.keys.is_empty() {
             *self = Self::default();
             return Vec::new();
         }
         if self.epoch != epoch {
             (self.epoch, self.walks) = (epoch, 0);
+        }
+        self.excess_bytes = self.excess_bytes.saturating_sub(bytes_max);
+        if self.excess_bytes > 0 {
+            return Vec::new();
         }
         let walk_ticks = match self.is_fast() {
             true => FAST_WALK_TICKS,
@@ -91,11 +102,7 @@ impl WakeUpIndex {
             self.cursor = Some(last.clone());
         } else if self.ticks >= walk_ticks {
             (self.cursor, self.ticks) = (None, 0);
-            self.walks = if self.wakes_all() {
-                FAST_WALKS
-            } else {
-                self.walks + 1
-            };
+            self.walks = FAST_WALKS.min(self.walks + 1);
         }
         visited
     }
@@ -107,12 +114,16 @@ mod tests {
     use crate::types::ActorKind;
 
     #[test]
-    fn every_tenth_slow_walk_wakes_all() {
+    fn a_walk_pauses_after_a_large_actor_and_skips_none() {
+        let keys = BTreeSet::from_iter((0..100).map(|it| Key::new(ActorKind(1), &it.to_string())));
         let mut index = WakeUpIndex::default();
-        index.set(|| Key::new(ActorKind(1), "a"), true);
-        let visit = |_| (!index.tick(Epoch(1)).is_empty()).then(|| index.wakes_all());
-        let walks = (0..30 * SLOW_WALK_TICKS).filter_map(visit).enumerate();
-        let numbers = walks.filter_map(|(number, wakes_all)| wakes_all.then_some(number));
-        assert_eq!(Vec::from_iter(numbers), [19, 29]);
+        keys.iter().for_each(|key| index.set(|| key.clone(), true));
+        let mut tick = |_| {
+            let visited = index.tick(Epoch(1), 100).into_iter();
+            index.limit(visited.map(|key| (key, 300)).collect(), 100)
+        };
+        let woken = Vec::from_iter((0..200).map(&mut tick));
+        assert!(woken.windows(2).all(|it| it.concat().len() == 1));
+        assert_eq!(woken.concat(), Vec::from_iter(keys));
     }
 }

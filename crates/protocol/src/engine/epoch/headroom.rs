@@ -53,6 +53,8 @@ pub struct Headroom {
     pub for_page: Option<usize>,
     /// The most bytes of the reply cache. The bases of patches for all peers may take as many.
     pub for_caches: Option<usize>,
+    /// How many bytes of records the wake-ups of one tick may activate, on average.
+    pub for_wake_ups: Option<usize>,
 }
 
 impl Headroom {

@@ -37,7 +37,7 @@ use super::epoch::layout::ViewDiff;
 use super::messages::Copied;
 use crate::blob::Blob;
 use crate::defect::Defect;
-use crate::snapshot::{is_tombstone, job_count};
+use crate::snapshot::is_tombstone;
 use crate::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
 use inventory::Inventory;
 use repair::{Repair, Repairer};
@@ -410,7 +410,8 @@ impl Slots {
 
     /// Counts a tick, and returns the actors that this node, as their home, must wake.
     pub(super) fn due_wake_ups(&mut self, cx: &StepContext) -> Vec<Key> {
-        let mut keys = self.inventory.wake_ups().tick(cx.layout.epoch());
+        let bytes_max = cx.headroom.for_wake_ups.unwrap_or(usize::MAX);
+        let mut keys = self.inventory.wake_ups().tick(cx.layout.epoch(), bytes_max);
         keys.retain(|key| cx.layout.is_home(key) && cx.layout.serves());
         keys.retain(|key| !self.is_unavailable(cx, key));
         if self.inventory.wake_ups().is_fast() {
@@ -420,15 +421,13 @@ impl Slots {
                 Some(Slot::Own(own)) => own.status != ActorStatus::Up,
                 None => false,
             });
-        } else if cx.headroom.short.contains(cx.layout.me())
-            && !self.inventory.wake_ups().wakes_all()
-        {
-            keys.retain(|key| match self.inventory.table().get(key) {
-                Some(Slot::Rec(rec)) => rec.owner.is_some() || job_count(&rec.data) > 0,
-                Some(Slot::Own(_)) | None => true,
-            });
         }
-        keys
+        let with_size = |key| match self.inventory.table().get(&key) {
+            Some(Slot::Rec(rec)) => (key, rec.data.len()),
+            Some(Slot::Own(_)) | None => (key, 0),
+        };
+        let due = keys.into_iter().map(with_size).collect();
+        self.inventory.wake_ups().limit(due, bytes_max)
     }
 
     /// How many slots are of actors that an import has paused.

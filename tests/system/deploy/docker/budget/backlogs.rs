@@ -32,12 +32,18 @@ fn events_pile_up_beside_a_hung_disk_and_are_archived_after_it() {
 
 #[test]
 #[ignore = "needs Docker"]
-fn a_cluster_that_sends_have_filled_delivers_them_all() {
+fn a_cluster_that_sends_have_filled_delivers_them_all_through_a_cold_start_and_a_failover() {
     const SENDS: u64 = 10;
     within_limits(|cluster| {
         assert!(cluster.call("receiver", &json!({"Put": [1]})));
         let calls = cluster.fill(usize::MAX, &json!({"Send": [SENDS, 50_000]}));
         let expected = 1 + SENDS * calls as u64;
+        cluster.restart("");
+        cluster.interrupt("c", || {
+            wait_until("copies are missing", || {
+                cluster.metric("a", r#"alarm{alarm="copy_missing"}"#) == 1
+            });
+        });
         wait_until("all sends have arrived", || {
             cluster.reply("receiver", &json!({"Read": []})) >= Some(expected)
         });

@@ -73,6 +73,18 @@ impl LimitedCluster {
                 program.display()
             ));
         }
+        self.wait_until_ready();
+    }
+
+    /// Kills a node, and starts it again when `meanwhile` has returned.
+    pub(super) fn interrupt(&self, node: &str, meanwhile: impl FnOnce()) {
+        self.sh(&format!("docker kill {}", self.container(node)));
+        meanwhile();
+        self.sh(&format!("docker start {}", self.container(node)));
+        self.wait_until_ready();
+    }
+
+    fn wait_until_ready(&self) {
         for node in NODES {
             wait_until(&format!("{node} is ready"), || {
                 self.assert_all_run();

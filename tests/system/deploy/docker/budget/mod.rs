@@ -103,3 +103,25 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
         });
     });
 }
+
+#[test]
+#[ignore = "needs Docker"]
+fn the_memory_between_deleted_states_returns_to_the_kernel() {
+    within_limits(|cluster| {
+        // The allocator keeps states of this size in its heap.
+        let count = cluster.fill(usize::MAX, &json!({"Put": [100_000]}));
+        let resident = |cluster: &LimitedCluster| cluster.metric("a", "memory_resident_bytes");
+        let before = resident(cluster);
+        for key in (0..count).step_by(2).map(|at| format!("item{at}")) {
+            let delete = Request::new(&format!("DELETE /servers/item/{key}"));
+            assert_eq!(
+                delete.send(cluster.addr("a")).expect("a response").status,
+                204
+            );
+            cluster.acknowledged.remove(&key);
+        }
+        wait_until("the memory has returned", || {
+            resident(cluster) < before - LIMIT / 16
+        });
+    });
+}

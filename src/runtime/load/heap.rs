@@ -1,0 +1,81 @@
+//! Returns the free pages of glibc's heap to the kernel while memory is short.
+//!
+//! By itself, glibc returns only the end of its heap. The gaps that deleted states and delivered
+//! sends leave stay resident, and larger values cannot reuse them. A node would then stay full, or
+//! exceed its budget.
+
+use std::time::Instant;
+
+use crate::protocol::memory::{PASSIVATE, Usage};
+
+/// A trim is due when the memory that belongs to no actor has grown by this percentage of the
+/// budget.
+const GROWTH_PERCENT: u64 = 2;
+
+/// A trim blocks all allocations. So the pause after it is this multiple of its duration.
+const PAUSE_FACTOR: u32 = 20;
+
+/// Decides when the heap is trimmed.
+#[derive(Debug, Default)]
+pub(super) struct HeapTrimmer {
+    /// The least memory that belonged to no actor since the last trim. None just after a trim.
+    least_unexplained: Option<u64>,
+    paused_until: Option<Instant>,
+}
+
+impl HeapTrimmer {
+    /// Takes a sample, and trims the heap if that is due.
+    pub(super) fn sample(&mut self, usage: &Usage) {
+        let began = Instant::now();
+        if self.is_due(usage) && self.paused_until.is_none_or(|it| it <= began) {
+            trim();
+            self.least_unexplained = None;
+            self.paused_until = Some(began + began.elapsed() * PAUSE_FACTOR);
+        }
+    }
+
+    fn is_due(&mut self, usage: &Usage) -> bool {
+        let unexplained = usage.resident.saturating_sub(usage.stored + usage.active);
+        let least = self
+            .least_unexplained
+            .unwrap_or(unexplained)
+            .min(unexplained);
+        self.least_unexplained = Some(least);
+        usage.resident >= usage.watermark(PASSIVATE)
+            && unexplained >= least + usage.watermark(GROWTH_PERCENT)
+    }
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "no maintained crate wraps this function")]
+fn trim() {
+    // SAFETY: This is the signature in glibc's `malloc.h`. The function takes no pointer, locks the
+    // heap itself, and changes no memory that is in use.
+    unsafe extern "C" {
+        safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+    }
+    malloc_trim(0);
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn trim() {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trim_is_due_when_memory_is_short_and_some_was_freed() {
+        let mut trimmer = HeapTrimmer::default();
+        let mut is_due = |resident, stored| {
+            trimmer.is_due(&Usage {
+                budget: 1_000,
+                resident,
+                stored,
+                ..Usage::default()
+            })
+        };
+        assert!(!is_due(200, 100) && !is_due(690, 100));
+        assert!(!is_due(800, 690) && is_due(800, 680));
+    }
+}
