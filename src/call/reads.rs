@@ -1,19 +1,17 @@
 //! Limits the memory of the reads in progress on a node: pages of events, and states for HTTP. A
 //! read counts with the most that it may fetch. At the limit, further reads wait.
 //!
-//! A read counts only for [`COUNTED_MS`]. One that takes longer waits for its actor, or is not
+//! A read counts only for [`COUNTED_TIME`]. One that takes longer waits for its actor, or is not
 //! polled. It must not hold up the reads of other actors.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::select;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
-use super::transport::CallTransport;
 use crate::error::CallError;
 use crate::util::sync::lock;
 
@@ -21,10 +19,10 @@ use crate::util::sync::lock;
 const COPIES: usize = 3;
 
 /// For how long a read counts at most.
-const COUNTED_MS: u64 = 500;
+const COUNTED_TIME: Duration = Duration::from_millis(500);
 
 /// How long a read waits at the limit.
-const WAIT_MAX_MS: u64 = 5_000;
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The reads of one node.
 pub(crate) struct ReadLimit {
@@ -36,7 +34,7 @@ pub(crate) struct ReadLimit {
 #[derive(Default)]
 struct OpenReads {
     /// Each has its bytes, and the time at which it began. The oldest comes first.
-    by_number: BTreeMap<u64, (usize, u64)>,
+    by_number: BTreeMap<u64, (usize, Instant)>,
     next: u64,
     bytes: usize,
 }
@@ -54,34 +52,30 @@ impl Default for ReadLimit {
     }
 }
 
-/// Waits until the node has the memory for a read of up to this many bytes.
-///
-/// # Errors
-/// The wait takes too long.
-pub(crate) async fn admit(
-    transport: &dyn CallTransport,
-    bytes: usize,
-) -> Result<ReadPermit, CallError> {
-    let (limit, began_ms) = (Arc::clone(&transport.feeds().reads), transport.now_ms());
-    loop {
-        let now_ms = transport.now_ms();
-        if let Some(permit) = limit.try_admit(COPIES * bytes, now_ms) {
-            return Ok(permit);
-        }
-        if now_ms.abs_diff(began_ms) >= WAIT_MAX_MS {
-            return Err(CallError::Overloaded);
-        }
-        let expiry = transport.sleep(Duration::from_millis(COUNTED_MS));
-        select(pin!(limit.has_capacity.notified()), expiry).await;
-    }
-}
-
 impl ReadLimit {
+    /// Waits until the node has the memory for a read of up to this many bytes. A simulated node
+    /// has no limit, and so never waits for the real clock.
+    ///
+    /// # Errors
+    /// The wait takes too long.
+    pub(crate) async fn admit(self: &Arc<Self>, bytes: usize) -> Result<ReadPermit, CallError> {
+        let began = Instant::now();
+        loop {
+            if let Some(permit) = self.try_admit(COPIES * bytes, Instant::now()) {
+                return Ok(permit);
+            }
+            if began.elapsed() >= WAIT_MAX {
+                return Err(CallError::Overloaded);
+            }
+            let _ = timeout(COUNTED_TIME, self.has_capacity.notified()).await;
+        }
+    }
+
     /// The last read may exceed the limit, so that a large one is admitted too.
-    fn try_admit(self: &Arc<Self>, bytes: usize, now_ms: u64) -> Option<ReadPermit> {
+    fn try_admit(self: &Arc<Self>, bytes: usize, now: Instant) -> Option<ReadPermit> {
         let (mut open, bytes_max) = (lock(&self.open), self.bytes_max.load(Relaxed));
-        while let Some((&number, &(_, began_ms))) = open.by_number.first_key_value()
-            && now_ms.abs_diff(began_ms) >= COUNTED_MS
+        while let Some((&number, &(_, began))) = open.by_number.first_key_value()
+            && now - began >= COUNTED_TIME
         {
             open.remove(number);
         }
@@ -89,7 +83,7 @@ impl ReadLimit {
             return None;
         }
         let number = open.next;
-        open.by_number.insert(number, (bytes, now_ms));
+        open.by_number.insert(number, (bytes, now));
         (open.next, open.bytes) = (number + 1, open.bytes + bytes);
         if open.bytes < bytes_max {
             self.has_capacity.notify_one();
@@ -119,13 +113,14 @@ mod tests {
     fn a_read_waits_at_the_limit_until_another_ends_or_no_longer_counts() {
         let limit = Arc::new(ReadLimit::default());
         limit.bytes_max.store(100, Relaxed);
-        let [first, second] = [60, 500].map(|bytes| limit.try_admit(bytes, 0));
-        assert!(first.is_some() && second.is_some() && limit.try_admit(1, 0).is_none());
+        let (start, moment) = (Instant::now(), Duration::from_millis(1));
+        let [first, second] = [60, 500].map(|bytes| limit.try_admit(bytes, start));
+        assert!(first.is_some() && second.is_some() && limit.try_admit(1, start).is_none());
         drop(second);
-        let third = limit.try_admit(40, 1);
-        assert!(third.is_some() && limit.try_admit(1, COUNTED_MS - 1).is_none());
-        let fourth = limit.try_admit(60, COUNTED_MS);
+        let third = limit.try_admit(40, start + moment);
+        assert!(third.is_some() && limit.try_admit(1, start + COUNTED_TIME - moment).is_none());
+        let fourth = limit.try_admit(60, start + COUNTED_TIME);
         drop(first);
-        assert!(fourth.is_some() && limit.try_admit(1, COUNTED_MS).is_none());
+        assert!(fourth.is_some() && limit.try_admit(1, start + COUNTED_TIME).is_none());
     }
 }

@@ -6,7 +6,6 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
 use crate::call::meter::Meters;
-use crate::call::reads;
 use crate::door::protocol::encode;
 use crate::door::{Answer, Question};
 use crate::encoding;
@@ -132,11 +131,10 @@ impl Node {
     /// size of the state is not known yet, so the largest one on this node counts.
     #[doc(hidden)]
     pub async fn admit_state_read(&self) -> Result<impl Send + use<>, CallError> {
+        let reads = &self.shared.subscriptions.feeds.reads;
         match self.shared.memory().largest_state() {
             ..=SMALL_STATE_BYTES => Ok(None),
-            bytes => reads::admit(&*self.shared.this_node.transport, bytes)
-                .await
-                .map(Some),
+            bytes => reads.admit(bytes).await.map(Some),
         }
     }
 

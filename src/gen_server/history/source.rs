@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::call::reads::{self, ReadPermit};
+use crate::call::reads::ReadPermit;
 use crate::call::{self, CallTransport};
 use crate::error::CallError;
 use crate::protocol::blob::VALUE_BYTES_MAX;
@@ -35,7 +35,8 @@ impl HistorySource {
     /// Waits until the node has the memory for so many events, and for the rest of one reply.
     pub(super) async fn admit(&self, count: usize) -> Result<ReadPermit, CallError> {
         let bytes = count.saturating_add(1).saturating_mul(EVENT_BYTES_MAX);
-        reads::admit(&*self.transport, bytes.min(VALUE_BYTES_MAX)).await
+        let feeds = self.transport.feeds();
+        feeds.reads.admit(bytes.min(VALUE_BYTES_MAX)).await
     }
 
     /// Sends a query to this page, or else to the actor.

@@ -146,8 +146,8 @@ impl NodeMemory {
         FRAME_BYTES.max(self.share(LINKS_SHARE) / peers)
     }
 
-    /// The limit of each kind of buffer for clients: reads in progress, the bodies of HTTP requests,
-    /// and responses that are not read. A node with free memory gives each up to a third of it.
+    /// The limit of each kind of buffer for clients: reads in progress, HTTP bodies, and responses
+    /// that are not read. A node with free memory gives each up to a third of it.
     pub(crate) fn for_clients(&self) -> usize {
         let usage = self.usage();
         let free = usage.watermark(PASSIVATE).saturating_sub(usage.resident);
