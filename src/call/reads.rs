@@ -1,8 +1,8 @@
 //! Limits the memory of the reads in progress on a node: pages of events, and states for HTTP. A
 //! read counts with the most that it may fetch. At the limit, further reads wait.
 //!
-//! A read counts only for [`COUNTED_TIME`]. One that takes longer waits for its actor, or is not
-//! polled. It must not hold up the reads of other actors.
+//! A read that takes longer than [`COUNTED_TIME`] may wait for its actor, or may not be polled. It
+//! must not hold up other reads, so those may revoke its permit. It should then fetch no more.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -18,7 +18,7 @@ use crate::util::sync::lock;
 /// A value takes this multiple of its size: serialized, deserialized, and as JSON.
 const COPIES: usize = 3;
 
-/// For how long a read counts at most.
+/// For how long a permit cannot be revoked.
 const COUNTED_TIME: Duration = Duration::from_millis(500);
 
 /// How long a read waits at the limit.
@@ -74,7 +74,8 @@ impl ReadLimit {
     /// The last read may exceed the limit, so that a large one is admitted too.
     fn try_admit(self: &Arc<Self>, bytes: usize, now: Instant) -> Option<ReadPermit> {
         let (mut open, bytes_max) = (lock(&self.open), self.bytes_max.load(Relaxed));
-        while let Some((&number, &(_, began))) = open.by_number.first_key_value()
+        while open.bytes >= bytes_max
+            && let Some((&number, &(_, began))) = open.by_number.first_key_value()
             && now - began >= COUNTED_TIME
         {
             open.remove(number);
@@ -98,6 +99,13 @@ impl OpenReads {
     }
 }
 
+impl ReadPermit {
+    /// Whether a later read has taken this one's memory.
+    pub(crate) fn is_revoked(&self) -> bool {
+        !lock(&self.0.open).by_number.contains_key(&self.1)
+    }
+}
+
 impl Drop for ReadPermit {
     fn drop(&mut self) {
         lock(&self.0.open).remove(self.1);
@@ -110,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_read_waits_at_the_limit_until_another_ends_or_no_longer_counts() {
+    fn a_read_waits_at_the_limit_until_another_ends_or_is_revoked() {
         let limit = Arc::new(ReadLimit::default());
         limit.bytes_max.store(100, Relaxed);
         let (start, moment) = (Instant::now(), Duration::from_millis(1));
@@ -120,6 +128,7 @@ mod tests {
         let third = limit.try_admit(40, start + moment);
         assert!(third.is_some() && limit.try_admit(1, start + COUNTED_TIME - moment).is_none());
         let fourth = limit.try_admit(60, start + COUNTED_TIME);
+        assert!(first.as_ref().is_some_and(ReadPermit::is_revoked));
         drop(first);
         assert!(fourth.is_some() && limit.try_admit(1, start + COUNTED_TIME).is_none());
     }

@@ -91,7 +91,7 @@ pub struct Usage {
     /// The portion of the margin that only growth must leave free. Only the member itself needs
     /// it.
     #[serde(skip)]
-    pub for_windows: u64,
+    pub for_growth: u64,
     /// Whether the member refuses copies of keys that are new to it.
     pub refuses_copies: bool,
     /// Whether the member wants the cluster to keep headroom for a failover.
@@ -135,7 +135,7 @@ impl Usage {
 
     /// How many more bytes the copies of new keys may take.
     fn copy_headroom(&self) -> u64 {
-        let margin = self.margin - self.for_windows;
+        let margin = self.margin - self.for_growth;
         Self { margin, ..*self }.headroom(COPY)
     }
 
@@ -689,7 +689,7 @@ mod tests {
             active: 1,
             stored: most,
             margin: most,
-            for_windows: 0,
+            for_growth: 0,
             refuses_copies: true,
             reserves_for_failover: true,
         };

@@ -8,10 +8,11 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use serde::de::DeserializeOwned;
 
+use crate::call::reads::ReadPermit;
 use crate::protocol::blob::VALUE_BYTES_MAX;
 use crate::protocol::defect::Planted;
 use crate::protocol::history::{
-    HistoryPage, HistoryQuery, HistoryReader, Position, ReadProgress, StoredEvent,
+    EVENT_BYTES_MAX, HistoryPage, HistoryQuery, HistoryReader, Position, ReadProgress, StoredEvent,
 };
 use crate::protocol::types::{ActorKind, Key};
 
@@ -38,9 +39,10 @@ use super::stream;
 /// # }
 /// ```
 ///
-/// A page has at most `limit` events, and ends early at about 4 MiB. A read sees the events of
-/// every call that was answered before it began, and does not wait for a running handler. An actor
-/// that does not exist has no events, and is not created.
+/// A page has at most `limit` events, and ends early at about 4 MiB, or at 256 KiB if the node is
+/// short of memory. A read sees the events of every call that was answered before it began, and
+/// does not wait for a running handler. An actor that does not exist has no events, and is not
+/// created.
 pub struct Events<E> {
     source: HistorySource,
     version: u32,
@@ -86,7 +88,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         position: Position,
         limit: usize,
     ) -> Result<EventPage<E>, HistoryError> {
-        let _permit = self.source.admit(limit).await?;
+        let permit = self.source.admit(limit).await?;
         let mut reader = HistoryReader::new(position, Planted::NONE);
         let (mut events, mut bytes) = (Vec::new(), 0);
         loop {
@@ -94,7 +96,7 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
                 Ok(ReadProgress::Events(pages)) => {
                     bytes += pages.iter().map(HistoryPage::bytes).sum::<usize>();
                     events.extend(pages.iter().flat_map(HistoryPage::events));
-                    if events.len() >= limit || bytes >= VALUE_BYTES_MAX {
+                    if events.len() >= limit || is_large(bytes, &permit) {
                         break;
                     }
                 }
@@ -120,13 +122,13 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
     /// See [`HistoryError`].
     #[doc(alias = "tail")]
     pub async fn last(&self, limit: usize) -> Result<EventPage<E>, HistoryError> {
-        let _permit = self.source.admit(limit).await?;
+        let permit = self.source.admit(limit).await?;
         let mut tries = 0;
         loop {
             let recent = self.source.ask((None, HistoryQuery::Recent)).await?;
             let start = recent.pages.first().map_or(recent.end, |it| it.before);
             let events = recent.pages.iter().flat_map(HistoryPage::events).collect();
-            match self.extend_back(start, events, limit).await {
+            match self.extend_back(start, events, limit, &permit).await {
                 // The history was replaced during the read.
                 Err(HistoryError::Diverged) if tries == 0 => tries += 1,
                 page => return page,
@@ -146,8 +148,8 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         position: Position,
         limit: usize,
     ) -> Result<EventPage<E>, HistoryError> {
-        let _permit = self.source.admit(limit).await?;
-        self.extend_back(position, Vec::new(), limit).await
+        let permit = self.source.admit(limit).await?;
+        self.extend_back(position, Vec::new(), limit, &permit).await
     }
 
     /// All events after this position, and then each new one: each once and in order, whichever
@@ -175,10 +177,11 @@ impl<E: DeserializeOwned + Send + 'static> Events<E> {
         mut start: Position,
         mut events: Vec<StoredEvent>,
         limit: usize,
+        permit: &ReadPermit,
     ) -> Result<EventPage<E>, HistoryError> {
         let mut bytes = 0;
         events.reverse();
-        while events.len() < limit && bytes < VALUE_BYTES_MAX && start != Position::START {
+        while events.len() < limit && !is_large(bytes, permit) && start != Position::START {
             let Some(page) = self.page_of(start).await? else {
                 break;
             };
@@ -240,4 +243,9 @@ impl<E> fmt::Debug for Events<E> {
             .field(&self.source.actor.name())
             .finish()
     }
+}
+
+/// Whether a page of this size must end. That size is lower while the node is short of memory.
+fn is_large(bytes: usize, permit: &ReadPermit) -> bool {
+    bytes >= VALUE_BYTES_MAX || bytes >= EVENT_BYTES_MAX && permit.is_revoked()
 }

@@ -31,9 +31,9 @@ const MARGIN_PER_RECORD: u64 = 80;
 /// copies still fit on the same number of nodes.
 const WINDOW_PER_RECORD: u64 = 64;
 
-/// This many copies of the largest state may be in buffers at once. They count for at most this
+/// This many copies of the largest record may be in buffers at once. They count for at most this
 /// percentage of the budget.
-const BUFFERED_STATES: u64 = 12;
+const BUFFERED_RECORDS: u64 = 12;
 const BUFFERED_PERCENT_MAX: u64 = 30;
 
 /// A waiting call takes up to this multiple of its size, once it is deserialized and its result is
@@ -71,6 +71,7 @@ pub(crate) struct MemoryCounts {
     pub(crate) active: u64,
     pub(crate) waiting: u64,
     pub(crate) largest_state: u64,
+    pub(crate) largest_record: u64,
     /// A number of records, not bytes.
     pub(crate) records: u64,
 }
@@ -225,16 +226,18 @@ impl NodeMemory {
         let counted = counts.stored + counts.active;
         let resident = state.charged().unwrap_or(counted + counts.waiting);
         let budget = state.budget.bytes().unwrap_or(u64::MAX);
-        let buffers =
-            (counts.largest_state * BUFFERED_STATES).min(budget / 100 * BUFFERED_PERCENT_MAX);
+        let [of_states, buffers] = [counts.largest_state, counts.largest_record]
+            .map(|it| (it * BUFFERED_RECORDS).min(budget / 100 * BUFFERED_PERCENT_MAX));
+        // The margin for a large outbox must not keep its pages from being archived.
+        let for_growth = counts.records * WINDOW_PER_RECORD + buffers.saturating_sub(of_states);
         state.ledger.sample(Usage {
             budget,
             resident,
             used: state.gauge.sample(resident, counted),
             active: counts.active,
             stored: counts.stored,
-            margin: counts.records * (MARGIN_PER_RECORD + WINDOW_PER_RECORD) + buffers,
-            for_windows: counts.records * WINDOW_PER_RECORD,
+            margin: counts.records * MARGIN_PER_RECORD + of_states + for_growth,
+            for_growth,
             reserves_for_failover: state.budget.configured.reserves_for_failover,
             ..Usage::default()
         });

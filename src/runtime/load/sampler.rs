@@ -47,6 +47,7 @@ impl LoadSampler {
             counts.records += holdings.total() as u64;
             let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
             counts.largest_state = largest.fold(counts.largest_state, u64::max);
+            counts.largest_record = counts.largest_record.max(actors.largest_record as u64);
             for (kind, count) in &actors.busy {
                 *busy.entry(*kind).or_default() += count;
             }

@@ -46,6 +46,8 @@ pub(crate) struct ActorCounts {
     pub(crate) busy: Vec<(ActorKind, u64)>,
     /// The largest state of each type, in bytes.
     pub(crate) largest: Vec<(ActorKind, usize)>,
+    /// The size of the largest record.
+    pub(crate) largest_record: usize,
     /// See [`Mover`](super::mover::Mover).
     pub(crate) moves: u64,
     pub(crate) scans: u64,

@@ -1,6 +1,6 @@
-//! Tracks the largest state of each actor type in one shard. A local write that changes a size
-//! counts at once. Backups, and states that have shrunk, count once a slow background scan of the
-//! table has passed them.
+//! Tracks the largest record of one shard, and the largest state of each actor type. A local write
+//! that changes a size counts at once. Backups, and states that have shrunk, count once a slow
+//! background scan of the table has passed them.
 
 use crate::protocol::engine::Engine;
 use crate::protocol::shard::TICK_MS;
@@ -16,6 +16,8 @@ const BUCKETS_PER_TICK_MIN: usize = 8;
 pub(super) struct Sizes {
     /// For each type: the largest state in this scan, and in the previous one. There are few types.
     largest: Vec<(ActorKind, usize, usize)>,
+    /// The same for whole records, which may have large outboxes.
+    largest_record: (usize, usize),
     next: usize,
 }
 
@@ -23,6 +25,7 @@ impl Sizes {
     /// Records the size of the state in a serialized snapshot.
     #[inline]
     pub(super) fn record(&mut self, kind: ActorKind, snapshot: &[u8]) {
+        self.largest_record.0 = self.largest_record.0.max(snapshot.len());
         let bytes = || snapshot::state(snapshot).map_or(0, <[u8]>::len);
         match self.largest.iter_mut().find(|(it, ..)| *it == kind) {
             Some((_, largest, _)) if snapshot.len() > *largest => *largest = bytes().max(*largest),
@@ -44,10 +47,16 @@ impl Sizes {
         self.next = end;
         if end == buckets {
             self.next = 0;
+            self.largest_record = (0, self.largest_record.0);
             for (_, now, before) in &mut self.largest {
                 *before = std::mem::take(now);
             }
         }
+    }
+
+    /// The size of the largest record.
+    pub(super) fn largest_record(&self) -> usize {
+        self.largest_record.0.max(self.largest_record.1)
     }
 
     /// The largest state of each type, in bytes.

@@ -30,7 +30,7 @@ fn load() -> NodeLoad {
             active: 5,
             stored: 6,
             margin: 7,
-            for_windows: 0,
+            for_growth: 0,
             refuses_copies: true,
             reserves_for_failover: false,
         },

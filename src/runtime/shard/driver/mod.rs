@@ -428,6 +428,7 @@ impl Driver {
         *lock(&self.handle.actors) = ActorCounts {
             busy: self.actors.busy().collect(),
             largest: self.sizes.largest().collect(),
+            largest_record: self.sizes.largest_record(),
             moves: self.mover.moves,
             scans: self.mover.scans,
             paused: self.shard.engine().paused_actors(),
