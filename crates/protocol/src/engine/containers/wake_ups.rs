@@ -115,14 +115,14 @@ mod tests {
 
     #[test]
     fn a_walk_pauses_after_a_large_actor_and_skips_none() {
-        let keys = BTreeSet::from_iter((0..100).map(|it| Key::new(ActorKind(1), &it.to_string())));
+        let keys = BTreeSet::from_iter((0..100).map(|it| Key::new(ActorKind(1), it.to_string())));
         let mut index = WakeUpIndex::default();
         keys.iter().for_each(|key| index.set(|| key.clone(), true));
-        let mut tick = |_| {
+        let tick = |_| {
             let visited = index.tick(Epoch(1), 100).into_iter();
             index.limit(visited.map(|key| (key, 300)).collect(), 100)
         };
-        let woken = Vec::from_iter((0..200).map(&mut tick));
+        let woken = Vec::from_iter((0..200).map(tick));
         assert!(woken.windows(2).all(|it| it.concat().len() == 1));
         assert_eq!(woken.concat(), Vec::from_iter(keys));
     }
