@@ -44,10 +44,9 @@ fn a_full_cluster_survives_an_export_bursts_a_cold_start_and_a_failover_and_foll
             let read = |at| Request::new(&format!("GET /servers/item/item{at}{target}"));
             assert_some_succeed(&cluster.at_once(count.min(400), read));
         }
-        let large = json!({"Receive": "x".repeat(1_000_000)}).to_string();
-        let call = |at| Request::new(&format!("POST /servers/item/large{at}")).json(&large);
-        let responses = cluster.at_once(128, call);
-        assert!(responses.iter().all(|it| it.status == 503));
+        let large = json!({"Upload": ["x".repeat(1_000_000)]}).to_string();
+        let call = |at| Request::new(&format!("POST /servers/item/item{at}")).json(&large);
+        assert_some_succeed(&cluster.at_once(128, call));
 
         cluster.restart("");
         cluster.read_all();

@@ -17,6 +17,8 @@ enum Call {
     Put(usize, ReplyTo<usize>),
     /// Replies with the length of the text, plus all events and arrived sends.
     Read(ReplyTo<usize>),
+    /// Like `Read`, with a text that it ignores.
+    Upload(String, ReplyTo<usize>),
     /// Emits so many events of this length.
     Emit(usize, usize, ReplyTo<usize>),
     /// Makes so many sends of this length to the actor `receiver`.
@@ -52,7 +54,7 @@ impl<const KEPT: u64> GenServer for Item<KEPT> {
         state: &mut State,
     ) -> Result<Answer, BoxError> {
         let to = match call {
-            Call::Read(to) => to,
+            Call::Read(to) | Call::Upload(_, to) => to,
             Call::Put(len, to) => {
                 state.text = "x".repeat(len);
                 to
