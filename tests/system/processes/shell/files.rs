@@ -63,7 +63,7 @@ fn a_cookie_that_windows_has_saved_opens_the_same_cluster() {
 }
 
 #[test]
-fn start_sh_runs_in_a_clone_of_git_for_growth() {
+fn start_sh_runs_in_a_clone_of_git_for_windows() {
     let sandbox = Sandbox::lenient();
     let (source, clone) = (sandbox.path("source"), sandbox.path("clone"));
     fs::create_dir(&source).expect("a directory");
