@@ -74,7 +74,7 @@ struct FeedBuffer {
     end: Option<CallError>,
 }
 
-/// What decides how many events a feed keeps.
+/// A feed evicts events by their age at this time, and by its share of memory.
 #[derive(Clone, Copy)]
 pub(crate) struct FeedLimit {
     pub(crate) now_ms: u64,

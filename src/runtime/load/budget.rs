@@ -79,7 +79,7 @@ impl CurrentBudget {
 
     /// Warns once if glibc's arenas may be filling the budget.
     pub(super) fn check_allocator(&mut self, node: &NodeName, usage: &Usage) {
-        let unexplained = usage.resident.saturating_sub(usage.stored + usage.active);
+        let unexplained = unexplained_bytes(usage);
         if cfg!(target_env = "gnu")
             && !self.has_warned_of_allocator
             && usage.resident >= usage.watermark(GROW)
@@ -91,4 +91,9 @@ impl CurrentBudget {
             warn!(target: TARGET, %node, "this process takes {resident}, of which {unexplained} belong to no actor; the system allocator keeps freed memory for each thread, and can exceed the budget; if you use it, start the program with MALLOC_ARENA_MAX=1");
         }
     }
+}
+
+/// The resident memory that belongs to no actor.
+pub(super) fn unexplained_bytes(usage: &Usage) -> u64 {
+    usage.resident.saturating_sub(usage.stored + usage.active)
 }

@@ -6,6 +6,7 @@
 
 use std::time::Instant;
 
+use super::budget::unexplained_bytes;
 use crate::protocol::memory::{PASSIVATE, Usage};
 
 /// A trim is due when the memory that belongs to no actor has grown by this percentage of the
@@ -35,7 +36,7 @@ impl HeapTrimmer {
     }
 
     fn is_due(&mut self, usage: &Usage) -> bool {
-        let unexplained = usage.resident.saturating_sub(usage.stored + usage.active);
+        let unexplained = unexplained_bytes(usage);
         let least = self
             .least_unexplained
             .unwrap_or(unexplained)
