@@ -51,7 +51,10 @@ impl Cluster {
     /// and they alone can fill so small a budget.
     pub(super) fn is_full(&self) -> bool {
         let without_dedup = |data: &[u8]| {
-            let mut snapshot: Snapshot = codec::read(data).unwrap_or_default();
+            if data.is_empty() {
+                return 0;
+            }
+            let mut snapshot: Snapshot = codec::read(data).expect("it is whole");
             snapshot.dedup = Default::default();
             let mut bytes = Vec::new();
             codec::write(&snapshot, &mut bytes).expect("it serializes");
