@@ -22,6 +22,7 @@ mod sends;
 mod start;
 mod traces;
 mod web;
+mod zones;
 
 use std::process::ExitCode;
 
@@ -32,6 +33,8 @@ type Benchmark = (&'static str, fn() -> Res<()>, &'static str);
 
 #[rustfmt::skip]
 const BENCHMARKS: &[Benchmark] = &[
+    ("zones", zones::run, "the round trips of a write over delayed links, beside Redis and etcd"),
+    ("restart", zones::restart::run, "the traffic of a rolling restart over such links"),
     ("cluster", cluster::run, "throughput and latency, beside ractor, Redis and Erlang"),
     ("allocations", allocations::run, "the same systems, with a counting allocator"),
     ("web", web::run, "writes over HTTP, beside nginx and Restate"),
@@ -90,6 +93,7 @@ async fn run_role(role: &[&str]) -> Res<()> {
         ["component", _, number] => memory::run_component(number.parse()?).await,
         ["sends", name] => sends::run_node(name).await,
         ["traces", name, subscriber] => traces::run_node(name, subscriber.parse()?).await,
+        ["zones", name, idle_ms, ports] => zones::node::run(name, idle_ms.parse()?, ports).await,
         _ => Err(format!("no such role: {role:?}").into()),
     }
 }

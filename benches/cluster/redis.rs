@@ -34,17 +34,17 @@ pub(crate) fn server(dir: &Path, port: u16, primary: Option<u16>) -> KillOnDrop 
     KillOnDrop::spawn(command.current_dir(dir).stdout(Stdio::null()))
 }
 
-struct Connection(BufReader<TcpStream>);
+pub(crate) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    async fn open(port: u16) -> Res<Self> {
+    pub(crate) async fn open(port: u16) -> Res<Self> {
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         Ok(Self(BufReader::new(stream)))
     }
 
     /// Sends commands that each answer with an integer. Returns the last answer.
-    async fn run(&mut self, commands: &str, count: usize) -> Res<u64> {
+    pub(crate) async fn run(&mut self, commands: &str, count: usize) -> Res<u64> {
         self.0.write_all(commands.as_bytes()).await?;
         let mut line = String::new();
         for _ in 0..count {

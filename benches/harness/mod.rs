@@ -9,6 +9,9 @@
 //! A benchmark has a driver. Unless the node of `player_node.rs` suits it, it also has a role, with
 //! its own actor types and commands.
 
+#[path = "../../tests/support/delay.rs"]
+#[allow(dead_code, reason = "`tests/budget` does not use it")]
+pub(crate) mod delay;
 pub(crate) mod fleet;
 pub(crate) mod load;
 #[path = "../../tests/support/memory.rs"]

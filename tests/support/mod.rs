@@ -13,6 +13,8 @@ pub(crate) mod advice;
 pub(crate) mod browser;
 pub(crate) mod clients;
 pub(crate) mod cluster;
+#[allow(dead_code, reason = "the benches use more of it")]
+pub(crate) mod delay;
 #[path = "../../crates/protocol/tests/support/depth.rs"]
 pub(crate) mod depth;
 pub(crate) mod erlang;

@@ -2,14 +2,18 @@
 //! timeout. A cluster that is too slow yields a finding, not a panic.
 
 use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::TcpListener;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::sched::{CloneFlags, setns};
 use nix::sys::signal::Signal;
 
-use crate::support::cluster::{Cluster, spec_on};
+use crate::support::cluster::{Cluster, PORT, spec_on};
+use crate::support::delay::{DelayProxy, LinkDelay};
 use crate::support::namespaces::Namespaces;
 use crate::support::node::View;
 use crate::support::sandbox::Sandbox;
@@ -22,6 +26,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long a request waits at a node for a failover.
 const CALL_TIMEOUT_MS: &str = "4000";
 
+/// The port of a node behind a proxy, which takes the default port.
+const PROXIED_PORT: u16 = PORT + 1;
+
 /// How the nodes are started.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -33,6 +40,8 @@ pub(crate) struct Plan {
     pub(crate) backups: usize,
     /// How long the cluster may take to recover, on a busy machine.
     pub(crate) recovery_timeout: Duration,
+    /// What every link does to its bytes.
+    pub(crate) delay: Option<LinkDelay>,
     /// A deliberate defect.
     pub(crate) defect: Option<String>,
 }
@@ -42,6 +51,8 @@ pub(crate) struct Fleet {
     /// The running nodes, including frozen ones.
     pub(crate) cluster: Cluster,
     plan: Plan,
+    /// With a delay, each machine has a proxy in front of its node.
+    _proxies: Vec<DelayProxy>,
     machines: Namespaces,
     frozen: Mutex<BTreeSet<String>>,
     /// The unplugged machines. `broken` holds the blocked directions.
@@ -60,8 +71,11 @@ impl Fleet {
     pub(crate) fn new(plan: &Plan) -> Result<Self, String> {
         let names = names(plan.nodes + plan.spares);
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let machines = Namespaces::new(&names)?;
+        let proxy = |name: &&str| Some(proxy_on(&machines, name, plan.delay?));
         Ok(Self {
-            machines: Namespaces::new(&names)?,
+            _proxies: names.iter().filter_map(proxy).collect(),
+            machines,
             cluster: Cluster::empty(Sandbox::new()),
             plan: plan.clone(),
             frozen: Mutex::default(),
@@ -123,6 +137,11 @@ impl Fleet {
         let mut spec = spec_on(&self.machines, name)
             .option("--call-timeout", CALL_TIMEOUT_MS)
             .option("--backups", &self.plan.backups.to_string());
+        if self.plan.delay.is_some() {
+            let address = self.machines.address(name);
+            spec = spec.listen((address, PROXIED_PORT).into());
+            spec = spec.option("--advertise", &format!("{address}:{PORT}"));
+        }
         // Alternate between starts with and without a guardian.
         if self.starts.fetch_add(1, Ordering::Relaxed) % 2 == 1 {
             spec = spec.flag("--no-guardian");
@@ -283,4 +302,17 @@ impl Fleet {
 fn names(count: usize) -> Vec<String> {
     let names = ('a'..).take(count);
     names.map(String::from).collect()
+}
+
+/// Starts a proxy in the network namespace of a machine, so that partitions cut its links too.
+fn proxy_on(machines: &Namespaces, name: &str, delay: LinkDelay) -> DelayProxy {
+    let (file, address) = (machines.file(name), machines.address(name));
+    // The proxy's threads inherit the namespace of this one.
+    let start = move || {
+        setns(File::open(file)?, CloneFlags::CLONE_NEWNET)?;
+        let listener = TcpListener::bind((address, PORT))?;
+        DelayProxy::start(listener, (address, PROXIED_PORT).into(), delay)
+    };
+    let proxy = thread::spawn(start).join().expect("a thread");
+    proxy.expect("a proxy")
 }

@@ -24,6 +24,7 @@ mod witness;
 
 use std::time::{Duration, Instant};
 
+use crate::support::delay::LinkDelay;
 use crate::support::depth::at_depth;
 use crate::support::seed;
 use crate::support::skipped::{say, skipped};
@@ -32,10 +33,17 @@ use fleet::Plan;
 use run::{Report, Setup};
 
 /// The maximum length of one run.
-const RUN_SECONDS: u64 = 60;
+const RUN_SECONDS: u64 = 45;
 
 /// The kinds of runs, by name.
-const RUNS: [&str; 3] = ["three", "five", "double"];
+const RUNS: [&str; 4] = ["three", "distant", "five", "double"];
+
+/// The links of the run "distant".
+const DISTANT: LinkDelay = LinkDelay {
+    one_way: Duration::from_millis(5),
+    jitter: Duration::from_millis(10),
+    bits_per_second: None,
+};
 
 fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
     let singles = Fault::SINGLE.to_vec();
@@ -49,6 +57,8 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
             [&singles[..], &[Fault::Split]].concat(),
             false,
         ),
+        // The same with delay and jitter, so that several frames are in flight.
+        "distant" => ("distant", 3, 1, singles, false),
         // Two backups, up to two nodes lost at a time: no data may be lost.
         "five" => ("five", 5, 2, all, false),
         // One backup, two nodes lost: data may be lost only if the nodes report a possible loss.
@@ -63,6 +73,7 @@ fn setup(name: &str, seed: u64, seconds: u64) -> Setup {
             spares: 1,
             backups,
             recovery_timeout: Duration::from_secs(90),
+            delay: (name == "distant").then_some(DISTANT),
             defect: None,
         },
         clients: 12,
