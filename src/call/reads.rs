@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -23,6 +24,9 @@ const COUNTED_TIME: Duration = Duration::from_millis(500);
 
 /// How long a read waits at the limit.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A wait for a permit.
+pub(crate) type PendingPermit = BoxFuture<'static, Result<ReadPermit, CallError>>;
 
 /// The reads of one node.
 pub(crate) struct ReadLimit {
@@ -100,8 +104,14 @@ impl OpenReads {
 }
 
 impl ReadPermit {
+    /// Whether a read of so many bytes may fetch more. It may take half of the limit, since its
+    /// response stays in memory while the next read runs.
+    pub(crate) fn allows(&self, bytes: usize) -> bool {
+        !self.is_revoked() && 2 * COPIES * bytes < self.0.bytes_max.load(Relaxed)
+    }
+
     /// Whether a later read has taken this one's memory.
-    pub(crate) fn is_revoked(&self) -> bool {
+    fn is_revoked(&self) -> bool {
         !lock(&self.0.open).by_number.contains_key(&self.1)
     }
 }
@@ -124,6 +134,11 @@ mod tests {
         let (start, moment) = (Instant::now(), Duration::from_millis(1));
         let [first, second] = [60, 500].map(|bytes| limit.try_admit(bytes, start));
         assert!(first.is_some() && second.is_some() && limit.try_admit(1, start).is_none());
+        assert!(
+            first
+                .as_ref()
+                .is_some_and(|it| it.allows(16) && !it.allows(17))
+        );
         drop(second);
         let third = limit.try_admit(40, start + moment);
         assert!(third.is_some() && limit.try_admit(1, start + COUNTED_TIME - moment).is_none());

@@ -14,7 +14,7 @@ use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
+use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
 use crate::util::sync::lock;
 
 /// A node whose clock stands still, and whose changes are replicated and durable at once.
@@ -67,11 +67,11 @@ impl Commits for StubTransport {
         Box::pin(ready(Ok(())))
     }
 
-    fn begin_durable(&self) -> Result<Epoch, CallError> {
-        Ok(Epoch(0))
+    fn begin_durable(&self) -> Result<DurableSince, CallError> {
+        Ok(DurableSince::default())
     }
 
-    fn on_disk(&self, _: Epoch, _: Option<Duration>) -> Confirmation {
+    fn on_disk(&self, _: DurableSince, _: Option<Duration>) -> Confirmation {
         Box::pin(ready(Ok(())))
     }
 

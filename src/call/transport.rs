@@ -9,12 +9,14 @@ use tokio::sync::watch;
 
 use super::feeds::Feeds;
 use super::meter::Meter;
+use super::reads::PendingPermit;
 use super::version::Version;
 use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
+use crate::protocol::history::HistoryQuery;
+use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
 
 /// All four traits behind one pointer.
 pub(crate) trait CallTransport: Calls + Commits + Changes + Executor {}
@@ -38,6 +40,11 @@ pub(crate) trait Calls {
         timeout: Option<Duration>,
     ) -> Result<StartedCall, CallError>;
 
+    /// The wait for the memory of a call to that actor type. None if the call need not wait.
+    fn admit(&self, _kind: ActorKind) -> Option<PendingPermit> {
+        None
+    }
+
     /// Whether the node has begun to leave, or has left. Retrying is then useless.
     fn is_leaving(&self) -> bool;
 
@@ -58,18 +65,17 @@ pub(crate) trait Commits {
         timeout: Option<Duration>,
     ) -> Confirmation;
 
-    /// Checks that all disks can take a durable call, before the call is made. Returns the current
-    /// epoch.
+    /// Begins a durable call, before its request is made.
     ///
     /// # Errors
     /// The call must not be made.
-    fn begin_durable(&self) -> Result<Epoch, CallError>;
+    fn begin_durable(&self) -> Result<DurableSince, CallError>;
 
-    /// Waits until the answer to a call that was made in the epoch `since` is on all disks.
+    /// Waits until the answer to a request that `since` has marked is durable.
     ///
     /// # Errors
     /// The answer may or may not survive a power loss.
-    fn on_disk(&self, since: Epoch, timeout: Option<Duration>) -> Confirmation;
+    fn on_disk(&self, since: DurableSince, timeout: Option<Duration>) -> Confirmation;
 
     /// The facts about the cluster that the rules for sends and jobs depend on.
     fn conditions(&self) -> Arc<ClusterConditions>;
@@ -122,7 +128,47 @@ impl dyn CallTransport + '_ {
         }
         let since = self.begin_durable()?;
         self.backed_up(key, version, timeout).await?;
-        self.on_disk(since, timeout).await
+        self.flush(since, key, timeout).await
+    }
+
+    /// Waits until all versions of an actor are durable that were backed up since `since` began.
+    ///
+    /// # Errors
+    /// They may still be lost.
+    pub(crate) async fn flush(
+        &self,
+        since: DurableSince,
+        key: KeyRef<'_>,
+        timeout: Option<Duration>,
+    ) -> Result<(), CallError> {
+        if !since.is_by_copies {
+            return self.on_disk(since, timeout).await;
+        }
+        // A committed read passes a running handler, and this one finds no events.
+        let read = Request::of_history(HistoryQuery::After(u64::MAX));
+        match self.ask_durably(since, key, read, timeout).await {
+            Err(CallError::Overloaded | CallError::Lost) => {
+                let since = DurableSince::by_sync_round(since.epoch);
+                self.on_disk(since, timeout).await
+            }
+            read => read.map(drop),
+        }
+    }
+
+    /// Makes a request, and returns its outcome once that is durable.
+    ///
+    /// # Errors
+    /// The request has failed, or its outcome may not survive a power loss.
+    pub(crate) async fn ask_durably(
+        &self,
+        since: DurableSince,
+        key: KeyRef<'_>,
+        request: Request,
+        timeout: Option<Duration>,
+    ) -> Result<Blob, CallError> {
+        let asked = self.ask(key, since.mark(request), timeout)?;
+        let outcome = asked.outcome().await?;
+        self.on_disk(since, timeout).await.map(|()| outcome)
     }
 }
 

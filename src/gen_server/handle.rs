@@ -328,10 +328,11 @@ impl<G: GenServer> Server<G> {
     /// survives a power loss. Concurrent calls share their fsyncs (group commit).
     ///
     /// Each member needs a [disk](crate::NodeBuilder::disk) for this. Otherwise the call fails with
-    /// [`CallError::Failed`]. While a disk is marked failed, the call fails with
-    /// [`CallError::Suspended`]. Both errors name the member, and the call is not carried out. If a
-    /// disk fails while the answer is waiting, the outcome is unknown. The wait for the disks has a
-    /// separate [`timeout`](Self::timeout).
+    /// [`CallError::Failed`]. While the disk of the owner or a keeper is marked failed, the call
+    /// fails with [`CallError::Suspended`]. Both errors name the member, and the call is not
+    /// carried out. If a disk fails while the answer is waiting, the outcome is unknown. Right
+    /// after a change of the membership, the call waits for all disks, with a separate
+    /// [`timeout`](Self::timeout).
     #[doc(alias = "durable", alias = "fsync")]
     #[must_use]
     pub fn sure(self) -> Self {
@@ -494,6 +495,10 @@ impl<G: GenServer> Server<G> {
             let backed_up = handler.backed_up(&*self.transport, self.call_timeout);
             Box::pin(backed_up).await?;
         }
+        let _memory = match self.transport.admit(key.kind()) {
+            Some(admission) => Some(admission.await?),
+            None => None,
+        };
         if self.is_durable {
             return Box::pin(self.send_durable(key, request)).await;
         }
@@ -509,13 +514,8 @@ impl<G: GenServer> Server<G> {
             )));
         }
         let since = self.transport.begin_durable()?;
-        let outcome = self
-            .transport
-            .ask(key, request, self.call_timeout)?
-            .outcome()
-            .await?;
-        self.transport.on_disk(since, self.call_timeout).await?;
-        Ok(outcome)
+        let (transport, timeout) = (&self.transport, self.call_timeout);
+        transport.ask_durably(since, key, request, timeout).await
     }
 }
 

@@ -249,8 +249,8 @@ impl Net {
     }
 
     /// Backpressure: whether the send queue to that peer is short enough for more frames.
-    pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
-        self.hub.has_capacity(to)
+    pub(crate) fn has_capacity(&self, to: &NodeId, lane: usize) -> bool {
+        self.hub.has_capacity(to, lane)
     }
 
     /// Lowers the backpressure thresholds of each link to this many bytes.
@@ -264,9 +264,9 @@ impl Net {
     }
 
     /// Whether a shard may now send an [ack-eliciting](AckFlags::asks) frame to that peer. If not,
-    /// [`NetEvent::MayAsk`] reports when it may.
-    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
-        self.hub.may_ask(to, lane)
+    /// [`NetEvent::MayAsk`] reports when it may. `is_in_flight`: it has such a frame in flight.
+    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize, is_in_flight: bool) -> bool {
+        self.hub.may_ask(to, lane, is_in_flight)
     }
 
     /// Records that a shard no longer waits for that peer's acknowledgement, so that the other

@@ -78,8 +78,10 @@ impl Node {
 
     /// Makes all changes so far durable, if all members have working disks. False if that failed.
     async fn flush(&self, max_wait: Duration) -> bool {
-        match durable::begin(&self.shared) {
-            Ok(epoch) => durable::wait(&self.shared, epoch, max_wait).await.is_ok(),
+        match durable::begin_sync_round(&self.shared) {
+            Ok(epoch) => durable::sync_round(&self.shared, epoch, max_wait)
+                .await
+                .is_ok(),
             Err(_) => true,
         }
     }

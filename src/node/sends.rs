@@ -9,6 +9,7 @@ use crate::log::one_line;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::sends::{CourierReport, WaitingPair};
 use crate::protocol::types::{Key, NodeName};
+use crate::runtime::client::durable;
 use crate::runtime::shared::Shared;
 use crate::util::clock::{self, Utc};
 
@@ -97,7 +98,9 @@ fn stuck_in(
 /// A function that adds the current type names and the current pause to a pair.
 fn describer(shared: &Shared) -> impl Fn(&WaitingPair) -> WaitingSends + use<> {
     let types = shared.type_names();
-    let failed = shared.disk.members(|it| it.is_failed);
+    // A failed disk pauses all sends only while they need sync rounds.
+    let mut failed = shared.disk.failed();
+    failed.retain(|_| !durable::since(shared).is_by_copies);
     let is_exporting = *shared.sends.watch_paused().borrow();
     let pause = pause(&shared.members.conditions(), &failed, is_exporting);
     move |pair| {

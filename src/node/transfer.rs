@@ -22,6 +22,7 @@ use crate::protocol::types::{
     ActorKind, Epoch, Key, KeyRef, Millis, NodeName, OLDEST_RELEASE, is_page,
 };
 use crate::protocol::{SHARDS, codec};
+use crate::runtime::client::durable;
 use crate::runtime::disk_writer::DiskWriter;
 use crate::runtime::inbox::messages::ToShard;
 use crate::runtime::report::cluster_log::TARGET;
@@ -215,16 +216,15 @@ impl Node {
 
     /// Waits until the lines of an import that began in the epoch `since` are durable.
     async fn sync_import(&self, since: Epoch) -> Result<TransferReply, String> {
-        let transport = &self.shared.this_node.transport;
-        let conditions = transport.conditions();
+        let conditions = self.shared.members.conditions();
         if since < conditions.rolled_back_at() {
             return Err("imported actors may be missing, since the cluster had a cold start or a possible loss meanwhile".to_owned());
         }
         let durable = async {
             self.shared.shard_that_serves(0)?;
             if conditions.has_stores {
-                transport.begin_durable()?;
-                transport.on_disk(since, None).await?;
+                durable::begin_sync_round(&self.shared)?;
+                durable::sync_round(&self.shared, since, self.shared.config.call_timeout).await?;
             }
             info!(target: TARGET, node = %self.shared.name, "all lines of an import have arrived; its actors resume now");
             Ok::<_, CallError>(TransferReply::Synced(since.0))

@@ -16,6 +16,7 @@ use crate::util::sync::lock;
 use crate::vitals::LargestState;
 
 use super::actor::hosted::HostedType;
+use super::client::large_calls::LargeCalls;
 use super::client::limits::QueryLimits;
 use super::client::subscriptions::Subscriptions;
 use super::disk_writer::state::DiskState;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     pub(crate) disk: DiskState,
     pub(crate) sends: NodeSends,
     pub(crate) queries: QueryLimits,
+    pub(crate) large_calls: LargeCalls,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) rebalancer: Mutex<Rebalancer>,
     pub(crate) stats: NodeStats,
@@ -86,6 +88,7 @@ impl Shared {
             disk: DiskState::default(),
             sends: NodeSends::default(),
             queries: QueryLimits::new(),
+            large_calls: LargeCalls::default(),
             subscriptions: Subscriptions::default(),
             rebalancer: Mutex::new(Rebalancer::new(None, &config.release)),
             stats: NodeStats::default(),

@@ -14,7 +14,7 @@ use super::sandbox::Sandbox;
 use super::{wait_for, wait_until};
 
 /// The library's default port. On loopback it is the first node's, at the sandbox's own address.
-const PORT: u16 = 21_500;
+pub(crate) const PORT: u16 = 21_500;
 
 /// The running nodes of one sandbox, by their short names: `a`, `b`, `c` and so on.
 #[derive(Debug)]

@@ -38,6 +38,8 @@ defects! {
     /// An acknowledgement counts for the oldest unacknowledged frame, not for the frame that it
     /// names.
     AnyFrame,
+    /// A node acknowledges the offer of a copy that it lacks.
+    OfferAckedEarly,
     /// Key recovery decides after the first member's answer, without waiting for all.
     PartialKeyRecovery,
     /// A view change passes on only the records whose owner left the view, not those whose grant
@@ -279,6 +281,18 @@ defects! {
     TombstoneBeforeDisks,
     /// A durable reply waits only for the disk of the client's node.
     DurableOnOne,
+    /// An owner holds a durable reply only for its own disk.
+    DurableOnOwner,
+    /// A keeper reports that its disk has a version whose copy it has not got.
+    SyncedUnkept,
+    /// A checkpoint answers the waiters that have come while it was in progress.
+    SyncedByEarlierCheckpoint,
+    /// An owner delegates a durable reply like any other, before a disk has its version.
+    DelegatedEarly,
+    /// A call is durable by copies although the view has changed before its reply.
+    DurableAcrossViews,
+    /// A call is durable by copies although some disks have not recorded its view.
+    DurableBeforeBase,
     /// After a cold start, a cluster serves before the disks have recorded the new view.
     AnswersFirst,
     /// Survivors without a majority continue without the stores of the others.
@@ -429,7 +443,7 @@ mod tests {
 
     #[test]
     fn every_defect_is_found_by_its_name() {
-        assert_eq!(Defect::ALL.len(), 135);
+        assert_eq!(Defect::ALL.len(), 142);
         for defect in Defect::ALL {
             assert_eq!(format!("{defect:?}").parse(), Ok(*defect));
         }

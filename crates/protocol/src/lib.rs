@@ -8,7 +8,7 @@
 //! key space. The same two types are model-checked, simulated and shipped.
 //!
 //! Messages may be lost, duplicated and reordered; only their sender is authenticated. (A
-//! connection delivers messages in order, and loses them only when it ends. No rule relies on
+//! connection delivers messages in order, and loses them only when it ends. No invariant relies on
 //! that.)
 //!
 //! This page is the index of all rules, by subject. Each rule names its file, relative to
@@ -145,6 +145,8 @@
 //!   used before the sweep reaches it is reconciled first.
 //! - **Repair** (`engine/slots/repair.rs`). A shard sends the missing copies in small batches
 //!   (re-replication), and retransmits them until they are acknowledged.
+//! - **Offers** (`engine/replication/offers.rs`). Repair offers the version of a record first. The
+//!   receiver asks one holder for the bytes, and only if it lacks them.
 //! - **Barrier** (`engine/epoch/barrier.rs`). When all its copies are acknowledged, a node sends
 //!   *Done* to all members. A Done reports whether its sender has the receiver's Done; if not, the
 //!   receiver retransmits that. The barrier is complete when every member's Done has arrived. The
@@ -304,8 +306,12 @@
 //!   older copy.
 //! - **Compaction** (`durability/compaction.rs`). Old files are deleted when all records have been
 //!   written again, and everything that the disk had to keep may be removed.
-//! - **Durable replies** (`durability/durable_replies.rs`). A reply is durable when a sync round
-//!   that began after the reply is answered.
+//! - **Durable by copies** (`engine/replication/durable.rs`). An owner holds a durable reply until
+//!   its disk and those of its keepers have the version.
+//! - **Durable calls** (`durability/since.rs`). That suffices if the view was the base when the
+//!   call began, and has not changed since.
+//! - **Durable replies** (`durability/durable_replies.rs`). Any other reply is durable when a sync
+//!   round that began after the reply is answered.
 //! - **Full shutdown** (`durability/full_shutdown.rs`). If all members are told to stop, they hand
 //!   nothing over, and write their final checkpoints.
 //! - **Drain** (`durability/drain.rs`). Before a full shutdown, the members wait for their
@@ -325,8 +331,8 @@
 //!
 //! A *frame* is a batch of messages from a shard to the same shard on another node.
 //!
-//! - **One frame in flight** (`shard/exchange.rs`). The next frame with requests or copies waits
-//!   until the previous one is acknowledged or times out (stop-and-wait).
+//! - **Window** (`shard/exchange.rs`). A shard has a bounded number of frames with requests or
+//!   copies in flight. The link decides how many: one to a near peer, and more to a distant one.
 //! - **Acknowledgements** (`shard/acks.rs`). One acknowledgement covers all copies of a frame, and
 //!   counts in one epoch only.
 //! - **Repair pacing** (`shard/repair_pacing.rs`). A frame has about as many repair copies as
@@ -356,6 +362,7 @@ pub mod history;
 pub mod jobs;
 pub mod lease;
 pub mod load;
+mod maps;
 pub mod membership;
 pub mod memory;
 pub mod outage;

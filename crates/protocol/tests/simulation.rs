@@ -21,8 +21,9 @@ use statekeeper_protocol::defect::Planted;
 
 /// Coverage: what must occur in [`CASE_SEEDS`] runs, since the invariants of casts, timers,
 /// watchers, hints and exports would hold vacuously otherwise.
-const CASES: [&str; 12] = [
+const CASES: [&str; 13] = [
     "exports",
+    "offered copies",
     "delegated replies",
     "casts of handlers",
     "handlers held back",
@@ -38,7 +39,8 @@ const CASES: [&str; 12] = [
 const CASE_SEEDS: u64 = 600;
 
 /// The same for the runs with disks.
-const DISK_CASES: [&str; 10] = [
+const DISK_CASES: [&str; 11] = [
+    "replies that are durable by copies",
     "stores that count",
     "stores that do not count",
     "survivors that recover from disks",
@@ -85,7 +87,7 @@ const MEMORY_CASES: [&str; 4] = [
 const MEMORY_SEEDS: u64 = 100;
 
 /// The same for the runs with workflows: their features, then their operations and faults.
-const WORKFLOW_CASES: [&str; 37] = [
+const WORKFLOW_CASES: [&str; 38] = [
     "sends handled",
     "or_else calls handled",
     "sends dropped",
@@ -99,6 +101,7 @@ const WORKFLOW_CASES: [&str; 37] = [
     "readers told of dropped events",
     "pages deleted",
     "durable answers",
+    "replies that are durable by copies",
     "bursts",
     "delegated replies",
     "attempts on probation",
@@ -193,11 +196,17 @@ const RARE: [Defect; 7] = [
 /// newcomer that some cannot reach, poison messages, members with other settings, a leaving owner
 /// whose keepers lack its latest version, an attempt that is later than any pause, repeating
 /// timers, a full shutdown, a late grant or a changed order after a move, and a loss just after a
-/// degraded read or an early drop. Runs with disks are slow, and miss eighteen more. Runs with
+/// degraded read or an early drop. Runs with disks are slow, and miss many more. Runs with
 /// workflows are slower still, and look only for [`OF_WORKFLOWS`]. The model checks or the rule's
 /// own tests find these.
 #[cfg(debug_assertions)]
-const UNSEEN: [Defect; 75] = [
+const UNSEEN: [Defect; 81] = [
+    Defect::DurableOnOwner,
+    Defect::SyncedUnkept,
+    Defect::SyncedByEarlierCheckpoint,
+    Defect::DelegatedEarly,
+    Defect::DurableAcrossViews,
+    Defect::DurableBeforeBase,
     Defect::TagUnchecked,
     Defect::PausedTimerFires,
     Defect::QuarantinedAtFirstLoss,

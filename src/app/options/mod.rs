@@ -89,7 +89,7 @@ pub struct Options {
     pub(crate) keep: bool,
 
     /// Make the changes that come through the shell, the JSON API and Erlang durable: reply only
-    /// after an fsync on all disks, so that no power loss undoes them
+    /// after an fsync on the owner and its keepers, so that no power loss undoes them
     #[arg(long, visible_alias = "durable", env = "STATEKEEPER_SURE", hide_env_values = true, value_parser = clap::builder::FalseyValueParser::new())]
     pub(crate) sure: bool,
 

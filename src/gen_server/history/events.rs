@@ -247,5 +247,5 @@ impl<E> fmt::Debug for Events<E> {
 
 /// Whether a page of this size must end. That size is lower while the node is short of memory.
 fn is_large(bytes: usize, permit: &ReadPermit) -> bool {
-    bytes >= VALUE_BYTES_MAX || bytes >= EVENT_BYTES_MAX && permit.is_revoked()
+    bytes >= VALUE_BYTES_MAX || bytes >= EVENT_BYTES_MAX && !permit.allows(bytes)
 }

@@ -72,16 +72,14 @@ impl HistorySource {
         query: HistoryQuery,
     ) -> Result<HistorySlice, CallError> {
         let (transport, key) = (&self.transport, page.unwrap_or(&self.actor));
+        let (key, request, timeout) = (key.borrowed(), Request::of_history(query), self.timeout);
         // A page is durable before it is archived.
-        let waits_for_disks = self.is_durable && page.is_none();
-        let since = waits_for_disks
-            .then(|| transport.begin_durable())
-            .transpose()?;
-        let asked = transport.ask(key.borrowed(), Request::of_history(query), self.timeout)?;
-        let outcome = asked.outcome().await?;
-        if let Some(since) = since {
-            transport.on_disk(since, self.timeout).await?;
-        }
+        let outcome = if self.is_durable && page.is_none() {
+            let since = transport.begin_durable()?;
+            transport.ask_durably(since, key, request, timeout).await?
+        } else {
+            transport.ask(key, request, timeout)?.outcome().await?
+        };
         call::read_history_slice(&outcome)
     }
 }

@@ -18,8 +18,8 @@ pub(crate) const LANES_MAX: usize = 64;
 /// The acknowledgement flags of a shard's frame. They drive the [coalescing](super::coalesce).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AckFlags {
-    /// Whether the frame is ack-eliciting: the peer must acknowledge it. Until the acknowledgement
-    /// arrives, the sender sends no further such frame on this lane.
+    /// Whether the frame is ack-eliciting: the peer must acknowledge it. Such frames of one lane
+    /// keep their order.
     pub(crate) asks: bool,
     /// Whether the frame acknowledges an ack-eliciting frame of the peer.
     pub(crate) answers: bool,

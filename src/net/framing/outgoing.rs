@@ -20,6 +20,7 @@ use std::mem::replace;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
 
 use super::coalesce::{Groups, Lanes};
 use super::frames::AckFlags;
@@ -64,6 +65,8 @@ pub(crate) struct Outgoing {
     state: Mutex<OutgoingState>,
     /// Wakes the writer task when it has the turn, or when the link is closed.
     task: Notify,
+    /// Wakes [`paced`](Self::paced) when shards wait for the spacing of the groups.
+    pacer: Notify,
 }
 
 struct OutgoingState {
@@ -74,6 +77,8 @@ struct OutgoingState {
     is_ending: bool,
     queue: SendQueue,
     groups: Groups,
+    /// The shards that have found the queue too long.
+    blocked: Lanes,
 }
 
 impl Outgoing {
@@ -85,10 +90,12 @@ impl Outgoing {
             is_ending: false,
             queue: SendQueue::default(),
             groups: Groups::default(),
+            blocked: 0,
         };
         Arc::new(Self {
             state: Mutex::new(state),
             task: Notify::new(),
+            pacer: Notify::new(),
         })
     }
 
@@ -112,10 +119,44 @@ impl Outgoing {
         self.write_or_wait(state, false);
     }
 
-    /// Whether a shard may send an ack-eliciting frame. If not, [`arrived`](Self::arrived) reports
-    /// when it may.
-    pub(crate) fn may_ask(&self, lane: usize) -> bool {
-        lock(&self.state).groups.may_ask(lane)
+    /// Whether a shard may send an ack-eliciting frame. If not, a later call of this function,
+    /// [`arrived`](Self::arrived) or [`paced`](Self::paced) reports when it may. Also returns the
+    /// other shards that may send now.
+    pub(crate) fn may_ask(&self, lane: usize, is_in_flight: bool) -> (bool, Lanes) {
+        self.with_groups(|groups| groups.may_ask(lane, is_in_flight, Instant::now()))
+    }
+
+    /// Waits until shards may send that have waited only for the spacing, and returns them.
+    pub(crate) async fn paced(&self) -> Lanes {
+        loop {
+            let until = lock(&self.state).groups.paced_until();
+            match until {
+                Some(until) => sleep_until(until).await,
+                None => self.pacer.notified().await,
+            }
+            if let lanes @ 1.. = lock(&self.state).groups.admit(Instant::now()) {
+                return lanes;
+            }
+        }
+    }
+
+    /// Changes the groups, and wakes [`paced`](Self::paced) if shards now wait for it.
+    fn with_groups<T>(&self, change: impl FnOnce(&mut Groups) -> T) -> T {
+        let groups = &mut lock(&self.state).groups;
+        let result = change(groups);
+        if groups.paced_until().is_some() {
+            self.pacer.notify_one();
+        }
+        result
+    }
+
+    /// Whether fewer bytes than that are queued. If not, the next [`credit`](Self::credit) reports
+    /// the shard.
+    pub(crate) fn has_capacity(&self, lane: usize, bytes_max: usize) -> bool {
+        let mut state = lock(&self.state);
+        let has_capacity = state.queue.bytes() < bytes_max;
+        state.blocked |= Lanes::from(!has_capacity) << lane;
+        has_capacity
     }
 
     /// Adds a frame. Writes it at once, if the socket has capacity and the frame need not wait for
@@ -165,7 +206,12 @@ impl Outgoing {
     /// Records frames that arrived from the peer. Returns the shards that waited for others, and
     /// may send now.
     pub(crate) fn arrived(&self, frames: impl Iterator<Item = (usize, AckFlags)>) -> Lanes {
-        lock(&self.state).groups.arrived(frames)
+        self.with_groups(|groups| groups.arrived(frames, Instant::now()))
+    }
+
+    /// Records that a frame of a shard has timed out. Returns the shards that may send now.
+    pub(crate) fn time_out(&self, lane: usize) -> Lanes {
+        self.with_groups(|groups| groups.time_out(lane, Instant::now()))
     }
 
     /// Grants the peer flow control credit for bytes of pieces that this side has read.
@@ -176,11 +222,14 @@ impl Outgoing {
         }
     }
 
-    /// Adds flow control credit from the peer, and sends more pieces.
-    pub(crate) fn credit(&self, lane: usize, bytes: usize) {
+    /// Adds flow control credit from the peer, and sends more pieces. Returns the shards that have
+    /// found the queue too long, and may try again.
+    pub(crate) fn credit(&self, lane: usize, bytes: usize) -> Lanes {
         let mut state = lock(&self.state);
         state.queue.credit(lane, bytes);
+        let blocked = std::mem::take(&mut state.blocked);
         self.write_or_wait(state, false);
+        blocked
     }
 
     /// Corks the socket: frames are only queued until the returned guard is dropped.
@@ -190,6 +239,7 @@ impl Outgoing {
     }
 
     /// How many bytes wait for the socket.
+    #[cfg(test)]
     pub(crate) fn queued_bytes(&self) -> usize {
         lock(&self.state).queue.bytes()
     }
@@ -569,6 +619,14 @@ mod tests {
             until("all is written", || is_idle(&out)).await;
             assert_eq!(out.queued_bytes(), 0);
         }
+    }
+
+    #[tokio::test]
+    async fn a_shard_that_finds_the_queue_too_long_is_reported_when_the_peer_reads() {
+        let (out, _theirs, _read) = connected().await;
+        out.send(0, AckFlags::default(), vec![7; 4 << 20]).unwrap();
+        assert!(out.has_capacity(1, 8 << 20) && !out.has_capacity(2, 1 << 20));
+        assert_eq!([out.credit(0, 1), out.credit(0, 1)], [0b100, 0]);
     }
 
     #[tokio::test]

@@ -8,9 +8,10 @@
 //!              │
 //!              └── at most one window that the peer has not read
 //! ```
-//! Small frames overtake large ones, even on their own lane: the protocol does not rely on order.
-//! But bytes in the socket buffers cannot be overtaken. So each lane has a flow control window,
-//! which bounds the head-of-line blocking of a small frame.
+//! Small frames overtake large ones, even on their own lane. Only the ack-eliciting frames of a
+//! lane keep their order, since they carry calls and patches. Bytes in the socket buffers cannot be
+//! overtaken. So each lane has a flow control window, which bounds the head-of-line blocking of a
+//! small frame.
 
 use std::collections::VecDeque;
 
@@ -31,6 +32,8 @@ const PIECE_MIN: usize = 1024;
 pub(super) struct SendQueue {
     /// Small frames, batched into records that are filled in order.
     records: VecDeque<Vec<u8>>,
+    /// How many of those records have been taken so far.
+    taken: u64,
     /// An empty record, kept to reuse its allocation.
     spare: Vec<u8>,
     lanes: Vec<LaneQueue>,
@@ -56,6 +59,8 @@ struct Large {
     body: Vec<u8>,
     /// How many bytes of the body have been sent.
     sent: usize,
+    /// The frame waits until this many records have been taken, so that it overtakes none.
+    after: u64,
 }
 
 impl SendQueue {
@@ -76,7 +81,9 @@ impl SendQueue {
 
     /// Adds a frame.
     pub(super) fn add(&mut self, lane: usize, ack_flags: AckFlags, body: Vec<u8>) {
-        if body.len() <= SMALL_MAX {
+        let asks = |lane: &LaneQueue| lane.frames.iter().any(|it| it.ack_flags.asks);
+        let follows = ack_flags.asks && self.lanes.get(lane).is_some_and(asks);
+        if body.len() <= SMALL_MAX && !follows {
             return self.add_small(Frame {
                 lane,
                 form: Form::Whole(ack_flags),
@@ -89,11 +96,12 @@ impl SendQueue {
     /// Adds a frame that is sent in pieces. Such frames of one lane keep their order.
     pub(super) fn add_large(&mut self, lane: usize, ack_flags: AckFlags, body: Vec<u8>) {
         self.bytes += body.len();
-        let sent = 0;
+        let (sent, after) = (0, self.taken + self.records.len() as u64);
         self.lane(lane).frames.push_back(Large {
             ack_flags,
             body,
             sent,
+            after,
         });
     }
 
@@ -151,6 +159,7 @@ impl SendQueue {
         record.clear();
         if let Some(next) = self.records.pop_front() {
             self.bytes -= next.len();
+            self.taken += 1;
             self.spare = std::mem::replace(record, next);
         }
         for _ in 0..self.lanes.len() {
@@ -167,7 +176,7 @@ impl SendQueue {
     fn add_piece(&mut self, record: &mut Vec<u8>) {
         let LaneQueue { frames, credit, .. } = &mut self.lanes[self.turn];
         let free = PLAIN_MAX - HEAD_BYTES - record.len();
-        let Some(large) = frames.front_mut() else {
+        let Some(large) = frames.front_mut().filter(|it| it.after <= self.taken) else {
             return;
         };
         let remainder = &large.body[large.sent..];
@@ -238,6 +247,23 @@ mod tests {
         let record = next(&mut queue);
         assert_eq!(record[0], (1, Form::Whole(NONE), vec![2]));
         assert!(matches!(record[1], (1, Form::Piece, _)));
+    }
+
+    #[test]
+    fn the_ack_eliciting_frames_of_a_lane_keep_their_order() {
+        let asks = AckFlags { asks: true, ..NONE };
+        let mut sizes = vec![SMALL_MAX; 7];
+        sizes.extend([SMALL_MAX + 1, 1, 100_000, 1]);
+        let mut queue = SendQueue::default();
+        for (number, size) in sizes.iter().enumerate() {
+            queue.add(1, asks, vec![number as u8; *size]);
+        }
+        let mut order = Vec::new();
+        while !queue.is_empty() {
+            order.extend(next(&mut queue).into_iter().map(|(.., body)| body[0]));
+        }
+        order.dedup();
+        assert_eq!(order, Vec::from_iter(0..sizes.len() as u8));
     }
 
     #[test]

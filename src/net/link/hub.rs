@@ -415,16 +415,19 @@ impl Hub {
     /// Records that a shard no longer waits for a peer's acknowledgement.
     pub(crate) fn time_out_frame(&self, to: &NodeId, lane: usize) {
         if let Some(link) = self.current(to) {
-            // Act as if the acknowledgement had arrived.
-            let answer = std::iter::once((lane, AckFlags::ANSWERS));
-            self.due(0, link.out.arrived(answer), false);
+            self.due(0, link.out.time_out(lane), false);
         }
     }
 
     /// Whether a shard may send an ack-eliciting frame to a peer now. If not, [`NetEvent::MayAsk`]
     /// reports when it may.
-    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize) -> bool {
-        self.current(to).is_none_or(|link| link.out.may_ask(lane))
+    pub(crate) fn may_ask(&self, to: &NodeId, lane: usize, is_in_flight: bool) -> bool {
+        let Some(link) = self.current(to) else {
+            return !is_in_flight;
+        };
+        let (may_ask, others) = link.out.may_ask(lane, is_in_flight);
+        self.due(0, others, false);
+        may_ask
     }
 
     /// Records that a shard has nothing to send after a peer's acknowledgement.
@@ -436,10 +439,10 @@ impl Hub {
 
     /// Backpressure: whether the send queue to a peer is short enough for more frames. True if the
     /// peer is not linked.
-    pub(crate) fn has_capacity(&self, to: &NodeId) -> bool {
+    pub(crate) fn has_capacity(&self, to: &NodeId, lane: usize) -> bool {
         let bytes_max = QUEUED_BYTES_MAX.min(self.link_bytes_max.load(Relaxed));
         self.current(to)
-            .is_none_or(|link| link.out.queued_bytes() < bytes_max)
+            .is_none_or(|link| link.out.has_capacity(lane, bytes_max))
     }
 
     /// Backpressure: whether so many bytes of a link are unhandled that we should stop reading.

@@ -144,7 +144,8 @@ impl LinkReader {
                         let bytes = body
                             .try_into()
                             .map_err(|_| ProtocolViolation::Credit(body.len()))?;
-                        link.out.credit(lane, u32::from_be_bytes(bytes) as usize);
+                        let blocked = link.out.credit(lane, u32::from_be_bytes(bytes) as usize);
+                        hub.due(0, blocked, false);
                     }
                     _ if lane == stream => {}
                     Form::Whole(ack_flags) => arrived.push((lane, ack_flags, body.to_vec())),

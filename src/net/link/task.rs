@@ -70,14 +70,20 @@ impl Drop for PendingLink {
     }
 }
 
-/// Reads the link until it ends, and delivers `LinkDown`.
+/// Reads the link and paces its shards until it ends. Then delivers `LinkDown`.
 async fn run(hub: Arc<Hub>, link: Arc<Link>, socket: ReadHalf) {
     let reader = LinkReader::new(Arc::clone(&hub), Arc::clone(&link), socket);
     // The reader has its own task, so that this one delivers `LinkDown` whatever happens to the
     // reader.
     let mut reading = tokio::spawn(reader.run());
+    let pace = async {
+        loop {
+            hub.due(0, link.out.paced().await, false);
+        }
+    };
     tokio::select! {
         _ = &mut reading => {}
+        () = pace => {}
         () = link.reaches(Stage::Closing) => {
             reading.abort();
             // It has been aborted, so its result does not matter.

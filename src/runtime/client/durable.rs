@@ -1,5 +1,5 @@
-//! The client's side of a durable call, whose reply waits for fsync on all members. The rule is in
-//! `protocol/src/durability/durable_replies.rs`.
+//! The client's side of a durable call, whose reply waits for fsync. The rules are in
+//! `protocol/src/durability/since.rs`.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use crate::call::Confirmation;
 use crate::error::{CallError, DiskError};
 use crate::log::unlinked::{self, Why};
-use crate::protocol::types::Epoch;
+use crate::protocol::types::{DurableSince, Epoch, NodeName};
 use crate::util::clock;
 
 use crate::runtime::inbox::messages::{ToDisks, ToMembers};
@@ -17,7 +17,7 @@ use crate::runtime::shared::Shared;
 /// Checks that each member has a disk, and that none is marked failed.
 pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
     let without = shared.disk.members(|it| it.behind.is_none());
-    let failed = shared.disk.members(|it| it.is_failed);
+    let failed = shared.disk.failed();
     if !without.is_empty() {
         Err(DiskError::NoDisk(without))
     } else if shared.disk.writer().is_none() {
@@ -32,26 +32,62 @@ pub(crate) fn check_disks(shared: &Shared) -> Result<(), DiskError> {
     }
 }
 
-/// Checks, before a durable call is made, that all disks accept writes. Returns the current epoch.
+/// How a durable call begins now, without any check.
+pub(crate) fn since(shared: &Shared) -> DurableSince {
+    let conditions = shared.members.conditions();
+    let (epoch, disks) = &*shared.disk.progress();
+    let disks = if *epoch == conditions.epoch {
+        &disks[..]
+    } else {
+        &[]
+    };
+    DurableSince::of(&conditions, disks, shared.planted)
+}
+
+/// Begins a durable call. If it needs a sync round, this checks that all disks accept writes.
+/// Otherwise the owner checks the disks of its actor.
 ///
 /// # Errors
-/// A disk is missing or marked failed, or the node is not serving. The call must not be made.
-pub(crate) fn begin(shared: &Shared) -> Result<Epoch, CallError> {
+/// The call must not be made: see [`begin_sync_round`].
+pub(crate) fn begin(shared: &Shared) -> Result<DurableSince, CallError> {
+    let since = since(shared);
+    match since.is_by_copies {
+        true => Ok(since),
+        false => begin_sync_round(shared).map(DurableSince::by_sync_round),
+    }
+}
+
+/// Checks that all disks accept writes, and returns the current epoch.
+///
+/// # Errors
+/// A disk is missing or marked failed, or the node is not serving.
+pub(crate) fn begin_sync_round(shared: &Shared) -> Result<Epoch, CallError> {
     check_disks(shared).map_err(|why| match why {
-        DiskError::GivenUp(nodes) => {
-            for node in &nodes {
-                unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskFailed);
-            }
-            CallError::Suspended(nodes)
-        }
+        DiskError::GivenUp(nodes) => failed_disks(shared, nodes),
         why => CallError::Failed(format!("its answer must be on disk, and {why}")),
     })?;
     let not_serving = || CallError::Suspended(shared.members.info().waiting_for.clone());
     shared.disk.epoch().ok_or_else(not_serving)
 }
 
-/// Waits until the result of a call that was made in the epoch `since` is durable on all disks.
-pub(crate) fn wait(shared: &Shared, since: Epoch, max_wait: Duration) -> Confirmation {
+/// The error for a call that was not made, since the disks of these members are marked failed.
+pub(crate) fn failed_disks(shared: &Shared, nodes: Vec<NodeName>) -> CallError {
+    for node in &nodes {
+        unlinked::record_wait(shared.name.as_str(), node.as_str(), Why::DiskFailed);
+    }
+    CallError::Suspended(nodes)
+}
+
+/// Waits until the reply to a durable call is durable, if it is not yet.
+pub(crate) fn wait(shared: &Shared, since: DurableSince, max_wait: Duration) -> Confirmation {
+    match since.needs_sync_round(shared.members.conditions().epoch, shared.planted) {
+        true => sync_round(shared, since.epoch, max_wait),
+        false => Box::pin(async { Ok(()) }),
+    }
+}
+
+/// Waits until all disks have the results of the calls that were made since that epoch.
+pub(crate) fn sync_round(shared: &Shared, since: Epoch, max_wait: Duration) -> Confirmation {
     let durable = |reply_tx| ToMembers::Disk(ToDisks::Durable { since, reply_tx });
     let on_disk = shared.members.ask(durable);
     Box::pin(async move {

@@ -7,10 +7,12 @@
 //! | `durable.rs` | adds the wait for fsync |
 //! | `deadlock.rs` | detects cycles of calls between handlers |
 //! | `subscriptions.rs` | subscriptions to the changes of actors |
+//! | `large_calls.rs` | limits concurrent calls to large states |
 //! | `limits.rs` | limits concurrent key scans and listings |
 
 pub(crate) mod deadlock;
 pub(crate) mod durable;
+pub(crate) mod large_calls;
 pub(crate) mod limits;
 pub(crate) mod pending_replies;
 pub(crate) mod subscriptions;
@@ -25,6 +27,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::call::feeds::Feeds;
 use crate::call::meter::Meter;
+use crate::call::reads::PendingPermit;
 use crate::call::{
     self, Calls, Changes, Commits, Confirmation, Executor, ExistenceProbe, StartedCall, Version,
 };
@@ -35,7 +38,7 @@ use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::{CallAnswer, Located, Page, Request, Selection};
 use crate::protocol::membership::Status;
 use crate::protocol::shard::requests;
-use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef};
+use crate::protocol::types::{ActorKind, DurableSince, Key, KeyRef};
 use crate::util::clock;
 
 use self::pending_replies::{CallRejection, CallReply, ClientInfo, ReplyReceiver};
@@ -120,6 +123,7 @@ impl Shared {
                 CallError::Full
             }
             CallAnswer::Unavailable => self.unavailable(),
+            CallAnswer::DiskFailed => durable::failed_disks(self, self.disk.failed()),
             CallAnswer::Leaving => CallError::Leaving,
             CallAnswer::NotHosted => CallError::NotHosted,
             CallAnswer::NotServing => self.not_serving(),
@@ -192,6 +196,8 @@ impl Calls for NodeTransport {
         let call_timeout = time_limit.unwrap_or(shared.config.call_timeout);
         let client = ClientInfo::new(call_timeout, is_handler);
         let (of_handler, probe) = (call::of_handler(&request), ExistenceProbe::of(&request));
+        let is_durable_probe = request.is_durable && probe.is_some();
+        let durable_since = is_durable_probe.then(|| shared.members.conditions().epoch);
         let of_handler = of_handler.map(|call| (call, key.to_key(), Arc::clone(&shard.this_node)));
         let (wait, is_limited) = match shard.call(key, request, client).map_err(refused)? {
             CallReply::Now(CallAnswer::Reply(outcome)) => return Ok(StartedCall::Now(outcome)),
@@ -228,11 +234,26 @@ impl Calls for NodeTransport {
             match outcome.await {
                 Err(CallError::Full) => {
                     let time_left = call_timeout.saturating_sub(began.elapsed());
-                    shared.refused_probe(probe, key.borrowed(), time_left).await
+                    let outcome = shared
+                        .refused_probe(probe, key.borrowed(), time_left)
+                        .await?;
+                    // No owner has held this answer, and the actor's tombstone may be on no disk.
+                    if let Some(since) = durable_since {
+                        durable::sync_round(&shared, since, call_timeout).await?;
+                    }
+                    Ok(outcome)
                 }
                 outcome => outcome,
             }
         })))
+    }
+
+    fn admit(&self, kind: ActorKind) -> Option<PendingPermit> {
+        match self {
+            Self::Client(shared) => shared.large_calls.admit(kind),
+            // A handler may run for a call that has the only permit.
+            Self::Internal(_) => None,
+        }
     }
 
     fn is_leaving(&self) -> bool {
@@ -278,14 +299,14 @@ impl Commits for NodeTransport {
         })
     }
 
-    fn begin_durable(&self) -> Result<Epoch, CallError> {
+    fn begin_durable(&self) -> Result<DurableSince, CallError> {
         if let Self::Client(shared) = self {
             shared.shard_that_serves(0)?;
         }
         durable::begin(self.node()?.as_ref())
     }
 
-    fn on_disk(&self, since: Epoch, time_limit: Option<Duration>) -> Confirmation {
+    fn on_disk(&self, since: DurableSince, time_limit: Option<Duration>) -> Confirmation {
         match self.node() {
             Ok(node) => durable::wait(&node, since, time_limit.unwrap_or(node.config.call_timeout)),
             Err(_) => Box::pin(async { Err(CallError::Lost) }),

@@ -338,6 +338,11 @@ impl WriterThread {
         if self.has_records || self.is_due(&written.manifest) {
             self.write_manifest(&written.manifest)?;
         }
+        for shard in (0..SHARDS).filter(|it| ends[*it].is_awaited) {
+            if !self.gauges.is_off.load(Relaxed) {
+                self.tell(shard, ToShard::Written(checkpoint.number));
+            }
+        }
         if let Some(compaction) = &mut self.compaction
             && compaction.ends_with(checkpoint.number, &ends)
         {
@@ -351,8 +356,8 @@ impl WriterThread {
         Ok(Some(written))
     }
 
-    /// Whether a checkpoint without records must write this manifest. Each durable call changes the
-    /// counters of two members, and must not wait for an fsync on all the others.
+    /// Whether a checkpoint without records must write this manifest. Each change raises the
+    /// counters of two members, and a checkpoint must not need an fsync only for that.
     fn is_due(&self, manifest: &Manifest) -> bool {
         match self.manifest_written {
             Some(at) if at.elapsed() < COUNTERS_DELAY => {
@@ -363,7 +368,7 @@ impl WriterThread {
     }
 
     /// Has the shards copy their dirty records, and writes the batches. Returns how each shard has
-    /// ended the checkpoint, if all have.
+    /// ended the checkpoint, by its index, if all have.
     fn copy(&mut self, checkpoint: &Checkpoint) -> Result<Option<Vec<CheckpointEnd>>, Error> {
         let (back, jobs) = channel();
         let (checkpoint, walk) = (
@@ -376,7 +381,7 @@ impl WriterThread {
             self.submit(Box::new(job));
         }
         drop(back);
-        let (mut ends, mut result) = (Vec::new(), Ok(()));
+        let (mut ends, mut result) = ([None; SHARDS], Ok(()));
         // The loop ends when no job is left, even if a shard drops its job.
         for mut job in jobs {
             self.unwritten.push_back(std::mem::take(&mut job.batch));
@@ -384,7 +389,7 @@ impl WriterThread {
             match job.outcome {
                 JobOutcome::Ended(end) => {
                     self.lacks_records |= end.has_lost_track;
-                    ends.push(end);
+                    ends[job.shard] = Some(end);
                 }
                 JobOutcome::Unfinished if result.is_ok() => {
                     job.batch = self.spare.pop().unwrap_or_default();
@@ -393,12 +398,17 @@ impl WriterThread {
                 JobOutcome::Unfinished | JobOutcome::Void => {}
             }
         }
-        result.map(|()| (ends.len() == SHARDS && !self.lacks_records).then_some(ends))
+        let ends: Option<Vec<CheckpointEnd>> = ends.into_iter().collect();
+        result.map(|()| ends.filter(|_| !self.lacks_records))
     }
 
     fn submit(&self, job: Box<CheckpointJob>) {
-        let shard = job.shard;
-        self.shards[shard].inbox.put(ToShard::Checkpoint(job));
+        self.tell(job.shard, ToShard::Checkpoint(job));
+    }
+
+    /// Gives a shard an item, and has it handle that at once.
+    fn tell(&self, shard: usize, item: ToShard) {
+        self.shards[shard].inbox.put(item);
         (self.drive)(shard);
     }
 

@@ -51,6 +51,11 @@ impl DiskState {
         (!statuses.is_empty()).then_some(*epoch)
     }
 
+    /// The members whose disks are marked failed.
+    pub(crate) fn failed(&self) -> Vec<NodeName> {
+        self.members(|it| it.is_failed)
+    }
+
     /// The members whose disks have such a status.
     pub(crate) fn members(&self, is_it: fn(&DiskStatus) -> bool) -> Vec<NodeName> {
         let progress = self.progress();

@@ -107,6 +107,10 @@ pub(crate) enum ToShard {
     Restore(Box<RecoveredRecords>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
+    /// The checkpoint with this number is durable.
+    Written(u64),
+    /// The disks of these members are marked failed.
+    FailedDisks(Vec<NodeName>),
     /// Time passed.
     Tick,
     /// The shard stops accepting calls, and reports when it has drained.

@@ -13,7 +13,7 @@ use crate::encoding;
 use crate::error::CallError;
 use crate::gen_server::job_type::{AttemptFuture, AttemptStart};
 use crate::protocol::jobs::{JobReply, JobRequest, JobTable};
-use crate::protocol::types::Key;
+use crate::protocol::types::{DurableSince, Key};
 use crate::util::sync::lock;
 
 use super::tasks::{JobGuard, JobStatus};
@@ -84,10 +84,11 @@ impl JobDriver {
         }
         let has_stores = transport.conditions().has_stores;
         let since = has_stores.then(|| transport.begin_durable()).transpose()?;
-        let (mut reply, mut turns) = (self.ask(&JobRequest::Begin(task.id)).await?, [None, None]);
+        let (begin, mark) = (JobRequest::Begin(task.id), since.unwrap_or_default());
+        let (mut reply, mut turns) = (self.ask(&begin, mark).await?, [None, None]);
         let is_isolated = reply == JobReply::Isolate;
         if is_isolated {
-            (reply, turns) = self.begin_isolated().await?;
+            (reply, turns) = self.begin_isolated(mark).await?;
         }
         let (job, is_report) = match reply {
             JobReply::Run(job) => (*job, false),
@@ -100,9 +101,11 @@ impl JobDriver {
                     transport.sleep(Duration::from_millis(ms)).await;
                 }
             };
-            pause(SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS).await;
+            if !since.is_by_copies {
+                pause(SYNC_INTERVAL_MS - transport.now_ms() % SYNC_INTERVAL_MS).await;
+            }
             transport.on_disk(since, None).await?;
-            // Otherwise all jobs of a sync round start at once, and delay the node's calls.
+            // Otherwise all jobs of a checkpoint start at once, and delay the node's calls.
             pause(transport.random() as u64 % SYNC_INTERVAL_MS).await;
         }
         let _turn_ends = turns.map(|it| it.map(|turn| turn.begin(&**transport)));
@@ -136,11 +139,14 @@ impl JobDriver {
 
     /// Asks for an attempt, and returns the turns that keep the attempts of jobs and handlers out.
     /// Without a turn the attempt begins anyway: only jobs that run long make others wait.
-    async fn begin_isolated(&self) -> Result<(JobReply, [Option<AttemptTurn>; 2]), CallError> {
+    async fn begin_isolated(
+        &self,
+        since: DurableSince,
+    ) -> Result<(JobReply, [Option<AttemptTurn>; 2]), CallError> {
         let (handlers, transport) = (&self.attempts.isolation, &*self.transport);
         let of_jobs = self.guard.jobs.isolation.turn(true, transport).await;
         let begin = JobRequest::BeginIsolated(self.guard.task.id);
-        let mut reply = pin!(self.ask(&begin));
+        let mut reply = pin!(self.ask(&begin, since));
         if of_jobs.is_none() {
             return Ok((reply.await?, [None, None]));
         }
@@ -157,7 +163,7 @@ impl JobDriver {
     /// Repeats a request while it may still succeed. A duplicate finds its attempt ended.
     async fn ask_repeatedly(&self, request: &JobRequest) -> Result<JobReply, CallError> {
         for _ in 1..END_TRIES_MAX {
-            match self.ask(request).await {
+            match self.ask(request, DurableSince::default()).await {
                 Err(error) if may_pass(&error) => {
                     let reason = format!("its actor does not take its result: {error}");
                     self.guard.task.set_waiting(reason);
@@ -166,11 +172,14 @@ impl JobDriver {
                 result => return result,
             }
         }
-        self.ask(request).await
+        self.ask(request, DurableSince::default()).await
     }
 
-    async fn ask(&self, request: &JobRequest) -> Result<JobReply, CallError> {
-        let (key, request) = (self.guard.task.key.borrowed(), call::of_job(request));
+    async fn ask(&self, request: &JobRequest, since: DurableSince) -> Result<JobReply, CallError> {
+        let (key, request) = (
+            self.guard.task.key.borrowed(),
+            since.mark(call::of_job(request)),
+        );
         let outcome = self.transport.ask(key, request, None)?.outcome().await?;
         encoding::read(call::read_outcome(&outcome)?).map_err(CallError::Codec)
     }

@@ -38,6 +38,7 @@ impl LoadSampler {
         let (me, status) = (shared.me(), shared.members.info().status);
         let mut counts = MemoryCounts::default();
         let mut busy = BTreeMap::<ActorKind, u64>::new();
+        let mut largest = BTreeMap::<ActorKind, usize>::new();
         let (mut moves, mut scans) = (0, (u64::MAX, 0));
         for shard in &shared.shards {
             let (holdings, actors) = (*lock(&shard.holdings), lock(&shard.actors));
@@ -45,8 +46,11 @@ impl LoadSampler {
             counts.active += shard.active_bytes.load(Relaxed) as u64;
             counts.waiting += shard.load.bytes() as u64;
             counts.records += holdings.total() as u64;
-            let largest = actors.largest.iter().map(|(_, bytes)| *bytes as u64);
-            counts.largest_state = largest.fold(counts.largest_state, u64::max);
+            for &(kind, bytes) in &actors.largest {
+                counts.largest_state = counts.largest_state.max(bytes as u64);
+                let of_type = largest.entry(kind).or_default();
+                *of_type = bytes.max(*of_type);
+            }
             counts.largest_record = counts.largest_record.max(actors.largest_record as u64);
             for (kind, count) in &actors.busy {
                 *busy.entry(*kind).or_default() += count;
@@ -61,6 +65,10 @@ impl LoadSampler {
         let feeds = &shared.subscriptions.feeds;
         feeds.bytes_max.store(memory.for_feeds(), Relaxed);
         feeds.reads.bytes_max.store(memory.for_clients(), Relaxed);
+        let budget = memory.budget().filter(|_| memory.is_any_member_short());
+        shared
+            .large_calls
+            .set(largest, budget, memory.for_clients());
         if let Some(net) = shared.net() {
             net.set_link_bytes_max(memory.for_link());
         }
@@ -114,12 +122,12 @@ impl Shared {
 async fn drop_surplus(shared: Arc<Shared>) {
     // Unless all members have disks, nothing is durable anyway.
     if !matches!(durable::check_disks(&shared), Err(DiskError::NoDisk(_))) {
-        let Ok(since) = durable::begin(&shared) else {
+        let Ok(since) = durable::begin_sync_round(&shared) else {
             return;
         };
         let mut views = shared.members.watch();
         let is_durable = tokio::select! {
-            written = durable::wait(&shared, since, shared.config.call_timeout) => written.is_ok(),
+            written = durable::sync_round(&shared, since, shared.config.call_timeout) => written.is_ok(),
             _ = views.wait_for(|view| view.epoch != since) => false,
         };
         if !is_durable {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::sync::oneshot;
 
@@ -169,6 +170,15 @@ impl StorageDriver {
 pub(super) fn publish(shared: &Shared, epoch: Epoch, statuses: Vec<DiskStatus>) {
     if statuses.is_empty() && shared.disk.epoch().is_none() {
         return;
+    }
+    // The shards come first, so that they refuse the durable calls of whoever sees a failed disk.
+    let failed = statuses.iter().filter(|it| it.is_failed);
+    let failed = Vec::from_iter(failed.map(|it| it.node.clone()));
+    if failed != shared.disk.failed() {
+        for shard in &shared.shards {
+            shard.has_failed_disks.store(!failed.is_empty(), Relaxed);
+            shard.inbox.push(ToShard::FailedDisks(failed.clone()));
+        }
     }
     let before = shared.disk.publish(epoch, statuses.clone());
     for DiskStatus {

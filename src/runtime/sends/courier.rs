@@ -12,12 +12,16 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::call::{self, StartedCall};
+use crate::error::CallError;
 use crate::log::{one_line, warn};
-use crate::protocol::sends::{Courier, CourierEffect, CourierInput};
+use crate::protocol::blob::Blob;
+use crate::protocol::engine::Request;
+use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Purpose};
 use crate::protocol::shard::requests;
-use crate::protocol::types::{Epoch, Key};
+use crate::protocol::types::{DurableSince, Key};
 use crate::util::sync::lock;
 
+use crate::runtime::client::durable;
 use crate::runtime::client::pending_replies::TICK;
 use crate::runtime::shard::handle::shard_of;
 use crate::runtime::shared::Shared;
@@ -71,8 +75,8 @@ async fn drive(shared: &Shared) {
         while let Some(Some(input)) = unconstrained(open.next()).now_or_never() {
             courier.handle(input);
         }
-        // An epoch that is too early only makes the wait for the disks more cautious.
-        let since = shared.members.conditions().epoch;
+        // A value that is outdated only makes the wait for the disks more cautious.
+        let since = durable::since(shared);
         while let Some(effect) = courier.next_effect() {
             match effect {
                 CourierEffect::Ask {
@@ -80,20 +84,26 @@ async fn drive(shared: &Shared) {
                     request,
                     purpose,
                 } => {
-                    let answered = move |outcome| CourierInput::Answered {
-                        purpose,
-                        since,
-                        reply: call::read_send_reply(outcome),
-                    };
                     let request = requests::send_request(&request);
-                    match shared.this_node.transport.ask(to.borrowed(), request, None) {
-                        Ok(StartedCall::Later(outcome)) => open.push(outcome.map(answered).boxed()),
-                        Ok(StartedCall::Now(outcome)) => courier.handle(answered(Ok(outcome))),
-                        Err(error) => courier.handle(answered(Err(error))),
+                    // No step depends on a forgotten mark.
+                    let marked = match purpose {
+                        Purpose::Forget(_) => request.clone(),
+                        _ => since.mark(request.clone()),
+                    };
+                    match shared.this_node.transport.ask(to.borrowed(), marked, None) {
+                        Ok(StartedCall::Later(outcome)) => {
+                            open.push(finish(shared, (purpose, since), request, outcome).boxed());
+                        }
+                        Ok(StartedCall::Now(it)) => {
+                            courier.handle(answered(purpose, since, Ok(it)))
+                        }
+                        Err(error) => courier.handle(answered(purpose, since, Err(error))),
                     }
                 }
                 CourierEffect::AwaitStable { since } => {
-                    let begin = next_sync.max(Instant::now());
+                    let now = Instant::now();
+                    // A wait without a sync round ends at once, and must not push the next one out.
+                    let begin = next_sync.clamp(now, now + SYNC_INTERVAL);
                     next_sync = begin + SYNC_INTERVAL;
                     let stable = await_stable(shared, since, begin);
                     open.push(stable.map(CourierInput::Stable).boxed());
@@ -115,16 +125,57 @@ async fn drive(shared: &Shared) {
     }
 }
 
-/// Waits until the replies to requests that began in the epoch `since` are stable. A sync round
+fn answered(
+    purpose: Purpose,
+    since: DurableSince,
+    outcome: Result<Blob, CallError>,
+) -> CourierInput {
+    let reply = call::read_send_reply(outcome);
+    CourierInput::Answered {
+        purpose,
+        since,
+        reply,
+    }
+}
+
+/// Waits for the outcome of a request. A collection that a failed disk refuses is repeated without
+/// the disks, so that operators see the sends that wait.
+async fn finish(
+    shared: &Shared,
+    (purpose, since): (Purpose, DurableSince),
+    request: Request,
+    outcome: BoxFuture<'_, Result<Blob, CallError>>,
+) -> CourierInput {
+    match (outcome.await, purpose) {
+        (Err(error @ CallError::Suspended(_)), Purpose::Collect(actor)) if since.is_by_copies => {
+            let transport = &shared.this_node.transport;
+            let again = async {
+                transport
+                    .ask(actor.borrowed(), request, None)?
+                    .outcome()
+                    .await
+            };
+            CourierInput::CollectedInVain {
+                reply: call::read_send_reply(Box::pin(again).await),
+                reason: error.to_string(),
+                actor,
+            }
+        }
+        (outcome, purpose) => answered(purpose, since, outcome),
+    }
+}
+
+/// Waits until the replies to the requests since `since` are stable. If they need a sync round, it
 /// starts no earlier than `begin`.
-async fn await_stable(shared: &Shared, since: Epoch, begin: Instant) -> Result<(), String> {
-    if shared.members.conditions().has_stores {
+async fn await_stable(shared: &Shared, since: DurableSince, begin: Instant) -> Result<(), String> {
+    let conditions = shared.members.conditions();
+    if conditions.has_stores && since.needs_sync_round(conditions.epoch, shared.planted) {
         if begin > Instant::now() {
             sleep_until(begin).await;
         }
         let durable = async {
-            shared.this_node.transport.begin_durable()?;
-            shared.this_node.transport.on_disk(since, None).await
+            durable::begin_sync_round(shared)?;
+            durable::sync_round(shared, since.epoch, shared.config.call_timeout).await
         };
         let not_written = |error| format!("the disks have not confirmed it: {error}");
         durable.await.map_err(not_written)?;

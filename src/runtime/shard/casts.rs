@@ -1,8 +1,9 @@
 //! Sends casts (fire-and-forget calls) once their change is backed up, or durable.
 
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::{Instant, sleep_until};
 
 use crate::call::{Operation, Version, read_outcome};
@@ -61,18 +62,26 @@ pub(crate) fn spawn_durable(shard: Arc<ShardHandle>, key: Key, version: Version,
         .load
         .queue(casts.iter().map(|it| it.request.weight()).sum());
     let transport = Arc::clone(&shard.this_node.transport);
-    let since = transport.conditions().epoch;
+    let since = transport.begin_durable();
     let backed_up = transport.backed_up(key.borrowed(), version, None);
     let (begun, next) = oneshot::channel();
-    let earlier = lock(&shard.durable_casts).replace(next);
+    let earlier = lock(&shard.durable_casts).insert(key.clone(), next);
     shard.runtime.clone().spawn(async move {
-        let durable = async { transport.on_disk(backed_up.await.map(|()| since)?, None).await };
+        let durable = async {
+            let since = backed_up.await.and(since)?;
+            transport.flush(since, key.borrowed(), None).await
+        };
         let (durable, limit) = (durable.await, &shard.this_node.throttles.casts);
         if let Some(earlier) = earlier {
             let _ = earlier.await;
         }
         let sent = durable.map(|()| send(&shard.this_node, casts));
         drop(begun);
+        if let Entry::Occupied(mut last) = lock(&shard.durable_casts).entry(key.clone())
+            && last.get_mut().try_recv() == Err(TryRecvError::Closed)
+        {
+            last.remove();
+        }
         match sent {
             Ok(sent) => sent.await,
             Err(error) => {

@@ -6,8 +6,9 @@
 //!      └─────▶ inbox, otherwise
 //! ```
 
+use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
@@ -19,7 +20,7 @@ use crate::protocol::engine::{
     CallAnswer, Holdings, Located, Page, REQUEST_BYTES, Request, Selection,
 };
 use crate::protocol::shard::requests;
-use crate::protocol::types::{ActorKind, KeyRef};
+use crate::protocol::types::{ActorKind, Key, KeyRef};
 
 use super::backpressure::ShardLoad;
 use super::idle::WheelTime;
@@ -73,8 +74,11 @@ pub(crate) struct ShardHandle {
     /// not lag behind the resident size.
     pub(crate) stored_bytes: AtomicUsize,
     pub(crate) active_bytes: AtomicUsize,
-    /// Ends when the latest casts of a durable actor type have begun, so that later ones follow.
-    pub(super) durable_casts: Mutex<Option<oneshot::Receiver<()>>>,
+    /// For each actor of a durable type whose casts wait: ends when the latest of them have begun,
+    /// so that later ones follow.
+    pub(super) durable_casts: Mutex<HashMap<Key, oneshot::Receiver<()>>>,
+    /// Whether the disk of any member is marked failed.
+    pub(crate) has_failed_disks: AtomicBool,
     /// The runtime on which suspended handlers resume.
     pub(crate) runtime: Handle,
 }
@@ -100,6 +104,7 @@ impl ShardHandle {
             stored_bytes: AtomicUsize::new(0),
             active_bytes: AtomicUsize::new(0),
             durable_casts: Mutex::default(),
+            has_failed_disks: AtomicBool::new(false),
             runtime: Handle::current(),
         }
     }
@@ -126,6 +131,8 @@ impl ShardHandle {
         let may_run = may_run && requests::watcher(&request).is_none();
         // Only the shard knows whether a keeper lacks its copy.
         let may_run = may_run && !self.this_node.memory.is_degraded();
+        // Only the shard knows whether a failed disk holds a copy.
+        let may_run = may_run && !(request.is_durable && self.has_failed_disks.load(Relaxed));
         // A client can cast from a thread without a runtime, but a handler needs one. Every task
         // has a runtime, and checking for a task is faster.
         let may_run = may_run && (task::try_id().is_some() || Handle::try_current().is_ok());

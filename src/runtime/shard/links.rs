@@ -29,11 +29,11 @@ pub(super) fn send_frames(shard: &mut Shard, net: &Net, lane: usize, frame: &mut
 
 impl FrameLinks for ShardLane<'_> {
     fn has_capacity(&mut self, peer: &NodeId) -> bool {
-        self.net.has_capacity(peer)
+        self.net.has_capacity(peer, self.lane)
     }
 
-    fn may_ask(&mut self, peer: &NodeId) -> bool {
-        self.net.may_ask(peer, self.lane)
+    fn may_ask(&mut self, peer: &NodeId, is_in_flight: bool) -> bool {
+        self.net.may_ask(peer, self.lane, is_in_flight)
     }
 
     fn pass(&mut self, peer: &NodeId) {

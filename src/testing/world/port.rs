@@ -19,7 +19,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::conditions::ClusterConditions;
 use crate::protocol::engine::Request;
-use crate::protocol::types::{ActorKind, Epoch, Key, KeyRef, NodeId};
+use crate::protocol::types::{ActorKind, DurableSince, Epoch, Key, KeyRef, NodeId};
 use crate::protocol::view::View;
 use crate::runtime::client::deadlock::{self, OpenCalls};
 use crate::util::clock;
@@ -268,11 +268,11 @@ impl Commits for SimCalls {
     }
 
     /// A simulation has no disks that could lag.
-    fn begin_durable(&self) -> Result<Epoch, CallError> {
-        Ok(Epoch(0))
+    fn begin_durable(&self) -> Result<DurableSince, CallError> {
+        Ok(DurableSince::default())
     }
 
-    fn on_disk(&self, _: Epoch, _: Option<Duration>) -> Confirmation {
+    fn on_disk(&self, _: DurableSince, _: Option<Duration>) -> Confirmation {
         Box::pin(async { Ok(()) })
     }
 

@@ -275,7 +275,7 @@ enum ToShard {
     Forward {
         key: Key,
         token: u64,
-        request: DurableRequest,
+        request: UrgentRequest,
     },
     Reply {
         token: u64,
@@ -285,9 +285,9 @@ enum ToShard {
     },
 }
 
-/// A durable call, whose answer waits for the disks.
+/// A call with one more field.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
-struct DurableRequest {
+struct UrgentRequest {
     id: Option<RequestId>,
     payload: Blob,
     once: bool,
@@ -302,7 +302,9 @@ struct DurableRequest {
     #[serde(default, skip_serializing_if = "is_default")]
     is_on_probation: bool,
     #[serde(default, skip_serializing_if = "is_default")]
-    waits_for_disks: bool,
+    is_durable: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_urgent: bool,
 }
 
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
@@ -317,11 +319,12 @@ enum NewAnswer {
     _Elsewhere,
     _Quarantined,
     _Unavailable,
+    _DiskFailed,
     DiskFull(u64),
 }
 
 #[test]
-fn a_call_may_wait_for_the_disks() {
+fn a_call_may_be_urgent() {
     let key = Key::new(ActorKind::of("player"), "a");
     let old = Msg::Forward {
         key: key.clone(),
@@ -335,10 +338,10 @@ fn a_call_may_wait_for_the_disks() {
             ..Request::default()
         },
     };
-    let new = |waits_for_disks| ToShard::Forward {
+    let new = |is_urgent| ToShard::Forward {
         key: key.clone(),
         token: 9,
-        request: DurableRequest {
+        request: UrgentRequest {
             id: Some(RequestId(1 << 100)),
             payload: Blob::from(b"a call"),
             once: false,
@@ -348,7 +351,8 @@ fn a_call_may_wait_for_the_disks() {
             trace: None,
             fingerprint: 0,
             is_on_probation: false,
-            waits_for_disks,
+            is_durable: false,
+            is_urgent,
         },
     };
     assert_eq!(read::<_, Msg>(&new(true)), old);

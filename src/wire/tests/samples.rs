@@ -9,7 +9,8 @@ use crate::protocol::dedup::{Fingerprint, OpenIds};
 use crate::protocol::delta::{Delta, DeltaPiece};
 use crate::protocol::durability::{DiskProgress, Manifest, StoreInfo, StoreSummary};
 use crate::protocol::engine::{
-    CallAnswer, DelegatedReply, ListedBackup, Located, Page, Patch, Report, Request, Selection,
+    CallAnswer, DelegatedReply, KeyVersion, ListedBackup, Located, Page, Patch, Report, Request,
+    Selection,
 };
 use crate::protocol::membership::{ClusterConfig, Hello, JoinRefusal, OnPossibleLoss, Role};
 use crate::protocol::site::Site;
@@ -273,6 +274,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             },
         ),
         ("Reply: unavailable", reply(CallAnswer::Unavailable)),
+        ("Reply: disk failed", reply(CallAnswer::DiskFailed)),
         ("Changed", Msg::Changed { key: key("a") }),
         (
             "ListKeys",
@@ -388,6 +390,7 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
                 gen_,
                 ver,
                 reply: Blob::from(b"a reply"),
+                is_durable: false,
             }),
         ),
         (
@@ -411,6 +414,31 @@ pub(super) fn of_shards() -> Vec<(&'static str, Msg)> {
             Msg::OpenIds(OpenIds {
                 latest: RequestId(1_000),
                 distances: vec![0, 300],
+            }),
+        ),
+        (
+            "Offer",
+            Msg::Offer {
+                key: key("a"),
+                gen_,
+                ver,
+            },
+        ),
+        ("Want", Msg::Want { key: key("a") }),
+        (
+            "Sync",
+            Msg::Sync(KeyVersion {
+                key: key("a"),
+                gen_,
+                ver,
+            }),
+        ),
+        (
+            "Synced",
+            Msg::Synced(KeyVersion {
+                key: key("a"),
+                gen_,
+                ver,
             }),
         ),
     ]

@@ -8,7 +8,7 @@ use crate::protocol::attempts::{AttemptLog, Evidence, MessageId};
 use crate::protocol::blob::Blob;
 use crate::protocol::codec;
 use crate::protocol::dedup::{DEDUP_WINDOW_LEN, DedupWindow, Fingerprint, Ids};
-use crate::protocol::engine::Request;
+use crate::protocol::engine::{DelegatedReply, Msg, Request};
 use crate::protocol::jobs::{JobTable, StoredJob};
 use crate::protocol::outage::{Absent, Outage};
 use crate::protocol::snapshot::{Snapshot, SnapshotContent, StoredTimer};
@@ -117,6 +117,36 @@ fn the_evidence_against_poison_messages_is_read_and_written_as_recorded() {
         "attempt_members",
         &[("a member that has outlived an eviction", member)],
     );
+}
+
+#[test]
+fn what_durable_calls_add_to_messages_is_read_and_written_as_recorded() {
+    let (key, token) = (super::samples::key("a"), 7);
+    let request = Request {
+        is_durable: true,
+        ..Request::default()
+    };
+    let delegated = DelegatedReply {
+        token,
+        caller: 2,
+        key: key.clone(),
+        gen_: Epoch(3),
+        ver: 5,
+        reply: b"a reply".into(),
+        is_durable: true,
+    };
+    let samples = [
+        (
+            "a request",
+            Msg::Forward {
+                key,
+                token,
+                request,
+            },
+        ),
+        ("a delegated reply", Msg::Delegate(delegated)),
+    ];
+    check_codec("durable_calls", &samples);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Durability, as a user of the library sees it: what survives a power loss, and a full shutdown.
 
 mod durable;
+#[cfg(debug_assertions)]
+mod hung;
 mod outages;
 mod recorded;
 mod sizes;
@@ -85,11 +87,9 @@ async fn add_to_all<G: GenServer<Call = Call>>(node: &Node, number: u64, total: 
     Ok(())
 }
 
-/// Waits until all changes so far are durable. One durable call achieves that, because each
-/// checkpoint writes all dirty records.
+/// Waits until all changes so far are durable.
 async fn flush(node: &Node) -> Res {
-    add(&actor::<Counter>(node, "flush").sure(), 1).await?;
-    Ok(())
+    Ok(node.wait_safe(WAIT_TIMEOUT).await?)
 }
 
 /// All files below a directory, sorted. A file that is deleted meanwhile may be missing.

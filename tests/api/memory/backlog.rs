@@ -1,7 +1,9 @@
 //! A cluster that is full of sends or events frees itself.
 
 use serde::{Deserialize, Serialize};
-use statekeeper::{Answer, Context, GenServer, History, ReplyTo, Retention};
+use statekeeper::{
+    Answer, Context, GenServer, History, HistoryError, Position, ReplyTo, Retention,
+};
 use tokio::sync::watch;
 
 use super::*;
@@ -172,8 +174,8 @@ async fn one_event_under_a_lowered_retention_frees_a_full_cluster() -> Res {
 
     assert_eq!(room().call(|to| (1, to)).await?, 101);
     until("ten events are left", async || {
-        let page = room().events().last(11).await;
-        page.is_ok_and(|it| it.start.number() == 91 && it.events.len() == 10)
+        let first = room().events().after(Position::START, 1).await;
+        matches!(first, Err(HistoryError::Dropped { resume }) if resume.number() == 91)
     })
     .await;
     until_a_state_fits(&nodes[0]).await;

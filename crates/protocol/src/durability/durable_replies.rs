@@ -1,8 +1,9 @@
-//! Decides when the replies to this node's durable calls are fsynced, and so may be released.
+//! Decides when replies are fsynced that their owners have not held for the disks: see `since.rs`.
+//! An import and `wait_safe` use this rule too.
 //!
 //! Rule: **Durable replies** (durability).
 //!
-//! A reply arrives when the owner and the keepers have the change in memory. A sync round that
+//! Such a reply arrives when the owner and the keepers have the change in memory. A sync round that
 //! begins then makes the change durable on their disks. The round asks all members, because the
 //! client's node need not know where the actor is, and the actor may move. One disk would not be
 //! enough: its machine may be the one that never comes back.

@@ -21,7 +21,8 @@
 //! | How does a node learn that the other disks have caught up? | `sync_rounds.rs` |
 //! | When may a disk drop a record, and a shard a tombstone? | `gc.rs` |
 //! | When may a compaction delete the old files? | `compaction.rs` |
-//! | When is a reply durable? | `durable_replies.rs` |
+//! | When do the disks of an actor suffice for a durable call? | `since.rs` |
+//! | When is any other reply durable? | `durable_replies.rs` |
 //! | When does a stop become a full shutdown? | `full_shutdown.rs` |
 //! | When are the last casts drained? | `drain.rs` |
 //! | Which stores are restored, who is missing, and is data lost? | `recovery_plan.rs` |
@@ -38,6 +39,7 @@ mod interface;
 mod manifest;
 mod progress;
 mod recovery_plan;
+mod since;
 mod sync_rounds;
 #[cfg(test)]
 mod tests;
@@ -165,7 +167,8 @@ impl Durability {
                 );
             }
             (Input::NotWritten, Some(checkpoints)) => checkpoints.on_not_written(),
-            (Input::Read(_) | Input::Written(_) | Input::NotWritten, None) => {}
+            (Input::Expedite, Some(checkpoints)) => _ = checkpoints.expedite(),
+            (Input::Read(_) | Input::Written(_) | Input::NotWritten | Input::Expedite, None) => {}
             (Input::Durable { since }, _) => self.durable.begin(since),
             (Input::Stopping, _) => self.shutdown.begin(now),
             (Input::Drained, _) => self.shutdown.on_drained(),

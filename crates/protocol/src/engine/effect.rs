@@ -37,6 +37,22 @@ pub enum Effect {
         /// Whether a client waits for the copy. Other copies may go later.
         awaited: bool,
     },
+    /// Send the repair copy of the key, and no further offer of it.
+    Wanted {
+        /// The node that has asked for the copy.
+        by: NodeId,
+        /// The key.
+        key: Key,
+    },
+    /// Ask `to`, after the copy of the key, to write that copy to its disk.
+    Sync {
+        /// The keeper.
+        to: NodeId,
+        /// The key.
+        key: Key,
+    },
+    /// Begin the next checkpoint as soon as possible.
+    WantCheckpoint,
     /// Start an actor with this state. An empty state means a new actor.
     Start {
         /// The key.

@@ -217,6 +217,35 @@ pub enum Msg {
     AskOpenIds,
     /// The answer to `AskOpenIds`. It acknowledges the replies to all other requests.
     OpenIds(OpenIds),
+    /// A `Hold` without its bytes. The receiver answers with `HoldAck` or `Want`.
+    Offer {
+        /// The key.
+        key: Key,
+        /// The generation.
+        gen_: Epoch,
+        /// The version.
+        ver: u64,
+    },
+    /// The sender lacks the copy that the receiver has offered.
+    Want {
+        /// The key.
+        key: Key,
+    },
+    /// From the owner to a keeper, after the copy: write this version to the disk now.
+    Sync(KeyVersion),
+    /// The sender's disk has this version, or a later one.
+    Synced(KeyVersion),
+}
+
+/// One version of a key.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct KeyVersion {
+    /// The key.
+    pub key: Key,
+    /// The owner's generation.
+    pub gen_: Epoch,
+    /// The version.
+    pub ver: u64,
 }
 
 /// Deserializes an answer. One that only later releases know becomes `Unknown`: the request may
@@ -257,6 +286,9 @@ pub struct DelegatedReply {
     pub ver: u64,
     /// The reply.
     pub reply: Blob,
+    /// Whether the keeper's disk must have the version too. The owner's disk has it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_durable: bool,
 }
 
 /// What a member has of a key.
@@ -298,6 +330,10 @@ impl Msg {
             | Self::Changed { key }
             | Self::Patch(Patch { key, .. })
             | Self::Delegate(DelegatedReply { key, .. })
+            | Self::Offer { key, .. }
+            | Self::Want { key }
+            | Self::Sync(KeyVersion { key, .. })
+            | Self::Synced(KeyVersion { key, .. })
             | Self::Erase { key, .. } => Some(key),
             Self::Done { .. }
             | Self::Reply { .. }
@@ -341,7 +377,7 @@ impl<'a> Copied<'a> {
     }
 
     /// The copy in a Hold.
-    pub(super) fn hold(gen_: Epoch, ver: u64, data: &'a [u8]) -> Self {
+    pub(crate) fn hold(gen_: Epoch, ver: u64, data: &'a [u8]) -> Self {
         Self {
             is_hold: true,
             gen_,
@@ -398,6 +434,8 @@ impl Msg {
             | Self::Changed { .. }
             | Self::Keys { .. }
             | Self::NotKnown(_)
+            | Self::Want { .. }
+            | Self::Synced(_)
             | Self::Erase { .. } => true,
             Self::Claim { .. }
             | Self::Put { .. }
@@ -409,6 +447,8 @@ impl Msg {
             | Self::Patch(_)
             | Self::Delegate(_)
             | Self::Reserve { .. }
+            | Self::Offer { .. }
+            | Self::Sync(_)
             | Self::RecoverKey { .. } => false,
         }
     }
@@ -458,6 +498,10 @@ impl Msg {
             | Self::Changed { .. }
             | Self::NotKnown(_)
             | Self::Reserve { .. }
+            | Self::Offer { .. }
+            | Self::Want { .. }
+            | Self::Sync(_)
+            | Self::Synced(_)
             | Self::Erase { .. } => 0,
         }
     }

@@ -47,6 +47,10 @@ pub struct Request {
     /// `poison.rs`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_on_probation: bool,
+    /// Whether the reply waits for the disks of the owner and its keepers: see `durable.rs`. Only a
+    /// shard can release such a reply.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_durable: bool,
 }
 
 impl Request {
@@ -156,6 +160,9 @@ pub enum CallAnswer {
     Quarantined(Box<(Key, Request)>),
     /// Not executed: a member that is missing in an outage may have the latest version.
     Unavailable,
+    /// Not executed: the request is durable, and the disk of the owner or a keeper is marked
+    /// failed.
+    DiskFailed,
 }
 
 /// Where an actor and its copies are, according to its home.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem::{replace, take};
 
 use super::messages::{Collect, Delivery, HighWaterMarkId, Receipt, ReceiptOutcome, SendBatch};
-use crate::types::{Epoch, Key};
+use crate::types::{DurableSince, Key};
 
 /// The longest backoff of a pair, in ticks.
 const BACKOFF_TICKS_MAX: u8 = 10;
@@ -13,7 +13,8 @@ const BACKOFF_TICKS_MAX: u8 = 10;
 /// The work in progress for one actor.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Backlog {
-    pub(super) pairs: BTreeMap<Key, PairProgress>,
+    /// Boxed, since most actors have one pair, and a node of the tree has space for eleven.
+    pub(super) pairs: BTreeMap<Key, Box<PairProgress>>,
     /// The receipts for the next collection.
     pub(super) receipts: Vec<Receipt>,
     /// Whether the next collection asks for the old high-water marks.
@@ -48,8 +49,8 @@ pub(super) struct PairProgress {
     /// How many deliveries have begun, and how many of those are not answered.
     pub(super) begun: usize,
     pub(super) open: usize,
-    /// The epoch of the earliest delivery that was answered.
-    pub(super) asked_in: Option<Epoch>,
+    /// The least start of the deliveries that were answered.
+    pub(super) asked_in: Option<DurableSince>,
     /// The last delivery that the receiver has decided, by index.
     pub(super) decided: Option<(usize, ReceiptOutcome)>,
     /// Whether the receiver has many marks.
@@ -143,7 +144,7 @@ impl Backlog {
         let mut receivers = Vec::new();
         for batch in batches {
             let pair = self.pairs.entry(batch.to.clone()).or_default();
-            *pair = PairProgress {
+            **pair = PairProgress {
                 deliveries: batch.deliveries,
                 count: batch.count,
                 since_ms: batch.since_ms,

@@ -12,7 +12,7 @@
 //! receipt waits for the sender's next send, and a needless mark for the next delivery to its
 //! receiver. Only if a courier is lost in between must a receiver ask the sender about its mark.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::mem::take;
 
 use super::backlog::{Backlog, PairProgress};
@@ -22,7 +22,8 @@ use super::needless_marks::NeedlessMarks;
 use super::report::{CourierReport, SendCounts, WaitingPair};
 use super::window::SendWindow;
 use crate::defect::{Defect, Planted};
-use crate::types::{Epoch, Key};
+use crate::maps::KeyMap;
+use crate::types::{DurableSince, Key};
 
 /// How many ticks a receipt waits for the sender's next send.
 const RECEIPT_TICKS: u8 = 10;
@@ -39,12 +40,18 @@ const REPORTED_MAX: usize = 1_000;
 pub enum CourierInput {
     /// An actor of this node has new sends. With `has_marks`, its old marks need queries.
     Wake { actor: Key, has_marks: bool },
-    /// The reply to an [`CourierEffect::Ask`] that began in the epoch `since`, or why there is
-    /// none.
+    /// The reply to an [`CourierEffect::Ask`] that began as `since`, or why there is none.
     Answered {
         purpose: Purpose,
-        since: Epoch,
+        since: DurableSince,
         reply: Result<SendReply, String>,
+    },
+    /// The reply to a collection that cannot become stable, for this reason. The courier only
+    /// reports its batches as waiting.
+    CollectedInVain {
+        actor: Key,
+        reply: Result<SendReply, String>,
+        reason: String,
     },
     /// The last [`CourierEffect::AwaitStable`] has ended, or has failed for this reason.
     Stable(Result<(), String>),
@@ -62,8 +69,8 @@ pub enum CourierEffect {
         request: SendRequest,
         purpose: Purpose,
     },
-    /// Wait until all replies so far are stable. The earliest request began in the epoch `since`.
-    AwaitStable { since: Epoch },
+    /// Wait until all replies so far are stable. `since` is the least of their requests.
+    AwaitStable { since: DurableSince },
     /// Log that a send was refused for this reason, and that its sender gets no call.
     Dropped { from: Key, to: Key, reason: String },
     /// Log that sends of this pair may have been lost or repeated.
@@ -90,7 +97,7 @@ pub enum Purpose {
 /// The courier of one node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Courier {
-    actors: BTreeMap<Key, Backlog>,
+    actors: KeyMap<Backlog>,
     /// The actors for which a collection may be due.
     due: VecDeque<Key>,
     held: HeldBytes,
@@ -98,9 +105,9 @@ pub struct Courier {
     /// The limit of the lazy waits, which only models set.
     lazy_ticks_max: u8,
     window: SendWindow<(SendRequest, Purpose)>,
-    /// The facts for the next wait, each with its actor, and the epoch of their earliest request.
+    /// The facts for the next wait, each with its actor, and the least start of their requests.
     unstable: Vec<(Key, UnstableFact)>,
-    since: Option<Epoch>,
+    since: Option<DurableSince>,
     /// The facts of the wait in progress.
     awaited: Option<Vec<(Key, UnstableFact)>>,
     logs: VecDeque<CourierEffect>,
@@ -127,7 +134,7 @@ impl Courier {
     /// A courier without work.
     pub fn new(planted: Planted) -> Self {
         Self {
-            actors: BTreeMap::new(),
+            actors: KeyMap::default(),
             due: VecDeque::new(),
             held: HeldBytes::unlimited(),
             needless: NeedlessMarks::default(),
@@ -166,7 +173,7 @@ impl Courier {
     pub fn handle(&mut self, input: CourierInput) {
         match input {
             CourierInput::Wake { actor, has_marks } => {
-                let backlog = self.actors.entry(actor.clone()).or_default();
+                let backlog = self.actors.get_or_insert(&actor, Backlog::default);
                 backlog.wants_marks |= has_marks;
                 backlog.set_due(&actor, &mut self.due);
             }
@@ -183,6 +190,18 @@ impl Courier {
                 Purpose::Query { receiver, mark } => self.queried(receiver, mark, reply, since),
                 Purpose::Forget(receiver) => self.window.end(&receiver),
             },
+            CourierInput::CollectedInVain {
+                actor,
+                reply,
+                reason,
+            } => {
+                let (known, since) = (self.unstable.len(), self.since);
+                self.collected(actor, reply, DurableSince::default());
+                self.since = since;
+                for (actor, fact) in self.unstable.split_off(known) {
+                    self.discard(actor, fact, &reason);
+                }
+            }
             CourierInput::Stable(result) => {
                 for (actor, fact) in self.awaited.take().unwrap_or_default() {
                     match &result {
@@ -230,18 +249,19 @@ impl Courier {
     pub fn report(&self) -> CourierReport {
         let pairs = self.actors.iter().flat_map(|(from, backlog)| {
             let pairs = backlog.pairs.iter();
-            pairs.map(move |(to, pair)| (from, to, pair))
+            pairs.map(move |(to, pair)| ((pair.since_ms, from, to), pair))
         });
-        let mut pairs = Vec::from_iter(pairs.enumerate());
-        let waiting = pairs.iter().map(|(_, (.., pair))| pair.count).sum();
-        let order = |&(index, (.., pair)): &(usize, (_, _, &PairProgress))| (pair.since_ms, index);
+        let mut pairs = Vec::from_iter(pairs);
+        let waiting = pairs.iter().map(|(_, pair)| pair.count).sum();
         // A driver asks at every tick, so only the reported pairs are sorted.
         if pairs.len() > REPORTED_MAX {
-            pairs.select_nth_unstable_by_key(REPORTED_MAX, order);
+            pairs.select_nth_unstable_by_key(REPORTED_MAX, |(order, _)| *order);
             pairs.truncate(REPORTED_MAX);
         }
-        pairs.sort_unstable_by_key(order);
-        let listed = pairs.into_iter().map(|(_, it)| it);
+        pairs.sort_unstable_by_key(|(order, _)| *order);
+        let listed = pairs
+            .into_iter()
+            .map(|((_, from, to), pair)| (from, to, pair));
         CourierReport {
             counts: self.counts,
             waiting,
@@ -272,7 +292,7 @@ impl Courier {
     }
 
     /// Takes the work of an actor.
-    fn collected(&mut self, actor: Key, reply: Result<SendReply, String>, since: Epoch) {
+    fn collected(&mut self, actor: Key, reply: Result<SendReply, String>, since: DurableSince) {
         self.window.end(&actor);
         let Some(backlog) = self.actors.get_mut(&actor) else {
             return;
@@ -351,7 +371,7 @@ impl Courier {
         (from, to): (Key, Key),
         index: usize,
         mut reply: Result<SendReply, String>,
-        since: Epoch,
+        since: DurableSince,
     ) {
         let Some(pair) = pair_of(&mut self.actors, &from, &to) else {
             return;
@@ -396,7 +416,7 @@ impl Courier {
         receiver: Key,
         mark: HighWaterMarkId,
         reply: Result<SendReply, String>,
-        since: Epoch,
+        since: DurableSince,
     ) {
         self.window.end(&mark.from);
         if reply == Ok(SendReply::NeverSent) && mark.predates_loss {
@@ -422,7 +442,7 @@ impl Courier {
     }
 
     /// Keeps a fact until it is stable.
-    fn learn(&mut self, actor: Key, fact: UnstableFact, since: Epoch) {
+    fn learn(&mut self, actor: Key, fact: UnstableFact, since: DurableSince) {
         let defect = match fact {
             UnstableFact::Queued(_) => Defect::DeliveredBeforeStable,
             UnstableFact::Decided(_) => Defect::SettledBeforeStable,
@@ -529,11 +549,12 @@ impl Courier {
         for to in self.held.awaited() {
             self.collect_next_for(&to);
         }
-        for (actor, backlog) in &mut self.actors {
+        self.actors.retain(|actor, backlog| {
             if backlog.tick() {
                 backlog.set_due(actor, &mut self.due);
             }
-        }
+            true
+        });
         for (receiver, marks) in self.needless.tick() {
             let request = (
                 SendRequest::Forget(marks),
@@ -545,9 +566,9 @@ impl Courier {
 }
 
 fn pair_of<'a>(
-    actors: &'a mut BTreeMap<Key, Backlog>,
+    actors: &'a mut KeyMap<Backlog>,
     from: &Key,
     to: &Key,
 ) -> Option<&'a mut PairProgress> {
-    actors.get_mut(from)?.pairs.get_mut(to)
+    Some(actors.get_mut(from)?.pairs.get_mut(to)?)
 }

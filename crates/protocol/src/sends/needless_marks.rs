@@ -1,23 +1,24 @@
 //! The high-water marks that their receivers may forget. They wait for the courier's next delivery
 //! to that receiver, so that forgetting needs no version of its own.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use super::messages::HighWaterMarkId;
+use crate::maps::Index;
 use crate::types::Key;
 
 /// The needless marks that one courier knows of. Their wait bounds their number.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct NeedlessMarks {
     /// By the hash of the receiver's key. A mark that reaches another actor matches nothing there.
-    receivers: BTreeMap<u64, MarksOfReceiver>,
+    receivers: Index<MarksOfReceiver>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct MarksOfReceiver {
     receiver: Key,
-    marks: BTreeSet<HighWaterMarkId>,
+    /// Sorted, and each once.
+    marks: Vec<HighWaterMarkId>,
     ticks_left: u8,
 }
 
@@ -28,27 +29,30 @@ impl NeedlessMarks {
 
     /// Adds a mark that waits for at most that many ticks.
     pub(super) fn add(&mut self, receiver: Key, mark: HighWaterMarkId, ticks: u8) {
-        let waiting = self.receivers.entry(receiver.hash());
-        let waiting = waiting.or_insert(MarksOfReceiver {
-            receiver,
-            marks: BTreeSet::new(),
-            ticks_left: ticks,
-        });
-        waiting.marks.insert(mark);
+        let waiting = self
+            .receivers
+            .get_or_insert(receiver.hash(), || MarksOfReceiver {
+                receiver,
+                marks: Vec::with_capacity(1),
+                ticks_left: ticks,
+            });
+        if let Err(at) = waiting.marks.binary_search(&mark) {
+            waiting.marks.insert(at, mark);
+        }
     }
 
     pub(super) fn take(&mut self, receiver: &Key) -> Vec<HighWaterMarkId> {
-        let waiting = self.receivers.remove(&receiver.hash());
-        waiting.into_iter().flat_map(|it| it.marks).collect()
+        let waiting = self.receivers.remove(receiver.hash());
+        waiting.map(|it| it.marks).unwrap_or_default()
     }
 
     /// Counts a tick, and takes the marks whose wait is over.
     pub(super) fn tick(&mut self) -> Vec<(Key, Vec<HighWaterMarkId>)> {
         let mut expired = Vec::new();
-        self.receivers.retain(|_, it| {
+        self.receivers.retain(|it| {
             it.ticks_left -= 1;
             if it.ticks_left == 0 {
-                expired.push((it.receiver.clone(), Vec::from_iter(take(&mut it.marks))));
+                expired.push((it.receiver.clone(), take(&mut it.marks)));
             }
             it.ticks_left > 0
         });

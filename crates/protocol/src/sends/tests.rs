@@ -5,7 +5,7 @@ use super::*;
 use crate::blob::Blob;
 use crate::conditions::ClusterConditions;
 use crate::defect::Planted;
-use crate::types::{ActorKind, ClusterId, Epoch, Key, Member, NodeId};
+use crate::types::{ActorKind, ClusterId, DurableSince, Epoch, Key, Member, NodeId};
 use crate::view::{Recovery, View};
 
 fn key(name: &str) -> Key {
@@ -159,7 +159,7 @@ impl TwoActors {
                     requests.push(name);
                     CourierInput::Answered {
                         purpose,
-                        since: Epoch(1),
+                        since: DurableSince::default(),
                         reply: Ok(reply),
                     }
                 }
@@ -230,7 +230,7 @@ fn collections_wait_in_order_while_the_courier_holds_its_limit_of_bytes() {
     let answer = |courier: &mut Courier, name, batches| {
         courier.handle(CourierInput::Answered {
             purpose: Purpose::Collect(key(name)),
-            since: Epoch(1),
+            since: DurableSince::default(),
             reply: Ok(SendReply::Collected(Collected {
                 batches,
                 ..Collected::default()
@@ -266,7 +266,7 @@ fn a_backlog_for_one_receiver_does_not_hold_up_the_sends_to_another() {
     }
     // Returns the collected actors, and the deliveries, which it leaves unanswered.
     let run = |courier: &mut Courier| {
-        let (mut collected, mut open, since) = (Vec::new(), Vec::new(), Epoch(1));
+        let (mut collected, mut open, since) = (Vec::new(), Vec::new(), DurableSince::default());
         while let Some(effect) = courier.next_effect() {
             let CourierEffect::Ask { to, purpose, .. } = effect else {
                 courier.handle(CourierInput::Stable(Ok(())));
@@ -306,7 +306,7 @@ fn a_backlog_for_one_receiver_does_not_hold_up_the_sends_to_another() {
     assert_eq!(run(&mut courier).0, []);
     courier.handle(CourierInput::Answered {
         purpose: purpose.clone(),
-        since: Epoch(1),
+        since: DurableSince::default(),
         reply: Ok(SendReply::Decided(ReceiptOutcome::Accepted)),
     });
     assert_eq!(run(&mut courier).0, [key("s1")]);

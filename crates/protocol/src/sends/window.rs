@@ -4,8 +4,9 @@
 //! the current tick, so actors that do not answer hold up no others. Requests to one actor keep
 //! their order. The outboxes bound the queues.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use crate::maps::Index;
 use crate::types::Key;
 
 /// The most requests in flight to one actor.
@@ -19,7 +20,7 @@ const NODE_WINDOW: usize = 1_024;
 pub(super) struct SendWindow<T> {
     /// By the hash of an actor's key: how many requests have passed its window, and those that wait
     /// for it.
-    actors: BTreeMap<u64, (usize, VecDeque<(Key, T)>)>,
+    actors: Index<(usize, VecDeque<(Key, T)>)>,
     /// The requests that wait for the node's window.
     ready: VecDeque<(Key, T)>,
     recent: usize,
@@ -28,7 +29,7 @@ pub(super) struct SendWindow<T> {
 impl<T> SendWindow<T> {
     pub(super) fn new() -> Self {
         Self {
-            actors: BTreeMap::new(),
+            actors: Index::default(),
             ready: VecDeque::new(),
             recent: 0,
         }
@@ -39,7 +40,7 @@ impl<T> SendWindow<T> {
     }
 
     pub(super) fn push(&mut self, to: Key, request: T) {
-        let (open, waiting) = self.actors.entry(to.hash()).or_default();
+        let (open, waiting) = self.actors.get_or_insert(to.hash(), Default::default);
         if *open < ACTOR_WINDOW {
             *open += 1;
             self.ready.push_back((to, request));
@@ -59,17 +60,20 @@ impl<T> SendWindow<T> {
     /// Records that a request to this actor has ended.
     pub(super) fn end(&mut self, to: &Key) {
         self.recent = self.recent.saturating_sub(1);
-        let Some((open, waiting)) = self.actors.get_mut(&to.hash()) else {
+        let Some((open, waiting)) = self.actors.get_mut(to.hash()) else {
             return;
         };
         match waiting.pop_front() {
             Some(next) => self.ready.push_back(next),
             None if *open > 1 => *open -= 1,
-            None => drop(self.actors.remove(&to.hash())),
+            None => drop(self.actors.remove(to.hash())),
         }
     }
 
     pub(super) fn tick(&mut self) {
         self.recent = 0;
+        if self.actors.is_empty() {
+            self.actors.clear();
+        }
     }
 }

@@ -14,8 +14,8 @@ use smallvec::SmallVec;
 use super::super::engine::{Engine, Msg, PREFETCHED};
 use super::super::types::{Epoch, Key, NodeId};
 use super::frame::{FrameAck, FrameMessage, KeptCopies, ShardFrame};
+use super::in_flight::SentCopy;
 use super::out::Out;
-use super::peer_queue::SentCopy;
 
 /// Handles a frame from the shard's own cluster. Calls `on_ack` for each key of which the engine
 /// has counted a copy.
@@ -45,9 +45,11 @@ pub(super) fn receive_frame<'a, E>(
         if same_epoch && !matches!(&copies, KeptCopies::Kept { except } if except.is_empty()) {
             sent.iter().for_each(|(key, _)| engine.not_kept(key, out));
         }
-        let (queue, count) = (out.exchange.peer_queue(from), sent.len());
+        let count = sent.len();
         let kept = without_exceptions(sent, copies).filter(|_| same_epoch);
-        queue.keep(kept.as_deref().filter(|kept| kept.len() == count));
+        if kept.as_ref().map_or(0, Vec::len) < count {
+            out.exchange.peer_queue(from).forget_bases();
+        }
         if let Some(kept) = kept {
             engine.kept(leased, from, &kept, out);
             kept.iter().for_each(|(key, _)| on_ack(key, engine, out));

@@ -68,7 +68,10 @@ pub enum Effect {
     /// Fail a handler's wait: its actor has moved, or too many handlers are waiting.
     NotBackedUp { token: u64 },
 
-    /// Stop waiting for this peer to acknowledge our last frame, which has timed out.
+    /// Have the next checkpoint begin as soon as possible, since durable calls wait for it.
+    WantCheckpoint,
+
+    /// Stop waiting for this peer to acknowledge our oldest frame, which has timed out.
     FrameTimedOut(NodeId),
     /// Send the installed view to this peer, which is in an older epoch.
     ShowView(NodeId),

@@ -1,10 +1,15 @@
 //! Batching and flow control for the messages between a shard and the same shard on other nodes.
 //!
-//! Rule: **One frame in flight** (frames).
+//! Rule: **Window** (frames).
 //!
-//! A frame with requests or copies *asks* for an acknowledgement: it has a number, and the next
-//! such frame waits until the receiver acknowledges it (stop-and-wait). So batches grow with the
-//! load, and a single update never waits. This file owns the queues, and only reads the engine.
+//! A frame with requests or copies *asks* for an acknowledgement, and has a number. A shard may
+//! have several such frames in flight (a sliding window), and the link decides how many. To a near
+//! peer it is one, so batches grow with the load. To a distant peer they follow each other within a
+//! round trip, so a write does not wait for the acknowledgement of an earlier one.
+//!
+//! No invariant depends on the size of the window. Each acknowledgement names its frame, and a
+//! frame that times out can be overtaken anyway. This file owns the queues, and only reads the
+//! engine.
 
 use std::collections::VecDeque;
 
@@ -24,9 +29,9 @@ pub trait FrameLinks {
         true
     }
 
-    /// Whether the shard may send a frame that asks for an acknowledgement. It may not while frames
-    /// of other shards are unacknowledged.
-    fn may_ask(&mut self, _peer: &NodeId) -> bool {
+    /// Whether the shard may send a frame that asks for an acknowledgement. That also depends on
+    /// the frames of other shards. `is_in_flight`: this shard has such a frame in flight.
+    fn may_ask(&mut self, _peer: &NodeId, _is_in_flight: bool) -> bool {
         true
     }
 
@@ -36,7 +41,7 @@ pub trait FrameLinks {
 }
 
 /// Links that take every frame at once.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct OpenLinks;
 
 impl FrameLinks for OpenLinks {}
@@ -84,7 +89,9 @@ impl Exchange {
         let mut last = std::mem::take(&mut self.cursor);
         for (at, (peer, queue)) in self.queues.iter_mut().enumerate().skip(last.at) {
             let is_free = std::mem::take(&mut last.may_ask) || self.is_overdue;
-            let may_ask = queue.would_ask() && (is_free || links.may_ask(peer));
+            let is_in_flight = queue.is_in_flight();
+            let may_ask = queue.would_ask(engine)
+                && (is_free && !is_in_flight || links.may_ask(peer, is_in_flight));
             let was_expected = queue.was_expected();
             if queue.is_ready(may_ask)
                 && links.has_capacity(peer)
@@ -105,7 +112,7 @@ impl Exchange {
     pub(super) fn tick(&mut self, effects: &mut VecDeque<Effect>) {
         (self.cursor, self.is_overdue) = (QueueCursor::default(), true);
         for (peer, queue) in &mut self.queues {
-            if queue.tick() {
+            for _ in 0..queue.tick() {
                 effects.push_back(Effect::FrameTimedOut(peer.clone()));
             }
         }
@@ -147,9 +154,9 @@ impl Exchange {
         self.queues.retain(|(peer, _)| view.contains(peer));
     }
 
-    pub(super) fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
+    pub(super) fn ready_peers(&self, engine: &Engine) -> impl Iterator<Item = &NodeId> {
         let queues = self.queues.iter();
-        queues.filter_map(|(peer, queue)| queue.is_ready(true).then_some(peer))
+        queues.filter_map(|(peer, queue)| queue.is_ready(queue.would_ask(engine)).then_some(peer))
     }
 
     pub(super) fn queued_answers(&self) -> impl Iterator<Item = (&NodeId, &Msg)> {
@@ -176,6 +183,7 @@ impl Exchange {
 mod tests {
     use super::super::super::engine::CallAnswer;
     use super::super::frame::FRAME_BYTES;
+    use super::super::in_flight::WINDOW_FRAMES;
     use super::super::tests::{Pair, member};
     use super::*;
     use crate::engine::Copied;
@@ -202,13 +210,13 @@ mod tests {
     struct Once(bool);
 
     impl FrameLinks for Once {
-        fn may_ask(&mut self, _: &NodeId) -> bool {
+        fn may_ask(&mut self, _: &NodeId, _: bool) -> bool {
             std::mem::take(&mut self.0)
         }
     }
 
     /// For each frame that is sent: whether it asks for an acknowledgement.
-    fn frames(pair: &mut Pair, mut link: Once) -> Vec<bool> {
+    fn frames(pair: &mut Pair, mut link: impl FrameLinks) -> Vec<bool> {
         let next = || Some(pair.owner.next_frame(&mut link, &mut Counted(0))?.1.number > 0);
         std::iter::from_fn(next).collect()
     }
@@ -220,6 +228,32 @@ mod tests {
         assert!(frames(&mut pair, Once(false)).is_empty());
         pair.tick();
         assert_eq!(frames(&mut pair, Once(false)), [true]);
+    }
+
+    /// Links on which a shard has one frame in flight, as to a near peer.
+    #[derive(Clone, Copy)]
+    struct StopAndWait;
+
+    impl FrameLinks for StopAndWait {
+        fn may_ask(&mut self, _: &NodeId, is_in_flight: bool) -> bool {
+            !is_in_flight
+        }
+    }
+
+    /// How many frames leave for that many writes, if none is acknowledged.
+    fn sent_in_a_row(mut pair: Pair, link: impl FrameLinks + Copy) -> usize {
+        let write = |_| {
+            pair.change();
+            frames(&mut pair, link).len()
+        };
+        (0..2 * WINDOW_FRAMES).map(write).sum()
+    }
+
+    #[test]
+    fn a_window_needs_a_link_that_allows_it_and_a_cluster_that_is_upgraded() {
+        assert_eq!(sent_in_a_row(Pair::upgraded(), OpenLinks), WINDOW_FRAMES);
+        assert_eq!(sent_in_a_row(Pair::upgraded(), StopAndWait), 1);
+        assert_eq!(sent_in_a_row(Pair::new(), OpenLinks), 1);
     }
 
     #[test]

@@ -8,8 +8,8 @@
 //! So a wrong hint only costs extra hops, and each hint expires within two periods of
 //! [`PERIOD_TICKS`]. This file touches no other state.
 
-use super::super::engine::Index;
 use super::super::types::{Key, NodeId, spread};
+use crate::maps::Index;
 
 /// Cache expiry: the length of a period in shard ticks. When a period ends, all hints from before
 /// it are evicted.

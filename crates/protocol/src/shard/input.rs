@@ -7,7 +7,7 @@
 
 use super::super::blob::Blob;
 use super::super::engine::{Headroom, Ran, RecoveredRecords, Request, Selection};
-use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId};
+use super::super::types::{ActorKind, ClusterId, Epoch, Key, NodeId, NodeName};
 use super::super::view::View;
 use super::backup::FinalSnapshot;
 use super::effect::Cast;
@@ -130,6 +130,11 @@ pub enum Input {
     Install { view: View, left: Vec<NodeId> },
     /// The next view recovers from the disks. These are the shard's records from this node's disk.
     Restore(Box<RecoveredRecords>),
+    /// The checkpoint with this number is durable. Only a shard that
+    /// [awaits](super::super::engine::CheckpointEnd::is_awaited) it needs this input.
+    Written(u64),
+    /// The disks of these members are marked failed.
+    FailedDisks(Vec<NodeName>),
     /// No disk can bring back a copy from before this epoch.
     Purged(Epoch),
     /// This incarnation of the node has ended, and the driver has stopped all actors. The shard

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::engine::Index;
+use crate::maps::Index;
 use crate::types::{Key, KeyRef};
 
 /// Keys in arrival order, each at most once.

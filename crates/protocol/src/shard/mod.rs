@@ -19,7 +19,7 @@
 //! | subject | files |
 //! | --- | --- |
 //! | the interface to the driver | `input.rs`, `effect.rs`, `settings.rs` |
-//! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `repair_pacing.rs` |
+//! | sending frames | `out.rs`, `exchange.rs`, `peer_queue.rs`, `in_flight.rs`, `repair_pacing.rs` |
 //! | receiving frames | `acks.rs`, `early.rs` |
 //! | the location cache | `hints.rs` |
 //! | what an actor commits | `backup.rs`, `schedule.rs`, `import_pause.rs`, `write_cost.rs` |
@@ -44,6 +44,7 @@ mod fire_timers;
 mod frame;
 mod hints;
 pub mod import_pause;
+mod in_flight;
 mod input;
 mod keys;
 mod out;
@@ -83,6 +84,7 @@ pub use exchange::{FrameLinks, OpenLinks};
 pub use frame::{
     FRAME_BYTES, FrameAck, FrameHead, FrameMessage, FrameWriter, KeptCopies, ShardFrame,
 };
+pub use in_flight::WINDOW_FRAMES;
 pub use input::{Input, Leased};
 pub use schedule::{TIMERS_MAX, TimerChange};
 pub use settings::{Settings, TICK_MS};
@@ -224,6 +226,8 @@ impl Shard {
             Input::Install { view, .. } if view.waits() => {}
             Input::Install { view, left } => self.install(lease, view, left),
             Input::Restore(recovered) => self.recovered = Some(recovered),
+            Input::Written(number) => self.engine.written(leased, number, &mut self.out),
+            Input::FailedDisks(nodes) => self.engine.set_failed_disks(nodes),
             Input::Purged(epoch) => self.engine.record_purged(epoch),
             Input::Reset { me, view } => self.reset(me, view),
             Input::Synced(epoch) => {
@@ -506,6 +510,9 @@ impl Shard {
             Of::Copy { to, key, awaited } => {
                 return self.out.exchange.peer_queue(&to).copy(&key, awaited);
             }
+            Of::Wanted { by, key } => return self.out.exchange.peer_queue(&by).want(&key),
+            Of::Sync { to, key } => return self.out.exchange.peer_queue(&to).sync(&key),
+            Of::WantCheckpoint => Effect::WantCheckpoint,
             Of::Answer { token, .. } if self.timers.answered(token) => return,
             Of::Answer { token, answer } => Effect::Answer { token, answer },
             Of::Found { token, found } => Effect::Found { token, found },
@@ -521,8 +528,9 @@ impl Shard {
             }
             Of::Run { key, gen_, request } => {
                 let (engine, out) = (&mut self.engine, &mut self.out);
-                if request.is_committed_read()
-                    && engine.read_committed(leased, (&key, gen_), &request, out)
+                if request.is_durable && engine.refuse_durable((&key, gen_), &request, out)
+                    || request.is_committed_read()
+                        && engine.read_committed(leased, (&key, gen_), &request, out)
                 {
                     return self.stateless.recheck(&key, engine);
                 }
@@ -557,7 +565,7 @@ impl Shard {
 impl Shard {
     /// The peers for which a frame is ready.
     pub fn ready_peers(&self) -> impl Iterator<Item = &NodeId> {
-        self.out.exchange.ready_peers()
+        self.out.exchange.ready_peers(&self.engine)
     }
 
     /// The answers to peers that are not sent yet, oldest first for each peer.
@@ -593,7 +601,8 @@ impl Shard {
     /// Forgets the frames that were sent. For a model that delivers their messages one by one, and
     /// acknowledges no frame.
     pub fn forget_frames(&mut self) {
-        self.out.exchange.tidy(peer_queue::PeerQueue::forget_frames);
+        let has_offers = self.settings.offered_from.is_some();
+        self.out.exchange.tidy(|it| it.forget_frames(has_offers));
     }
 
     /// Clears the state that no later step depends on, in a model that has only this key and one

@@ -71,6 +71,7 @@ impl Effects for Out {
     fn push(&mut self, effect: engine::Effect) {
         match effect {
             engine::Effect::Send { to, msg } => self.send(&to, msg),
+            engine::Effect::Sync { to, key } => self.exchange.peer_queue(&to).sync(&key),
             effect => self.of_engine.push_back(effect),
         }
     }

@@ -1,24 +1,17 @@
 //! The send queue of a shard for one peer, with batching and coalescing. Requests and copies wait
-//! while a frame with such messages is in flight, so batches grow with the load, and a single
-//! update never waits. Answers are always sent at once, since their requests were already limited.
-//! Repair copies, which no client waits for, go last, since a new view needs many of them. A frame
-//! has only a few more repair copies than messages that clients wait for.
+//! while the window is closed, so batches grow with the load. Answers are always sent at once,
+//! since their requests were already limited. Repair copies, which no client waits for, go last,
+//! since a new view needs many of them.
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::super::defect::{Defect, Planted};
-use super::super::engine::{Bases, DelegatedReply, Engine, Msg, PREFETCHED};
-use super::super::types::{Epoch, Key, NodeId};
+use super::super::defect::Planted;
+use super::super::engine::{Bases, DelegatedReply, Engine, LARGE_BYTES, Msg, PREFETCHED};
+use super::super::types::{Key, NodeId};
 use super::frame::{FrameAck, FrameHead, FrameWriter, KeptCopies};
+use super::in_flight::{ACK_TIMEOUT_TICKS, FRAMES_MAX, InFlight, SentCopy, UnackedFrame};
 use super::keys::KeyQueue;
-use super::repair_pacing::RepairBudget;
-
-/// The acknowledgement timeout of a frame, in ticks. After it, the next frame no longer waits.
-const ACK_TIMEOUT_TICKS: u32 = 20;
-
-/// The most unacknowledged frames that are tracked per peer: one in flight, and earlier ones that
-/// timed out. Beyond that, both sides forget the oldest.
-const FRAMES_MAX: usize = 4;
+use super::repair_pacing::{self, RepairBudget};
 
 /// Identifies a queued request, for deduplication: while it is queued, a second one with the same
 /// identity is not needed.
@@ -43,19 +36,6 @@ impl RequestKey {
     }
 }
 
-/// A Put or a Hold in a frame: the key, whether it is a Hold, generation and version.
-pub(super) type SentCopy = (Key, (bool, Epoch, u64));
-
-/// A frame that the peer has not acknowledged yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct UnackedFrame {
-    number: u64,
-    /// The frame's copies, in order.
-    copies: Vec<SentCopy>,
-    /// For how many ticks the frame has been in flight.
-    waited: u32,
-}
-
 /// The send queue for one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct PeerQueue {
@@ -63,8 +43,7 @@ pub(super) struct PeerQueue {
     number: u64,
     /// The acknowledgements that we owe for frames received from the peer.
     acks_owed: VecDeque<FrameAck>,
-    /// Our unacknowledged frames, oldest first. The last one is in flight, unless it has timed out.
-    unacked: VecDeque<UnackedFrame>,
+    in_flight: InFlight,
     /// Whether the peer has acknowledged our frame, and this shard has not sent another since.
     /// Other shards may be waiting for this shard.
     expected: bool,
@@ -79,8 +58,12 @@ pub(super) struct PeerQueue {
     /// Replies that the peer passes on. Each follows the copy of its key, so it waits while the key
     /// is in `puts`. The owner holds each of them too, within its quota.
     delegated: VecDeque<DelegatedReply>,
+    /// Keys that the peer must write to its disk. Each follows its copy too.
+    syncs: KeyQueue,
     /// Keys whose latest state the peer must get, with no client waiting: the repair copies.
     repairs: KeyQueue,
+    /// The repair copies that were offered, and that the peer wants.
+    wanted: KeyQueue,
     bases: Bases,
 }
 
@@ -106,9 +89,23 @@ impl PeerQueue {
         if awaited {
             self.repairs.remove(key);
             self.puts.push(key);
-        } else if !self.puts.contains(key) {
+        } else if !self.puts.contains(key) && !self.wanted.contains(key) {
             self.repairs.push(key);
         }
+    }
+
+    /// Queues a key that the peer must write to its disk.
+    pub(super) fn sync(&mut self, key: &Key) {
+        if self.repairs.contains(key) {
+            self.copy(key, true);
+        }
+        self.syncs.push(key);
+    }
+
+    /// Queues a repair copy that the peer has asked for.
+    pub(super) fn want(&mut self, key: &Key) {
+        self.repairs.remove(key);
+        self.wanted.push(key);
     }
 
     /// The queued answers, oldest first.
@@ -121,23 +118,9 @@ impl PeerQueue {
         self.repairs.len()
     }
 
-    /// Records that a frame with these copies was sent, and awaits its acknowledgement.
-    fn sent(&mut self, number: u64, copies: Vec<SentCopy>) {
-        if self.unacked.len() == FRAMES_MAX {
-            self.unacked.pop_front();
-        }
-        let waited = 0;
-        self.unacked.push_back(UnackedFrame {
-            number,
-            copies,
-            waited,
-        });
-    }
-
-    /// Whether the next frame with requests or copies must wait for the last one.
-    fn is_in_flight(&self) -> bool {
-        let last = self.unacked.back();
-        last.is_some_and(|flight| flight.waited < ACK_TIMEOUT_TICKS)
+    /// Whether a frame is in flight.
+    pub(super) fn is_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     /// Whether other shards may be waiting for this shard to send a frame or pass. The caller must
@@ -150,26 +133,12 @@ impl PeerQueue {
     /// acknowledgement that arrives after the timeout still counts, since the peer has the copies.
     pub(super) fn acked(&mut self, number: u64, planted: Planted) -> Vec<SentCopy> {
         self.expected = true;
-        let is_it =
-            |flight: &UnackedFrame| flight.number == number || planted.has(Defect::AnyFrame);
-        let at = self.unacked.iter().position(is_it);
-        let flight = at.and_then(|at| self.unacked.remove(at));
-        flight.map(|flight| flight.copies).unwrap_or_default()
+        self.in_flight.acked(number, planted)
     }
 
-    /// Records which copies of a frame the peer keeps, as bases for patches. None: it refused some
-    /// or all.
-    pub(super) fn keep(&mut self, kept: Option<&[SentCopy]>) {
-        if self.bases.is_empty() {
-            return;
-        }
-        match kept {
-            Some(kept) => kept
-                .iter()
-                .for_each(|(key, (_, gen_, ver))| self.bases.keep(key, (*gen_, *ver))),
-            // The peer may have another version than we assume.
-            None => self.bases = Bases::default(),
-        }
+    /// Forgets the bases of patches, since the peer has not kept a copy.
+    pub(super) fn forget_bases(&mut self) {
+        self.bases = Bases::default();
     }
 
     pub(super) fn forget_base(&mut self, key: &Key) {
@@ -184,24 +153,20 @@ impl PeerQueue {
         self.acks_owed.push_back(ack);
     }
 
-    /// Counts a tick. Returns whether the frame in flight times out now, as when the peer dropped
-    /// it for lack of our view. Also frees the memory of queues that were long and are empty now.
-    pub(super) fn tick(&mut self) -> bool {
-        let was_in_flight = self.is_in_flight();
-        if was_in_flight && let Some(flight) = self.unacked.back_mut() {
-            flight.waited += 1;
-        }
-        if !self.is_waiting() && self.answers.is_empty() {
+    /// Counts a tick, and returns how many frames time out now. Also frees the memory of queues
+    /// that were long and are empty now.
+    pub(super) fn tick(&mut self) -> usize {
+        if !self.is_awaited() && !self.has_repairs() && self.answers.is_empty() {
             *self = Self {
                 number: self.number,
                 acks_owed: std::mem::take(&mut self.acks_owed),
-                unacked: std::mem::take(&mut self.unacked),
+                in_flight: std::mem::take(&mut self.in_flight),
                 bases: std::mem::take(&mut self.bases),
                 expected: self.expected,
                 ..Self::default()
             };
         }
-        was_in_flight && !self.is_in_flight()
+        self.in_flight.tick()
     }
 
     /// Clears the peer queue, since the peer is disconnected. After a reconnect, the engine
@@ -219,33 +184,42 @@ impl PeerQueue {
         for ack in &mut self.acks_owed {
             ack.copies = KeptCopies::Void;
         }
-        for flight in &mut self.unacked {
-            flight.copies.clear();
-        }
-        self.answers.clear();
-        self.answers_bytes = 0;
-        self.requests.clear();
-        self.asked.clear();
-        self.puts = KeyQueue::default();
-        self.delegated.clear();
-        self.repairs = KeyQueue::default();
-        self.bases = Bases::default();
+        self.in_flight.void_copies();
+        *self = Self {
+            number: self.number,
+            acks_owed: std::mem::take(&mut self.acks_owed),
+            in_flight: std::mem::take(&mut self.in_flight),
+            expected: self.expected,
+            ..Self::default()
+        };
     }
 
     /// Whether there is something to send now. With `may_ask`, this includes messages that the peer
     /// must acknowledge.
     pub(super) fn is_ready(&self, may_ask: bool) -> bool {
-        !self.acks_owed.is_empty() || !self.answers.is_empty() || may_ask && self.would_ask()
+        !self.acks_owed.is_empty() || !self.answers.is_empty() || may_ask
     }
 
-    /// Whether requests or copies are queued, and no frame is in flight.
-    pub(super) fn would_ask(&self) -> bool {
-        self.is_waiting() && !self.is_in_flight()
+    /// Whether requests or copies are queued, and the window has space for them. A node of the
+    /// previous release remembers too few frames for a window.
+    pub(super) fn would_ask(&self, engine: &Engine) -> bool {
+        let has_work = self.is_awaited() || self.has_repairs() && self.may_repair();
+        let has_window = || engine.view().is_upgraded() && self.in_flight.has_capacity();
+        has_work && (self.in_flight.is_empty() || has_window())
     }
 
-    /// Whether requests or copies are queued. A delegated reply is queued only with its copy.
-    fn is_waiting(&self) -> bool {
-        !self.requests.is_empty() || !self.puts.is_empty() || !self.repairs.is_empty()
+    /// Whether messages are queued that clients wait for.
+    fn is_awaited(&self) -> bool {
+        let follows_copy = !self.delegated.is_empty() || !self.syncs.is_empty();
+        !self.requests.is_empty() || !self.puts.is_empty() || follows_copy
+    }
+
+    fn has_repairs(&self) -> bool {
+        !self.repairs.is_empty() || !self.wanted.is_empty()
+    }
+
+    fn may_repair(&self) -> bool {
+        self.in_flight.repair_bytes() < repair_pacing::IN_FLIGHT_BYTES
     }
 
     /// Fills a frame with answers and, with `may_ask`, also with requests and copies. None if there
@@ -263,13 +237,18 @@ impl PeerQueue {
             frame.push(&answer);
         }
         let mut number = 0;
-        if may_ask && !self.is_in_flight() && !frame.is_full() {
-            let answers = frame.len();
-            let copies = self.ask(peer, engine, frame);
-            if frame.len() > answers {
+        if may_ask && !frame.is_full() {
+            let (answers, mut sent) = (frame.len(), UnackedFrame::default());
+            let awaited = self.add_awaited((peer, engine), frame, &mut sent);
+            if self.has_repairs() && self.may_repair() {
+                let budget = RepairBudget::beside(awaited, frame.len() - answers, engine);
+                self.add_repairs((peer, engine), budget, frame, &mut sent);
+            }
+            sent.bytes = frame.len() - answers;
+            if sent.bytes > 0 {
                 self.number += 1;
                 number = self.number;
-                self.sent(number, copies);
+                self.in_flight.sent(number, sent);
             }
         }
         let ack = self.acks_owed.pop_front();
@@ -280,31 +259,21 @@ impl PeerQueue {
         })
     }
 
-    /// Fills a frame with requests, then with copies that clients wait for and their replies, then
-    /// with some repair copies. Returns the copies.
-    fn ask(
+    /// Adds requests, then the copies that clients wait for, and then what follows those copies.
+    /// Returns the number of requests and copies.
+    fn add_awaited(
         &mut self,
-        peer: &NodeId,
-        engine: &Engine,
+        to @ (peer, engine): (&NodeId, &Engine),
         frame: &mut impl FrameWriter,
-    ) -> Vec<SentCopy> {
-        let (mut copies, mut awaited, begun) = (Vec::new(), 0, frame.len());
+        sent: &mut UnackedFrame,
+    ) -> usize {
+        let mut awaited = 0;
         while !frame.is_full()
             && let Some(request) = self.next_request()
         {
             frame.push(&request);
             awaited += 1;
         }
-        let bases = &mut self.bases;
-        let mut copy = |frame: &mut _, key: Key| {
-            if let Some(copied) = engine.copy_of(&key, peer) {
-                match engine.patch_of((&key, peer), copied, bases) {
-                    Some(patch) => FrameWriter::push_copy(frame, &Msg::Patch(patch)),
-                    None => FrameWriter::copy(frame, &key, copied),
-                }
-                copies.push((key, (copied.is_hold, copied.gen_, copied.ver)));
-            }
-        };
         while !frame.is_full() && !self.puts.is_empty() {
             engine.prefetch(self.puts.ahead().take(PREFETCHED));
             for _ in 0..PREFETCHED {
@@ -312,7 +281,7 @@ impl PeerQueue {
                     break;
                 }
                 let Some(key) = self.puts.pop() else { break };
-                copy(frame, key);
+                self.add_copy(to, key, true, frame, sent);
                 awaited += 1;
             }
         }
@@ -324,23 +293,73 @@ impl PeerQueue {
                 None => break,
             }
         }
-        let repair_start = frame.len();
-        let is_asked = engine.held_bytes() > 0;
-        let is_urgent = !engine.view().leaving.is_empty();
-        let RepairBudget { count, bytes } =
-            RepairBudget::beside(awaited, repair_start - begun, is_asked, is_urgent);
+        for _ in 0..self.syncs.len() {
+            match self.syncs.pop() {
+                Some(key) if self.puts.contains(&key) => self.syncs.push(&key),
+                Some(key) => engine
+                    .sync_of(key, peer)
+                    .iter()
+                    .for_each(|it| frame.push(it)),
+                None => break,
+            }
+        }
+        awaited
+    }
+
+    /// Adds the repair copies that the peer wants, and then further ones, or offers of them.
+    fn add_repairs(
+        &mut self,
+        to @ (peer, engine): (&NodeId, &Engine),
+        RepairBudget { count, bytes }: RepairBudget,
+        frame: &mut impl FrameWriter,
+        sent: &mut UnackedFrame,
+    ) {
         for number in 0..count {
             if number % PREFETCHED == 0 {
-                let ahead = self.repairs.ahead();
+                let ahead = self.wanted.ahead().chain(self.repairs.ahead());
                 engine.prefetch(ahead.take(PREFETCHED.min(count - number)));
             }
-            let Some(key) = self.repairs.pop() else { break };
-            copy(frame, key);
-            if frame.len() - repair_start >= bytes {
+            let (before, is_wanted) = (frame.len(), !self.wanted.is_empty());
+            let Some(key) = self.wanted.pop().or_else(|| self.repairs.pop()) else {
+                break;
+            };
+            match engine.offer_of(&key, peer).filter(|_| !is_wanted) {
+                Some((offer, bytes)) => {
+                    frame.push(&offer);
+                    sent.repair_bytes += bytes / repair_pacing::OFFER_DIVISOR;
+                }
+                None => self.add_copy(to, key, false, frame, sent),
+            }
+            sent.repair_bytes += frame.len() - before;
+            if sent.repair_bytes >= bytes {
                 break;
             }
         }
-        copies
+    }
+
+    /// Adds the copy of a key that the peer lacks, if there is one.
+    #[inline]
+    fn add_copy(
+        &mut self,
+        (peer, engine): (&NodeId, &Engine),
+        key: Key,
+        is_awaited: bool,
+        frame: &mut impl FrameWriter,
+        sent: &mut UnackedFrame,
+    ) {
+        let Some(copied) = engine.copy_of(&key, peer) else {
+            return;
+        };
+        let copy = (copied.is_hold, copied.gen_, copied.ver);
+        // A small Put is frequent, and costs less to repeat than to track.
+        let may_repeat = is_awaited && copied.data.len() < LARGE_BYTES;
+        if may_repeat || self.in_flight.add_unique(&key, copy) {
+            match engine.patch_of((&key, peer), copied, &mut self.bases) {
+                Some(patch) => frame.push_copy(&Msg::Patch(patch)),
+                None => frame.copy(&key, copied),
+            }
+            sent.copies.push((key, copy));
+        }
     }
 
     /// The next answer to send.
@@ -369,14 +388,15 @@ impl PeerQueue {
 
     /// Counts ticks until the frame in flight times out. Returns whether there was one.
     pub(super) fn time_out(&mut self) -> bool {
-        (0..ACK_TIMEOUT_TICKS).any(|_| self.tick())
+        (0..ACK_TIMEOUT_TICKS).any(|_| self.tick() > 0)
     }
 
-    /// Forgets the frames that were sent, and the priorities of the queued copies.
-    pub(super) fn forget_frames(&mut self) {
+    /// Forgets the frames that were sent. Also forgets the priorities of the queued copies, unless
+    /// they may become offers.
+    pub(super) fn forget_frames(&mut self, has_offers: bool) {
         self.number = 0;
-        self.unacked.clear();
-        while let Some(key) = self.repairs.pop() {
+        self.in_flight = InFlight::default();
+        while !has_offers && let Some(key) = self.repairs.pop() {
             self.puts.push(&key);
         }
     }
@@ -385,41 +405,16 @@ impl PeerQueue {
 #[cfg(test)]
 mod tests {
     use super::super::super::engine::Request;
-    use super::super::super::types::{ActorKind, RequestId};
+    use super::super::super::types::{ActorKind, Epoch, RequestId};
     use super::*;
 
-    fn put(name: &str) -> SentCopy {
-        (Key::new(ActorKind(1), name), (false, Epoch(1), 1))
-    }
-
-    fn acked(queue: &mut PeerQueue, number: u64) -> Vec<SentCopy> {
-        queue.acked(number, Planted::NONE)
-    }
-
-    #[test]
-    fn a_frame_that_timed_out_counts_when_its_acknowledgement_comes() {
-        let mut queue = PeerQueue::default();
-        queue.sent(1, vec![put("a")]);
-        assert!((1..ACK_TIMEOUT_TICKS).all(|_| !queue.tick()));
-        assert!(queue.is_in_flight());
-        assert!(queue.tick());
-        assert!(!queue.is_in_flight() && !queue.tick());
-        queue.sent(2, vec![put("b")]);
-        assert!(queue.is_in_flight());
-        assert_eq!(acked(&mut queue, 1), [put("a")]);
-        assert_eq!(acked(&mut queue, 1), []);
-        assert!(queue.is_in_flight());
-        assert_eq!(acked(&mut queue, 2), [put("b")]);
-        assert!(!queue.is_in_flight());
-    }
-
-    #[test]
-    fn only_the_last_frames_are_remembered() {
-        let mut queue = PeerQueue::default();
-        let frames = FRAMES_MAX as u64 + 1;
-        (1..=frames).for_each(|number| queue.sent(number, vec![put("a")]));
-        assert_eq!(acked(&mut queue, 1), []);
-        assert!((2..=frames).all(|number| acked(&mut queue, number) == [put("a")]));
+    /// A queue with one frame in flight, and the copy in that frame.
+    fn with_frame() -> (PeerQueue, SentCopy) {
+        let copy = (Key::new(ActorKind(1), "a"), (false, Epoch(1), 1));
+        let (mut queue, mut frame) = (PeerQueue::default(), UnackedFrame::default());
+        frame.copies.push(copy.clone());
+        queue.in_flight.sent(1, frame);
+        (queue, copy)
     }
 
     #[test]
@@ -438,7 +433,7 @@ mod tests {
         assert_eq!(repair(&mut queue), Some(key("a")));
         assert_eq!(put(&mut queue), Some(key("d")));
         assert_eq!(repair(&mut queue), Some(key("c")));
-        assert!(!queue.is_ready(true));
+        assert!(!queue.is_awaited() && !queue.has_repairs());
         assert_eq!((put(&mut queue), repair(&mut queue)), (None, None));
     }
 
@@ -468,26 +463,24 @@ mod tests {
 
     #[test]
     fn a_queue_that_was_long_gives_its_memory_back_when_nothing_waits() {
-        let mut queue = PeerQueue::default();
+        let (mut queue, copy) = with_frame();
         let key = |number: usize| Key::new(ActorKind(1), number.to_string());
         (0..1_000).for_each(|number| queue.copy(&key(number), true));
         queue.tick();
         assert!(!queue.puts.is_empty());
         while queue.puts.pop().is_some() {}
-        queue.sent(1, vec![put("a")]);
         queue.tick();
         assert_eq!(queue.asked.len() + queue.requests.capacity(), 0);
-        assert_eq!(acked(&mut queue, 1), [put("a")]);
+        assert_eq!(queue.acked(1, Planted::NONE), [copy]);
     }
 
     #[test]
     fn what_was_sent_or_taken_in_under_another_view_counts_for_nothing() {
-        let mut queue = PeerQueue::default();
-        queue.sent(1, vec![put("a")]);
+        let (mut queue, _) = with_frame();
         let copies = KeptCopies::Kept { except: Vec::new() };
         queue.owe_ack(FrameAck { number: 7, copies });
         queue.clear();
-        assert_eq!(acked(&mut queue, 1), []);
+        assert_eq!(queue.acked(1, Planted::NONE), []);
         assert!(!queue.is_in_flight());
         let copies = KeptCopies::Void;
         assert_eq!(

@@ -2,11 +2,12 @@
 //! waits for, go into a frame. Repair should finish soon without stalling clients. So a frame has
 //! about as many repair copies as messages that clients wait for. Clients then keep about half of a
 //! busy machine, however many they are and wherever the copies go, and a busy node repairs no
-//! slower. The next copies wait until the peer has acknowledged this frame.
+//! slower. The bytes of repair in flight are limited too, since a call waits behind them.
 //!
 //! Rule: **Repair pacing** (frames).
 
 use super::frame::FRAME_BYTES;
+use crate::engine::Engine;
 
 /// How many more repair copies than awaited messages go into a frame, since there may be few
 /// awaited messages.
@@ -21,6 +22,14 @@ const LEAVE_FACTOR: usize = 8;
 
 /// Every frame has space for this many bytes of repair copies.
 const BYTES_MIN: usize = 32 * 1024;
+
+/// With this many bytes of repair in flight to a peer, a shard adds no more. The four shards then
+/// fill a link of 1 Gbit/s with a round trip of up to 4 ms, and delay a call by at most that long.
+pub(super) const IN_FLIGHT_BYTES: usize = 128 * 1024;
+
+/// An offer counts the bytes of its record, divided by this. So the copies that a peer wants arrive
+/// long before it asks another holder.
+pub(super) const OFFER_DIVISOR: usize = 16;
 
 /// Backpressure: when this many repair copies (one frame) are queued for one peer, the shard looks
 /// for no more. The copies must still be in the CPU cache when they are sent.
@@ -37,9 +46,14 @@ pub(super) struct RepairBudget {
 
 impl RepairBudget {
     /// The budget of a frame that has `awaited` messages, of `bytes` bytes, that clients wait for.
+    pub(super) fn beside(awaited: usize, bytes: usize, engine: &Engine) -> Self {
+        let is_urgent = !engine.view().leaving.is_empty();
+        Self::of(awaited, bytes, engine.held_bytes() > 0, is_urgent)
+    }
+
     /// `is_asked`: clients wait for the shard, though perhaps for nothing in this frame.
     /// `is_urgent`: a leaving node waits for the copies.
-    pub(super) fn beside(awaited: usize, bytes: usize, is_asked: bool, is_urgent: bool) -> Self {
+    fn of(awaited: usize, bytes: usize, is_asked: bool, is_urgent: bool) -> Self {
         let times = if is_urgent { LEAVE_FACTOR } else { 1 };
         let count = if is_asked || awaited > 0 {
             awaited + EXTRA_COPIES * times
@@ -58,7 +72,7 @@ mod tests {
     use super::*;
 
     fn pace(awaited: usize, bytes: usize, is_asked: bool) -> (usize, usize) {
-        let RepairBudget { count, bytes } = RepairBudget::beside(awaited, bytes, is_asked, false);
+        let RepairBudget { count, bytes } = RepairBudget::of(awaited, bytes, is_asked, false);
         (count, bytes)
     }
 
@@ -82,7 +96,7 @@ mod tests {
     fn a_node_that_leaves_waits_for_fewer_frames_and_clients_for_no_longer_ones() {
         for is_asked in [false, true] {
             let (normal, bytes) = pace(0, 0, is_asked);
-            let hurried = RepairBudget::beside(0, 0, is_asked, true);
+            let hurried = RepairBudget::of(0, 0, is_asked, true);
             assert_eq!(
                 (hurried.count, hurried.bytes),
                 (LEAVE_FACTOR * normal, bytes)

@@ -33,6 +33,8 @@ pub struct Settings {
     pub swept_at_once: Option<usize>,
     /// For checks with small states: the size in bytes from which a keeper gets only a patch.
     pub large_from: Option<usize>,
+    /// For checks with small states: the size in bytes from which repair offers a copy first.
+    pub offered_from: Option<usize>,
     /// A rule that is broken on purpose.
     pub planted: Planted,
 }
@@ -50,6 +52,7 @@ impl Default for Settings {
             has_disk: false,
             swept_at_once: None,
             large_from: None,
+            offered_from: None,
             planted: Planted::NONE,
         }
     }
@@ -71,6 +74,9 @@ impl Settings {
         }
         if let Some(bytes) = self.large_from {
             engine.large_from(bytes);
+        }
+        if let Some(bytes) = self.offered_from {
+            engine.offer_from(bytes);
         }
         engine
     }

@@ -14,4 +14,4 @@ pub use member::{ClusterConfig, Hosts, Member, OLDEST_RELEASE, OnPossibleLoss, P
 pub use node::{ClusterId, NodeId, NodeName, StoreId};
 pub use page_types::{PAGE_TYPES, is_page};
 pub use request_id::RequestId;
-pub use time::{Epoch, Millis, ViewId};
+pub use time::{DurableSince, Epoch, Millis, ViewId};

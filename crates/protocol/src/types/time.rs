@@ -86,3 +86,14 @@ impl std::ops::Sub for Millis {
         Self(self.0.saturating_sub(other.0))
     }
 }
+
+/// How a durable call began. The rule is in `durability/since.rs`. The default marks no request.
+///
+/// The least of several stands for all of them, so the order of the fields matters.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct DurableSince {
+    /// The epoch of the call's node.
+    pub epoch: Epoch,
+    /// Whether the owner is asked to hold the reply.
+    pub is_by_copies: bool,
+}

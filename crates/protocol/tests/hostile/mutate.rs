@@ -8,7 +8,7 @@ use statekeeper_protocol::codec;
 use statekeeper_protocol::dedup::OpenIds;
 use statekeeper_protocol::delta::{Delta, DeltaPiece};
 use statekeeper_protocol::engine::{
-    CallAnswer, DelegatedReply, Located, Msg, Page, Patch, Report, Request, Selection,
+    CallAnswer, DelegatedReply, KeyVersion, Located, Msg, Page, Patch, Report, Request, Selection,
 };
 use statekeeper_protocol::types::{ActorKind, Epoch, Key, NodeId, RequestId};
 
@@ -132,6 +132,9 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         },
         Msg::PutAck { key, gen_, ver }
         | Msg::HoldAck { key, gen_, ver }
+        | Msg::Offer { key, gen_, ver }
+        | Msg::Sync(KeyVersion { key, gen_, ver })
+        | Msg::Synced(KeyVersion { key, gen_, ver })
         | Msg::Erase { key, gen_, ver } => match rng.between(0, 3) {
             0 => *key = some_key(rng, all),
             1 => *gen_ = Epoch(number(rng, gen_.0)),
@@ -145,11 +148,12 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
             key,
             token,
             request,
-        } => match rng.between(0, 5) {
+        } => match rng.between(0, 6) {
             0 => *key = some_key(rng, all),
             1 => *token = number(rng, *token),
             2 => request.id = None,
             3 => request.again = !request.again,
+            4 => request.is_durable = !request.is_durable,
             _ => request.payload = some_data(rng),
         },
         Msg::Reply { token, answer } => {
@@ -179,6 +183,7 @@ fn twist(rng: &mut Rng, msg: &mut Msg, all: &[Key]) {
         | Msg::Full { key }
         | Msg::Unavailable { key }
         | Msg::Reserve { key, .. }
+        | Msg::Want { key }
         | Msg::Changed { key } => *key = some_key(rng, all),
         Msg::Report { key, report } => match rng.between(0, 2) {
             0 => *key = some_key(rng, all),
@@ -230,7 +235,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
     let data = some_data(rng);
     let token = number(rng, 3);
     let node = rng.pick(nodes).expect("there are nodes");
-    match rng.between(0, 27) {
+    match rng.between(0, 31) {
         0 => Msg::Claim {
             key,
             passivations: token,
@@ -326,6 +331,7 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             gen_,
             ver,
             reply: data,
+            is_durable: rng.percent(50),
         }),
         22 => Msg::KeeperReply {
             token,
@@ -338,6 +344,10 @@ fn made_up(rng: &mut Rng, keys: &[Key], nodes: &[NodeId]) -> Msg {
             latest: RequestId(token.into()),
             distances: vec![ver, token],
         }),
+        26 => Msg::Offer { key, gen_, ver },
+        27 => Msg::Want { key },
+        28 => Msg::Sync(KeyVersion { key, gen_, ver }),
+        29 => Msg::Synced(KeyVersion { key, gen_, ver }),
         _ => Msg::Located {
             token,
             found: Some(Located {

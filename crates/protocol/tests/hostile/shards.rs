@@ -477,6 +477,7 @@ impl World {
                     CallAnswer::NotServing => "not serving",
                     CallAnswer::Full => "full",
                     CallAnswer::Unavailable => "unavailable",
+                    CallAnswer::DiskFailed => "disk failed",
                     CallAnswer::NotHosted => "not hosted",
                     CallAnswer::Unknown => "unknown",
                     CallAnswer::Quarantined(_) => "quarantined",

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use statekeeper_protocol::engine::{CallAnswer, Page};
+use statekeeper_protocol::engine::{CallAnswer, Page, Request};
 use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::{ActorKind, Key, NodeId, RequestId};
+use statekeeper_protocol::types::{ActorKind, DurableSince, Key, NodeId, RequestId};
 
 use super::calls::{Call, Counted, Extra, OpId, Reply, Sort, key, shard_of};
 use super::cluster::{Cluster, Event};
@@ -217,8 +217,11 @@ impl Cluster {
 
     /// Sends a call to a node on behalf of a client.
     fn ask(&mut self, p: u64, token: u64, call: &Call, id: Option<RequestId>) {
-        let (key, request) = (key(call.key), call.request(id));
-        if self.calls_directly(p, &key) {
+        self.send_request(p, token, key(call.key), call.request(id));
+    }
+
+    fn send_request(&mut self, p: u64, token: u64, key: Key, request: Request) {
+        if !request.is_durable && self.calls_directly(p, &key) {
             return self.queue(p, key, Some(token), request);
         }
         self.shard(
@@ -367,6 +370,7 @@ impl Cluster {
             CallAnswer::Overloaded
             | CallAnswer::Leaving
             | CallAnswer::NotServing
+            | CallAnswer::DiskFailed
             | CallAnswer::Full
             | CallAnswer::Unavailable
             | CallAnswer::NotHosted => {
@@ -423,9 +427,19 @@ impl Cluster {
 
     /// Makes a call without an id, with a token like that of [`Self::probe`].
     pub fn ask_once(&mut self, process: u64, call: &Call) -> u64 {
+        self.ask_durably(process, call, DurableSince::default())
+    }
+
+    /// The same for a durable call.
+    pub fn ask_durably(&mut self, process: u64, call: &Call, since: DurableSince) -> u64 {
         let token = self.clients.token();
         self.clients.probes.insert(token, None);
-        self.ask(process, token, call, None);
+        self.send_request(
+            process,
+            token,
+            key(call.key),
+            since.mark(call.request(None)),
+        );
         token
     }
 }

@@ -122,6 +122,7 @@ pub enum ToMembers {
         complete: bool,
     },
     Renew(Epoch),
+    Expedite,
     Leave,
 }
 
@@ -198,6 +199,7 @@ impl Cluster {
             plan.pauses = 60;
         }
         plan.has_frontends = seed % 8 == 6;
+        plan.is_upgraded = !seed.is_multiple_of(3);
         if seed.is_multiple_of(2) {
             plan.large_from = 0;
         }
@@ -284,7 +286,11 @@ impl Cluster {
             Event::ShardsTick(p) if !self.processes.contains_key(&p) => {}
             Event::ShardsTick(p) => {
                 let now_ms = self.wall_clock_ms();
+                let failed = self.failed_disks(p);
                 for shard in 0..SHARDS {
+                    if self.plan.has_disks {
+                        self.shard(p, shard, Input::FailedDisks(failed.clone()));
+                    }
                     self.shard(p, shard, Input::Tick { now_ms });
                     self.offer_passivation(p, shard);
                     self.move_actors(p, shard);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::membership::{self, MembershipRecord};
-use statekeeper_protocol::types::{Epoch, NodeId};
+use statekeeper_protocol::types::{DurableSince, Epoch, NodeId};
 use statekeeper_protocol::{durability, shard};
 
 use super::calls::{Call, OpId, key, shard_of};
@@ -75,6 +75,8 @@ struct Asked {
     call: Call,
     at: u64,
     epoch: Epoch,
+    /// None unless the call is durable.
+    since: Option<DurableSince>,
 }
 
 impl Client {
@@ -275,10 +277,13 @@ impl Run {
                 .on_disk
                 .may_delete(at, call.op, cluster.now + LATE);
         }
+        let is_durable = !self.swaps_stores && cluster.rng.percent(30);
+        let since = is_durable.then(|| cluster.durable_since(process));
         Some(Doing::Waits(Asked {
+            since,
             at: cluster.now,
             epoch: cluster.processes[&process].members.view().epoch,
-            token: cluster.ask_once(process, &call),
+            token: cluster.ask_durably(process, &call, since.unwrap_or_default()),
             process,
             call,
         }))
@@ -287,9 +292,7 @@ impl Run {
     fn check_answer(&mut self, at: usize, asked: Asked) -> Option<Doing> {
         let is_free = |client: &Client| !matches!(client.doing, Doing::AwaitsDurable(..));
         // A node with a memory budget needs its single durability wait for itself.
-        let may_await_durable = !self.swaps_stores
-            && !self.cluster.plan.has_budgets
-            && self.clients.iter().all(is_free);
+        let may_await_round = !self.cluster.plan.has_budgets && self.clients.iter().all(is_free);
         let (cluster, client) = (&mut self.cluster, &mut self.clients[at]);
         let Some(counted) = cluster.clients.probes[&asked.token].clone() else {
             if cluster.clients.unavailable.remove(&asked.token) {
@@ -375,7 +378,11 @@ impl Run {
                 changes: None,
             });
         }
-        (may_await_durable && cluster.rng.percent(30)).then(|| {
+        if !cluster.needs_sync_round(asked.process, asked.since?) {
+            cluster.checker.on_disk.is_written(seen);
+            return None;
+        }
+        may_await_round.then(|| {
             let durable = durability::Input::Durable { since: asked.epoch };
             cluster.members(asked.process, membership::Input::Disk(durable));
             Doing::AwaitsDurable(asked.process, seen)

@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::durability::{
     Checkpoint, Compaction, Effect, Input, Manifest, StoreInfo, StoreSummary,
 };
 use statekeeper_protocol::engine::{CheckpointEnd, RecordSink, RecoveredRecords};
-use statekeeper_protocol::types::{ActorKind, Epoch, Key, StoreId};
+use statekeeper_protocol::types::{ActorKind, DurableSince, Epoch, Key, NodeName, StoreId};
 use statekeeper_protocol::{SHARDS, membership, shard};
 
 use super::calls::shard_of;
@@ -290,6 +291,32 @@ impl Cluster {
         self.after(delay, Event::Disk(p));
     }
 
+    /// How a durable call of that process begins now: see `runtime/client/durable.rs`.
+    pub(super) fn durable_since(&self, p: u64) -> DurableSince {
+        let (process, planted) = (&self.processes[&p], self.plan.planted);
+        let (members, now) = (&process.members, process.clock(self.now));
+        let conditions = ClusterConditions::default().next(process.id(), members.view(), &[], 0);
+        DurableSince::of(&conditions, &members.disk_progress(now), planted)
+    }
+
+    /// Whether the reply to a durable call, which that process has now, needs a sync round.
+    pub(super) fn needs_sync_round(&mut self, p: u64, since: DurableSince) -> bool {
+        let epoch = self.processes[&p].members.view().epoch;
+        let needs = since.needs_sync_round(epoch, self.plan.planted);
+        if !needs {
+            self.count("replies that are durable by copies");
+        }
+        needs
+    }
+
+    /// The members whose disks that process knows to be marked failed.
+    pub(super) fn failed_disks(&self, p: u64) -> Vec<NodeName> {
+        let process = &self.processes[&p];
+        let statuses = process.members.disk_progress(process.clock(self.now));
+        let failed = statuses.into_iter().filter(|it| it.is_failed);
+        failed.map(|it| it.node).collect()
+    }
+
     /// Checks that a member has marked its disk failed, if that has hung for long enough.
     pub(super) fn check_hung_disk(&mut self, p: u64) {
         let is_due = self.checker.hung_disks.is_due(p, self.now);
@@ -448,6 +475,9 @@ impl Cluster {
             (in_progress.checkpoint.incarnation, in_progress.began),
         );
         writer.has_records = false;
+        for at in (0..SHARDS).filter(|at| ends[*at].is_awaited) {
+            self.tell_shard(p, at, shard::Input::Written(in_progress.checkpoint.number));
+        }
         if compacted.is_some() {
             self.count("compactions");
         }

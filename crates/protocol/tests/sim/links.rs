@@ -23,8 +23,10 @@ impl Cluster {
         if self.plan.has_frontends && place % 2 == 1 {
             me.hosts = Hosts::of(&[]).expect("no names are not too many");
         }
-        if self.plan.has_workflows {
+        if self.plan.is_upgraded || self.plan.has_workflows {
             me.level = PROTOCOL_LEVEL;
+        }
+        if self.plan.has_workflows {
             me.stopped_gracefully = before.filter(|_| self.stopped_gracefully.remove(&place));
         }
         me.site = Some(Site {

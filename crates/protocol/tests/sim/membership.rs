@@ -1,5 +1,6 @@
 //! The driver of a node's membership: feeds the state machine its inputs, and executes its effects.
 
+use statekeeper_protocol::durability;
 use statekeeper_protocol::membership::{self, Status};
 use statekeeper_protocol::shard::Input;
 use statekeeper_protocol::types::NodeId;
@@ -279,6 +280,9 @@ impl Cluster {
         };
         match item {
             ToMembers::Renew(epoch) => self.members(p, membership::Input::Renew(epoch)),
+            ToMembers::Expedite => {
+                self.members(p, membership::Input::Disk(durability::Input::Expedite))
+            }
             ToMembers::Progress {
                 shard,
                 epoch,

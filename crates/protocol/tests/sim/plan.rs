@@ -78,6 +78,9 @@ pub struct Plan {
     pub has_exports: bool,
     /// From this state size in bytes, a keeper gets only a patch.
     pub large_from: usize,
+    /// Whether the nodes are of this release, and so have its rules. With workflows they always
+    /// are.
+    pub is_upgraded: bool,
     /// Whether every second node hosts no actor types, and forwards all requests.
     pub has_frontends: bool,
     /// Whether the cluster bootstraps with a number of nodes, instead of waiting for names.
@@ -158,6 +161,7 @@ impl Plan {
             has_watchers: false,
             has_exports: false,
             large_from: usize::MAX,
+            is_upgraded: false,
             has_frontends: false,
             by_number: false,
             absence: Millis(600_000),

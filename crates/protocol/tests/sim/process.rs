@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use statekeeper_protocol::SHARDS;
-use statekeeper_protocol::engine::Engine;
+use statekeeper_protocol::engine::{CallAnswer, Engine};
 use statekeeper_protocol::membership::{Members, MembershipRecord, Timings};
 use statekeeper_protocol::shard::{Leased, Settings, Shard, TICK_MS};
 use statekeeper_protocol::types::{ClusterId, Epoch, Key, Member, Millis, NodeId};
@@ -40,6 +40,10 @@ pub struct Driven {
     pub will_repair: bool,
     /// Whether the node waits for the shard to become quiet.
     pub is_quiescing: bool,
+    /// The replies that waited only for disks after the last step.
+    pub durable_replies: Vec<CallAnswer>,
+    /// The durable replies that other nodes have delegated to it.
+    pub delegated: Vec<CallAnswer>,
     /// The actors that the shard wants to passivate.
     pub stateless: Vec<(Key, Epoch)>,
 }
@@ -58,6 +62,7 @@ impl Driven {
             timeout_ticks: (timeout_ms / TICK_MS) as u32,
             swept_at_once: Some(plan.swept_at_once),
             large_from: Some(plan.large_from),
+            offered_from: Some(plan.large_from),
             has_disk: plan.has_disks,
             planted: plan.planted,
             ..Settings::default()
@@ -66,6 +71,8 @@ impl Driven {
             shard: Shard::new(me.clone(), view.clone(), settings),
             me: me.clone(),
             will_send: false,
+            durable_replies: Vec::new(),
+            delegated: Vec::new(),
             will_repair: false,
             is_quiescing: false,
             stateless: Vec::new(),

@@ -4,7 +4,7 @@
 use std::mem::{replace, take};
 
 use statekeeper_protocol::engine::{BarrierProgress, CallAnswer, DelegatedReply, Msg};
-use statekeeper_protocol::shard::{Deadline, Effect, Input, Leased, OpenLinks, Shard, ShardFrame};
+use statekeeper_protocol::shard::{Deadline, Effect, FrameLinks, Input, Leased, Shard, ShardFrame};
 use statekeeper_protocol::types::{Epoch, Key, NodeId};
 use statekeeper_protocol::{SHARDS, membership};
 
@@ -14,6 +14,16 @@ use super::invariants::Copies;
 use super::network::{Frame, Page, Payload};
 use super::process::{Driven, Leaving, Process};
 use super::trace;
+
+/// The links of the shard with that index. Half of the shards have a window, as to a distant peer,
+/// and the others have one frame in flight.
+struct ShardLinks(usize);
+
+impl FrameLinks for ShardLinks {
+    fn may_ask(&mut self, _: &NodeId, is_in_flight: bool) -> bool {
+        !is_in_flight || self.0.is_multiple_of(2)
+    }
+}
 
 impl Cluster {
     /// Passes an event between the components of a node: in order, and delayed by the node's
@@ -129,6 +139,12 @@ impl Cluster {
             .shard
             .receive_frame(lease, arrived)
             .expect("every message can be read");
+        driven
+            .delegated
+            .extend(page.0.iter().filter_map(|msg| match msg {
+                Msg::Delegate(it) if it.is_durable => Some(CallAnswer::Reply(it.reply.clone())),
+                _ => None,
+            }));
         if is_early {
             self.count("early frames");
         }
@@ -136,6 +152,7 @@ impl Cluster {
         for msg in page.0 {
             match msg {
                 Msg::Patch(_) => self.count("patches"),
+                Msg::Want { .. } => self.count("offered copies"),
                 Msg::Erase { .. } => self.count("tombstones dropped"),
                 Msg::Reply { answer, .. } => relayed.push(answer),
                 // The clients' checks judge these replies.
@@ -155,7 +172,8 @@ impl Cluster {
         while let Some(process) = self.processes.get_mut(&p) {
             let (driven, mut page) = (&mut process.shards[shard], Page::default());
             let cluster = driven.engine().view().cluster;
-            let Some((peer, head)) = driven.shard.next_frame(&mut OpenLinks, &mut page) else {
+            let Some((peer, head)) = driven.shard.next_frame(&mut ShardLinks(shard), &mut page)
+            else {
                 driven.will_send = false;
                 return self.plan_ahead(p, shard);
             };
@@ -189,7 +207,13 @@ impl Cluster {
         let Some(process) = self.processes.get_mut(&p) else {
             return;
         };
-        let machine = &mut process.shards[shard].shard;
+        // A reply that waits for disks counts when that wait begins, since the wait only delays it.
+        let driven = &mut process.shards[shard];
+        let held = driven.engine().durable_replies().cloned();
+        let held = Vec::from_iter(held.map(CallAnswer::Reply));
+        let counted = replace(&mut driven.durable_replies, held.clone());
+        let relayed = &[relayed, &counted, &driven.delegated].concat();
+        let machine = &mut driven.shard;
         let effects: Vec<Effect> = std::iter::from_fn(|| machine.next_effect()).collect();
         // An answer to a peer counts when it is queued. By the time it is sent, the actor may be
         // passivated.
@@ -206,7 +230,11 @@ impl Cluster {
                 self.after(delay, Event::Flush { process: p, shard });
             }
         }
-        for answer in answers {
+        for answer in answers
+            .into_iter()
+            .chain(held)
+            .filter(|it| !counted.contains(it))
+        {
             self.owner_answers(p, shard, &answer);
         }
         for effect in effects {
@@ -307,6 +335,7 @@ impl Cluster {
             Effect::BackedUp { token } => self.end_wait(p, token, true),
             Effect::NotBackedUp { token } => self.end_wait(p, token, false),
 
+            Effect::WantCheckpoint => self.send_to_membership(p, ToMembers::Expedite),
             Effect::FrameTimedOut(_) => self.count("frames timed out"),
             Effect::ShowView(peer) => {
                 let (view, asked) = (driven.engine().view().clone(), Epoch(0));

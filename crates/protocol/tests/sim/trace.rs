@@ -13,7 +13,7 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
     let describe_outcome = |ran| describe_outcome(ran, has_workflows);
     Some(match input {
         Input::Move { .. } | Input::Headroom(_) | Input::DropSurplus => format!("{input:?}"),
-        Input::Tick { .. } | Input::Refuse => return None,
+        Input::Tick { .. } | Input::Refuse | Input::FailedDisks(_) => return None,
         Input::Call {
             token,
             key,
@@ -42,6 +42,7 @@ pub fn input(input: &Input, has_workflows: bool) -> Option<String> {
         Input::Restore(_) => "takes the records of its disk".to_owned(),
         Input::Locate { .. }
         | Input::Purged(_)
+        | Input::Written(_)
         | Input::List { .. }
         | Input::Cancel { .. }
         | Input::AnsweredEarly { .. }
@@ -88,6 +89,7 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
             CallAnswer::Overloaded
             | CallAnswer::Leaving
             | CallAnswer::NotServing
+            | CallAnswer::DiskFailed
             | CallAnswer::Full
             | CallAnswer::Unavailable
             | CallAnswer::NotHosted
@@ -108,6 +110,10 @@ pub fn message(msg: &Msg, has_workflows: bool) -> String {
         | Msg::Full { .. }
         | Msg::Unavailable { .. }
         | Msg::Reserve { .. }
+        | Msg::Offer { .. }
+        | Msg::Want { .. }
+        | Msg::Sync(_)
+        | Msg::Synced(_)
         | Msg::Delegate(_)
         | Msg::KeeperReply { .. }
         | Msg::CachedReply { .. }

@@ -8,6 +8,7 @@ use futures_util::future::{Either, select};
 use serde::Serialize;
 
 use crate::call::{CallFailure, Transient};
+use crate::error::CallError;
 use crate::error::Crash;
 use crate::gen_server::GenServer;
 use crate::protocol::attempts::{Candidate, Evidence, MessageId, Ruling};
@@ -141,11 +142,17 @@ impl<S: Serialize + Send + 'static> Live<S> {
             return Err(NotRun::Later);
         }
         let (key, version) = (instance.key.borrowed(), instance.version(self.backup.ver()));
-        // A failed disk stops no timer, so the attempt then goes without it.
-        let backed_up = match message.needs_fsync(&conditions) && transport.begin_durable().is_ok()
-        {
-            true => transport.durable(key, version, None).await,
-            false => transport.backed_up(key, version, None).await,
+        let needs_fsync = message.needs_fsync(&conditions) && transport.begin_durable().is_ok();
+        let durable = match needs_fsync {
+            true => Some(transport.durable(key, version, None).await),
+            false => None,
+        };
+        let backed_up = match durable {
+            // A failed disk stops no timer, so the attempt then goes without it.
+            None | Some(Err(CallError::Suspended(_))) => {
+                transport.backed_up(key, version, None).await
+            }
+            Some(durable) => durable,
         };
         backed_up.map_err(|_| NotRun::Later)?;
         // Any outcome, even a panic, shows that the message crashes no node.

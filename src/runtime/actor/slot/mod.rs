@@ -159,7 +159,7 @@ impl<G: GenServer> ActorSlot<G> {
             self.shard.inbox.put(ToShard::Ran { actor, ran });
             return;
         };
-        match self.answer_to_read(ran, ver) {
+        match self.answer_to_read(&caller.request, ran, ver) {
             // The client may have stopped waiting.
             Ok(answer) => drop(caught(|| caller.reply_tx.send(answer))),
             Err(ran) => self.report_served(caller, ran),
@@ -224,15 +224,14 @@ impl<G: GenServer> ActorSlot<G> {
     }
 
     /// The answer to a read, if the client may have it now: the state that was read is replicated,
-    /// and this node holds the lease.
+    /// this node holds the lease, and the read waits for no disk.
     ///
     /// # Errors
     /// Returns the outcome of the call if the shard must answer.
-    fn answer_to_read(&self, ran: Ran, ver: u64) -> Result<CallAnswer, Ran> {
+    fn answer_to_read(&self, request: &Request, ran: Ran, ver: u64) -> Result<CallAnswer, Ran> {
+        let may_answer = || !request.is_durable && self.instance.may_answer(ver, &self.shard.lease);
         match ran {
-            Ran::Done { reply, data: None } if self.instance.may_answer(ver, &self.shard.lease) => {
-                Ok(CallAnswer::Reply(reply))
-            }
+            Ran::Done { reply, data: None } if may_answer() => Ok(CallAnswer::Reply(reply)),
             ran => Err(ran),
         }
     }
@@ -349,12 +348,14 @@ impl<G: GenServer> Resident for ActorSlot<G> {
             casts,
         } = served;
         self.instance.set_used(self.shard.now());
-        let reply = self.with_casts(ver, casts, || match self.answer_to_read(ran, ver) {
-            Ok(answer) => CallReply::Now(answer),
-            Err(ran) => {
-                let (caller, wait) = self.caller(request, queued, client);
-                self.report_served(caller, ran);
-                CallReply::Later(wait)
+        let reply = self.with_casts(ver, casts, || {
+            match self.answer_to_read(&request, ran, ver) {
+                Ok(answer) => CallReply::Now(answer),
+                Err(ran) => {
+                    let (caller, wait) = self.caller(request, queued, client);
+                    self.report_served(caller, ran);
+                    CallReply::Later(wait)
+                }
             }
         });
         if self.release(actor, health) {

@@ -24,6 +24,7 @@ use tokio::sync::oneshot;
 use crate::log::{debug, error, info};
 use crate::protocol::SHARDS;
 use crate::protocol::dedup::REMEMBERED_MS;
+use crate::protocol::durability;
 use crate::protocol::engine::{BarrierProgress, CallAnswer, PREFETCHED, Ran, Request};
 use crate::protocol::shard::{
     Cast, Deadline, Effect, Input, Leased, Settings, Shard, ShardFrame, TICK_MS,
@@ -46,7 +47,7 @@ use super::{casts, links};
 use crate::runtime::actor::activation::Instance;
 use crate::runtime::client::pending_replies::{PendingReplies, ReplySender, in_ticks};
 use crate::runtime::disk_writer::checkpoint_job::CheckpointJob;
-use crate::runtime::inbox::messages::{ToMembers, ToShard};
+use crate::runtime::inbox::messages::{ToDisks, ToMembers, ToShard};
 use crate::runtime::shared::Shared;
 
 /// How many rounds of the event loop a shard runs before it yields to other tasks.
@@ -324,6 +325,8 @@ impl Driver {
             ToShard::Synced(epoch) => self.step(Input::Synced(epoch)),
             ToShard::Checkpoint(job) => self.checkpoint = job.advance(&mut self.shard),
             ToShard::Restore(recovered) => self.step(Input::Restore(recovered)),
+            ToShard::FailedDisks(nodes) => self.step(Input::FailedDisks(nodes)),
+            ToShard::Written(number) => self.step(Input::Written(number)),
             ToShard::Purged(epoch) => self.step(Input::Purged(epoch)),
             ToShard::Tick => self.tick(),
             ToShard::Quiesce(reply_tx) => {
@@ -346,6 +349,7 @@ impl Driver {
                 self.is_evacuating = false;
                 self.handle.residents.set_open(true);
                 self.step(Input::Reset { me, view });
+                self.step(Input::FailedDisks(self.shared.disk.failed()));
             }
         }
     }
@@ -540,6 +544,11 @@ impl Driver {
                 let _ = self.handlers.remove(token as usize).send(());
             }
             Effect::NotBackedUp { token } => drop(self.handlers.remove(token as usize)),
+
+            Effect::WantCheckpoint => {
+                let expedite = ToDisks::Input(durability::Input::Expedite);
+                shared.members.push(ToMembers::Disk(expedite));
+            }
 
             Effect::FrameTimedOut(peer) => shared.network.time_out_frame(&peer, shard),
             Effect::ShowView(peer) => shared.network.show_view(&peer, self.shard.engine().view()),

@@ -6,7 +6,7 @@ use crate::error::CallError;
 use crate::protocol::blob::Blob;
 use crate::protocol::sends::{Courier, CourierEffect, CourierInput, Purpose};
 use crate::protocol::shard::requests;
-use crate::protocol::types::{Epoch, NodeId};
+use crate::protocol::types::{DurableSince, NodeId};
 
 use super::super::clients::{SimClient, SimRequest};
 use super::super::faults::FaultPoint;
@@ -39,7 +39,7 @@ impl SimDriver {
         }
         let input = CourierInput::Answered {
             purpose,
-            since: Epoch(0),
+            since: DurableSince::default(),
             reply: call::read_send_reply(outcome),
         };
         self.schedule_now(DriverEvent::Courier(node, input));

@@ -507,9 +507,10 @@ impl SimDriver {
             // In a simulation every read goes through its shard, and nothing locates or lists
             // actors.
             Effect::Readable { .. } | Effect::Found { .. } | Effect::Listed { .. } => {}
-            // These effects are for the membership, the links and other shards, which are not
-            // simulated.
+            // These effects are for the membership, the links, the disks and other shards, which
+            // are not simulated.
             Effect::FrameTimedOut(_)
+            | Effect::WantCheckpoint
             | Effect::ShowView(_)
             | Effect::WantView(_)
             | Effect::Progress(..)

@@ -12,6 +12,7 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use crate::support::lock;
 
@@ -68,7 +69,9 @@ impl Shared {
         node: usize,
         private: SocketAddr,
     ) -> io::Result<()> {
-        let socket = socket_of(client.peer_addr()?, client.local_addr()?);
+        // The table of sockets may be long, and all links share this thread.
+        let (local, remote) = (client.peer_addr()?, client.local_addr()?);
+        let socket = spawn_blocking(move || socket_of(local, remote)).await?;
         let mut server = TcpStream::connect(private).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;

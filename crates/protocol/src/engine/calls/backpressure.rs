@@ -5,8 +5,8 @@
 //! Rule: **Backpressure** (retries).
 //!
 //! The rule owns no state. [`RequestIntake`] counts a request in [`PendingRequests`], and queues it
-//! in the slot of its key if the actor runs here. It reads the unrouted requests, the moves and the
-//! leave state.
+//! in the slot of its key if the actor runs here. It reads the unrouted requests, the replies that
+//! wait for disks, the moves and the leave state.
 
 use crate::defect::{Defect, Planted};
 use crate::engine::effect::Effects;
@@ -15,6 +15,7 @@ use crate::engine::queues::moves::Moves;
 use crate::engine::queues::pending::{Origin, PendingRequest, PendingRequests};
 use crate::engine::queues::unrouted::Unrouted;
 use crate::engine::replication::actor;
+use crate::engine::replication::durable::UnsyncedReplies;
 use crate::engine::replication::leave::LeaveState;
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Slots, Swept};
@@ -36,6 +37,7 @@ pub(crate) struct RequestIntake<'a> {
     pub(crate) pending_requests: &'a mut PendingRequests,
     pub(crate) slots: &'a mut Slots,
     pub(crate) unrouted: &'a Unrouted,
+    pub(crate) durable: &'a UnsyncedReplies,
     pub(crate) moves: &'a Moves,
     pub(crate) leave: &'a LeaveState,
     pub(crate) planted: Planted,
@@ -80,10 +82,15 @@ impl RequestIntake<'_> {
             && let Some(own) = &mut own
             && let Some(first) = own.requests_mut().find(|p| p.request().is_same(&request))
         {
+            first.adopt_durability(&request);
             self.pending_requests.readdress(first, origin);
             return None;
         }
-        let of_key = own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
+        let mut of_key =
+            own.as_ref().map_or(0, |own| own.running.len()) + self.unrouted.count(&key);
+        if request.is_durable {
+            of_key += self.durable.slow_count(&key);
+        }
         // A committed read does not stay in the actor's queue.
         let is_queued = own.is_none() || !request.is_committed_read();
         if !self.pending_requests.has_capacity_for(&request)

@@ -20,12 +20,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::defect::Defect;
-use crate::engine::containers::index::Index;
 use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Msg;
 use crate::engine::queues::pending::{PendingRequest, PendingRequests};
 use crate::engine::request::CallAnswer;
+use crate::maps::Index;
 use crate::types::{Key, NodeId, NodeName, spread};
 use crate::view::View;
 

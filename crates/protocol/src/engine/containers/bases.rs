@@ -1,4 +1,4 @@
-//! The base versions for delta replication: the large states that a peer is known to have.
+//! The base versions for delta replication: the large states that were last sent to a peer.
 
 use std::collections::BTreeMap;
 
@@ -15,27 +15,13 @@ type VersionedState = (Epoch, u64, Blob);
 /// The large states that were sent to one peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Bases {
-    of: BTreeMap<Key, Base>,
+    of: BTreeMap<Key, VersionedState>,
     bytes: usize,
-}
-
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-struct Base {
-    /// The last version that the peer has acknowledged.
-    acked: Option<VersionedState>,
-    /// The last version that was sent.
-    sent: Option<VersionedState>,
 }
 
 impl Bases {
     pub(crate) fn is_empty(&self) -> bool {
         self.of.is_empty()
-    }
-
-    /// The version of this generation that the peer has.
-    pub(crate) fn acked(&self, key: &Key, gen_: Epoch) -> Option<(u64, Blob)> {
-        let (of, ver, state) = self.of.get(key)?.acked.as_ref()?;
-        (*of == gen_).then(|| (*ver, state.clone()))
     }
 
     /// Evicts all versions if they exceed this many bytes.
@@ -45,34 +31,19 @@ impl Bases {
         }
     }
 
-    /// Records a version that is being sent.
-    pub(crate) fn send(&mut self, key: &Key, (gen_, ver): (Epoch, u64), state: Blob) {
-        self.limit_to(BYTES_MAX.saturating_sub(state.len()));
-        self.bytes += state.len();
-        let base = self.of.entry(key.clone()).or_default();
-        let before = base.sent.replace((gen_, ver, state));
-        self.bytes -= before.map_or(0, |(.., state)| state.len());
+    /// Records a version that is being sent, and returns the one that was sent before it.
+    pub(crate) fn replace(&mut self, key: &Key, sent: VersionedState) -> Option<VersionedState> {
+        let before = self.forget(key);
+        self.limit_to(BYTES_MAX.saturating_sub(sent.2.len()));
+        self.bytes += sent.2.len();
+        self.of.insert(key.clone(), sent);
+        before
     }
 
-    /// Drops both versions of a key.
-    pub(crate) fn forget(&mut self, key: &Key) {
-        let Base { acked, sent } = self.of.remove(key).unwrap_or_default();
-        self.bytes -= acked
-            .iter()
-            .chain(&sent)
-            .map(|(.., it)| it.len())
-            .sum::<usize>();
-    }
-
-    /// Records that the peer has acknowledged this version.
-    pub(crate) fn keep(&mut self, key: &Key, (gen_, ver): (Epoch, u64)) {
-        let is_it = |(of, sent, _): &mut VersionedState| (*of, *sent) == (gen_, ver);
-        if let Some(base) = self.of.get_mut(key)
-            && let Some(sent) = base.sent.take_if(is_it)
-        {
-            let before = base.acked.replace(sent);
-            self.bytes -= before.map_or(0, |(.., state)| state.len());
-        }
+    /// Drops the version of a key, and returns it.
+    pub(crate) fn forget(&mut self, key: &Key) -> Option<VersionedState> {
+        let base = self.of.remove(key);
+        base.inspect(|(.., state)| self.bytes -= state.len())
     }
 }
 
@@ -82,19 +53,14 @@ mod tests {
     use crate::types::ActorKind;
 
     #[test]
-    fn a_version_counts_when_the_peer_keeps_it() {
-        let (key, gen_) = (Key::new(ActorKind(1), "a"), Epoch(1));
-        let mut bases = Bases::default();
-        let state = |ver: u64| Blob::from(ver.to_string().as_bytes());
-        bases.send(&key, (gen_, 1), state(1));
-        assert_eq!(bases.acked(&key, gen_), None);
-        bases.keep(&key, (gen_, 1));
-        bases.send(&key, (gen_, 2), state(2));
-        bases.send(&key, (gen_, 3), state(3));
-        bases.keep(&key, (gen_, 2));
-        assert_eq!(bases.acked(&key, gen_), Some((1, state(1))));
-        assert_eq!(bases.acked(&key, Epoch(2)), None);
+    fn each_version_is_the_base_of_the_next() {
+        let (key, mut bases) = (Key::new(ActorKind(1), "a"), Bases::default());
+        let state = |ver: u64| (Epoch(1), ver, Blob::from(ver.to_string().as_bytes()));
+        assert_eq!(bases.replace(&key, state(1)), None);
+        assert_eq!(bases.replace(&key, state(20)), Some(state(1)));
         assert_eq!(bases.bytes, 2);
+        assert_eq!(bases.forget(&key), Some(state(20)));
+        assert_eq!(bases, Bases::default());
     }
 
     #[test]
@@ -102,7 +68,7 @@ mod tests {
         let mut bases = Bases::default();
         let large = Blob::from(&vec![7; BYTES_MAX / 4][..]);
         for name in ["a", "b", "c", "d", "e"] {
-            bases.send(&Key::new(ActorKind(1), name), (Epoch(1), 1), large.clone());
+            bases.replace(&Key::new(ActorKind(1), name), (Epoch(1), 1, large.clone()));
         }
         assert_eq!((bases.of.len(), bases.bytes), (1, BYTES_MAX / 4));
         bases.limit_to(BYTES_MAX / 4);

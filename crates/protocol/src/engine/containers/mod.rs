@@ -2,7 +2,6 @@
 //! compares the larger ones with plain reference versions, input by input.
 
 pub(crate) mod bases;
-pub(crate) mod index;
 pub(crate) mod lagging;
 pub(crate) mod peer_requests;
 pub(crate) mod queue;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proptest::prelude::*;
 
-use super::index::Index;
 use super::lagging::{Lagging, Listed};
 use super::queue::Queue;
 use super::table::{SlotRole, SlotTable, Tagged};
+use crate::maps::Index;
 use crate::types::{ActorKind, Key};
 
 /// A slot that consists only of its role and a number.

@@ -71,7 +71,9 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
     let from_home = |what, key| is_home(layout, what, key, "from", from);
     match msg {
         Msg::Put { key, gen_, ver, .. } => put(layout, key.borrowed(), *gen_, *ver),
-        Msg::Hold { key, gen_, ver, .. } => hold(layout, key, *gen_, *ver),
+        Msg::Hold { key, gen_, ver, .. } | Msg::Offer { key, gen_, ver } => {
+            hold(layout, key, *gen_, *ver)
+        }
         Msg::PutAck { key, gen_, ver } => numbers("a PutAck", key, *gen_, *ver),
         Msg::HoldAck { key, gen_, ver } => numbers("a HoldAck", key, *gen_, *ver),
         Msg::Grant { key, gen_, ver, .. } => {
@@ -120,6 +122,9 @@ fn content(layout: &Layout, from: &NodeId, msg: &Msg) -> Result<(), String> {
         | Msg::Changed { .. }
         | Msg::ListKeys { .. }
         | Msg::Keys { .. }
+        | Msg::Want { .. }
+        | Msg::Sync(_)
+        | Msg::Synced(_)
         | Msg::Patch(_) => Ok(()),
     }
 }

@@ -1,9 +1,12 @@
-//! The engine's interface for checkpoints and restores, used by the driver of a node with a disk.
+//! The engine's interface for checkpoints, durable replies and restores, used by the driver of a
+//! node with a disk.
 
 use super::Engine;
 use crate::engine::effect::Effects;
+use crate::engine::messages::{KeyVersion, Msg};
+use crate::engine::request::Request;
 use crate::engine::slots::{CheckpointEnd, CompactionShare, RecordSink, RecoveredRecords};
-use crate::types::{ActorKind, Epoch};
+use crate::types::{ActorKind, Epoch, Key, NodeId, NodeName};
 use crate::view::View;
 
 impl Engine {
@@ -28,12 +31,71 @@ impl Engine {
         off_disk: &[ActorKind],
     ) {
         self.slots.begin_checkpoint(numbers, walk, off_disk);
+        self.durable.waiters.begin(numbers.0);
     }
 
     /// Copies the next records of the checkpoint. Returns the result once the checkpoint is
     /// finished.
     pub(crate) fn copy_next(&mut self, to: &mut impl RecordSink) -> Option<CheckpointEnd> {
-        self.slots.copy_next(to)
+        let is_awaited = self.durable.waiters.is_awaited();
+        let end = self.slots.copy_next(to)?;
+        Some(CheckpointEnd { is_awaited, ..end })
+    }
+
+    /// Answers those who have waited for a checkpoint, which is durable now.
+    pub(crate) fn written(&mut self, leased: bool, number: u64, out: &mut dyn Effects) {
+        let waiters = self.durable.waiters.written(number, self.cx.planted);
+        for (owner, version) in waiters.syncs {
+            if owner != *self.cx.layout.me() {
+                out.send(&owner, Msg::Synced(version));
+                continue;
+            }
+            let before = self.synced(&owner, &version, out);
+            let key = self.touch(&version.key, out);
+            if let Some(owner) = self.owner(key, version.gen_).filter(|_| leased) {
+                owner.delegate_durable(before, version.ver, out);
+            }
+        }
+        for (owner, mut delegated) in waiters.delegated {
+            // It waits for no disk any more.
+            delegated.is_durable = false;
+            self.pass_reply_on(&owner, delegated, out);
+        }
+        self.follow_up(out);
+    }
+
+    /// Records that the disk of `from` has a version. Returns the one that it had reported before.
+    pub(super) fn synced(
+        &mut self,
+        from: &NodeId,
+        version: &KeyVersion,
+        out: &mut dyn Effects,
+    ) -> Option<u64> {
+        self.durable
+            .synced(&self.cx, from, version, &mut self.pending_requests, out)
+    }
+
+    /// Records the members whose disks are marked failed.
+    pub(crate) fn set_failed_disks(&mut self, nodes: Vec<NodeName>) {
+        self.durable.set_failed(nodes);
+    }
+
+    /// Refuses a durable request that an [`Effect::Run`](super::super::Effect::Run) is about to
+    /// pass to its actor, if one of its disks is marked failed. Returns whether it did.
+    pub(crate) fn refuse_durable(
+        &mut self,
+        (key, gen_): (&Key, Epoch),
+        request: &Request,
+        out: &mut dyn Effects,
+    ) -> bool {
+        if !self.durable.has_failed_disks() {
+            return false;
+        }
+        let key = self.touch(key, out);
+        let owner = self.owner(key, gen_);
+        let is_refused = owner.is_some_and(|mut it| it.refuse_durable(request, out));
+        self.follow_up(out);
+        is_refused
     }
 
     /// Records that no disk can restore a copy from before this epoch.

@@ -2,8 +2,10 @@
 //! step of a shard.
 
 use super::Engine;
+use crate::blob::Blob;
 use crate::defect::Planted;
 use crate::engine::queues::pending::{HeldReply, PendingRequest};
+use crate::engine::replication::offers::Offers;
 use crate::engine::replication::patch::Patches;
 use crate::engine::slots::Slot;
 #[cfg(test)]
@@ -32,6 +34,12 @@ impl Engine {
     #[doc(hidden)]
     pub fn large_from(&mut self, bytes: usize) {
         self.patches = Patches::new(bytes);
+    }
+
+    /// Sets the size in bytes from which repair offers a copy first.
+    #[doc(hidden)]
+    pub fn offer_from(&mut self, bytes: usize) {
+        self.offers = Offers::new(bytes);
     }
 
     /// Whether the barrier of the installed epoch is complete.
@@ -63,6 +71,12 @@ impl Engine {
         self.slots.has_tombstones()
     }
 
+    /// The replies that wait only for disks.
+    #[doc(hidden)]
+    pub fn durable_replies(&self) -> impl Iterator<Item = &Blob> {
+        self.durable.replies().map(HeldReply::reply)
+    }
+
     /// How many actors this shard has passivated.
     #[doc(hidden)]
     pub fn passivations(&self) -> u64 {
@@ -82,6 +96,12 @@ impl Engine {
             all.extend(own.waiting.iter().map(HeldReply::pending));
             reply_bytes += own.waiting.iter().map(|h| h.reply().len()).sum::<usize>();
         }
+        all.extend(self.durable.replies().map(HeldReply::pending));
+        reply_bytes += self
+            .durable
+            .replies()
+            .map(|h| h.reply().len())
+            .sum::<usize>();
         all.extend(self.unrouted.requests());
         all.extend(self.forwards.requests());
         all.extend(self.probation.requests());

@@ -47,7 +47,10 @@ impl Engine {
         // The answers that members sent in the old view are void.
         self.key_recoveries = KeyRecoveries::default();
         self.scans.forget_answers();
+        self.offers.clear();
         self.pending_requests.forget_refused();
+        self.durable
+            .install(&self.cx, &mut self.pending_requests, out);
         let continues = change.is_same_cluster && recovered.is_none();
         let reply_cache = &mut self.pending_requests.reply_cache;
         reply_cache.install(self.cx.layout.view(), continues);

@@ -3,7 +3,7 @@
 //! order rules run.
 //!
 //! `steps` handles inputs, `install` view changes, and `receive` messages. `queries` serves the
-//! driver, `disk` the checkpoints, and `inspect` the tests.
+//! driver, `disk` the checkpoints and durable replies, and `inspect` the tests.
 
 mod disk;
 mod inspect;
@@ -31,8 +31,10 @@ use super::queues::parked::Parked;
 use super::queues::pending::{Origin, PendingRequests};
 use super::queues::reply_cache::ReplyCache;
 use super::queues::unrouted::Unrouted;
+use super::replication::durable::UnsyncedReplies;
 use super::replication::keeper::Keeper;
 use super::replication::leave::LeaveState;
+use super::replication::offers::{OFFERED_BYTES, Offers};
 use super::replication::owner::Owner;
 use super::replication::passivation::Passivations;
 use super::replication::patch::{LARGE_BYTES, Patches};
@@ -57,6 +59,8 @@ pub struct Engine {
     scans: KeyScans,
     parked: Parked,
     patches: Patches,
+    offers: Offers,
+    durable: UnsyncedReplies,
     passivations: Passivations,
     moves: Moves,
     leave: LeaveState,
@@ -88,6 +92,8 @@ impl Engine {
             scans: KeyScans::default(),
             parked: Parked::new(),
             patches: Patches::new(LARGE_BYTES),
+            offers: Offers::new(OFFERED_BYTES),
+            durable: UnsyncedReplies::default(),
             passivations: Passivations::default(),
             moves: Moves::default(),
             leave: LeaveState::default(),
@@ -173,6 +179,7 @@ impl Engine {
         Some(Owner {
             cx: &self.cx,
             own: self.slots.owned_in(key, gen_)?,
+            durable: &mut self.durable,
             pending_requests: &mut self.pending_requests,
         })
     }
@@ -198,6 +205,7 @@ impl Engine {
             pending_requests: &mut self.pending_requests,
             slots: &mut self.slots,
             unrouted: &self.unrouted,
+            durable: &self.durable,
             moves: &self.moves,
             leave: &self.leave,
             planted: self.cx.planted,

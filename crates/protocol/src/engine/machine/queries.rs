@@ -6,7 +6,7 @@ use crate::blob::Blob;
 use crate::engine::calls::timers;
 use crate::engine::containers::bases::Bases;
 use crate::engine::home::directory;
-use crate::engine::messages::{Copied, Patch, Record};
+use crate::engine::messages::{Copied, Msg, Patch, Record};
 use crate::engine::replication::patch::LARGE_BYTES;
 use crate::engine::replication::{leave, owner, passivation};
 use crate::engine::slots::{Holdings, Own};
@@ -136,7 +136,9 @@ impl Engine {
     /// Whether the actor of `key` can be passivated now: it is idle, and its keepers have its
     /// state.
     pub fn may_passivate(&self, key: &Key, gen_: Epoch) -> bool {
-        passivation::may_passivate(&self.cx, &self.slots, &self.leave, &self.moves, key, gen_)
+        let (cx, slots) = (&self.cx, &self.slots);
+        passivation::may_passivate(cx, slots, &self.leave, &self.moves, key, gen_)
+            && !self.durable.has(key)
     }
 
     /// Whether the actor of `key` can begin to move to the member `to`.
@@ -174,7 +176,7 @@ impl Engine {
     /// Whether the actor of `key` has handled and answered all requests, and is not moving.
     pub fn is_idle(&self, key: &Key) -> bool {
         let is_idle = |own: &Own| own.running.is_empty() && own.waiting.is_empty();
-        self.own(key).is_some_and(is_idle) && !self.is_moving(key)
+        self.own(key).is_some_and(is_idle) && !self.is_moving(key) && !self.durable.has(key)
     }
 
     /// Whether a write of `key` would bring a keeper its first copy, as far as this owner knows.
@@ -210,7 +212,17 @@ impl Engine {
         self.slots.copy_of(&self.cx, key, to)
     }
 
-    /// The delta between this copy and the version that the peer has. None if the whole state
+    /// The offer that replaces the copy of `key` for `to`, and the size of that copy.
+    pub(crate) fn offer_of(&self, key: &Key, to: &NodeId) -> Option<(Msg, usize)> {
+        self.offers.make(&self.cx, key, || self.copy_of(key, to))
+    }
+
+    /// The request that `to` write `key` to its disk. None if no durable reply waits for that.
+    pub(crate) fn sync_of(&self, key: Key, to: &NodeId) -> Option<Msg> {
+        self.durable.sync_of(key, to)
+    }
+
+    /// The delta between this copy and the version that was sent last. None if the whole state
     /// should be sent.
     pub(crate) fn patch_of(
         &self,
@@ -221,7 +233,7 @@ impl Engine {
         let has_base = !bases.is_empty() && copied.data.len() >= LARGE_BYTES;
         if let Some(bytes) = self.cx.headroom.for_caches.filter(|_| has_base) {
             let peers = self.view().members.len().saturating_sub(1).max(1);
-            // The versions of one state always fit, since its whole copies would take more.
+            // One state always fits, since its whole copies would take more.
             bases.limit_to((bytes / peers).max(2 * copied.data.len()));
         }
         self.patches

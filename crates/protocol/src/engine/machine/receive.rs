@@ -1,6 +1,7 @@
 //! Validates each message from a peer, and dispatches it to its rule.
 
 use super::Engine;
+use crate::defect::Defect;
 use crate::engine::effect::{Effect, Effects};
 use crate::engine::epoch::validate::{self, RejectReason};
 use crate::engine::home::key_recovery;
@@ -8,7 +9,7 @@ use crate::engine::messages::{Copied, DelegatedReply, Msg, Patch};
 use crate::engine::queues::pending::Origin;
 use crate::engine::replication::delegation;
 use crate::engine::request::CallAnswer;
-use crate::engine::slots::{PREFETCHED, Slot};
+use crate::engine::slots::{PREFETCHED, Rec, Slot};
 use crate::types::{Epoch, Key, KeyRef, NodeId};
 
 impl Engine {
@@ -42,10 +43,8 @@ impl Engine {
         let Copied { gen_, ver, .. } = copied;
         let kept = if copied.is_hold {
             let key = key.to_key();
-            validate::hold(&self.cx.layout, &key, gen_, ver).map(|()| {
-                let key = self.touch(&key, out);
-                self.keeper().merge(from, key, copied, false, out)
-            })
+            validate::hold(&self.cx.layout, &key, gen_, ver)
+                .map(|()| self.hold(from, &key, copied, out))
         } else {
             validate::put(&self.cx.layout, key, gen_, ver).map(|()| {
                 let key = self.slots.touch_ref(&self.cx, key, out);
@@ -93,9 +92,7 @@ impl Engine {
 
     /// Handles a patch of the installed epoch. Returns whether we keep the copy.
     pub(crate) fn patch(&mut self, from: &NodeId, patch: &Patch, out: &mut dyn Effects) -> bool {
-        // A view change alters neither the version nor the state of a record, so the key need not
-        // be swept.
-        let rec = self.slots.unswept().get(&patch.key).and_then(Slot::as_rec);
+        let rec = self.kept_record(&patch.key);
         let Some(data) = rec.and_then(|rec| patch.apply_to(rec)) else {
             return false;
         };
@@ -185,11 +182,31 @@ impl Engine {
                 ver,
                 data,
             } => {
-                let (swept, copied) = (self.touch(&key, out), Copied::hold(gen_, ver, &data));
-                if self.keeper().merge(from, swept, copied, false, out) {
+                if self.hold(from, &key, Copied::hold(gen_, ver, &data), out) {
                     out.send(from, Msg::HoldAck { key, gen_, ver });
                 }
             }
+            Msg::Offer { key, gen_, ver } => {
+                let swept = self.touch(&key, out);
+                match self.keeper().has(from, swept, (gen_, ver), out) {
+                    Some(true) => out.send(from, Msg::HoldAck { key, gen_, ver }),
+                    Some(false) => {}
+                    None => self.offers.want(&self.cx, from, key, (gen_, ver), out),
+                }
+            }
+            Msg::Want { key } => {
+                self.touch(&key, out);
+                let by = from.clone();
+                out.push(Effect::Wanted { by, key });
+            }
+            Msg::Sync(version) => {
+                let rec = self.kept_record(&version.key);
+                let is_kept = rec.is_some_and(|rec| rec.has(version.gen_, version.ver));
+                if is_kept || self.cx.planted.has(Defect::SyncedUnkept) {
+                    self.durable.waiters.add_sync(from.clone(), version, out);
+                }
+            }
+            Msg::Synced(version) => _ = self.synced(from, &version, out),
             Msg::HoldAck { key, gen_, ver } => {
                 let key = self.touch(&key, out);
                 self.router().hold_ack(from, key, gen_, ver, out);
@@ -281,17 +298,43 @@ impl Engine {
         }
     }
 
+    /// Handles a validated Hold. Returns whether we keep the copy.
+    fn hold(
+        &mut self,
+        from: &NodeId,
+        key: &Key,
+        copied: Copied<'_>,
+        out: &mut dyn Effects,
+    ) -> bool {
+        let swept = self.touch(key, out);
+        let is_kept = self.keeper().merge(from, swept, copied, false, out);
+        if is_kept {
+            self.offers.kept(from, key, (copied.gen_, copied.ver), out);
+        }
+        is_kept
+    }
+
+    /// The record of `key`. A view change alters neither its version nor its state, so the key need
+    /// not be swept.
+    fn kept_record(&self, key: &Key) -> Option<&Rec> {
+        self.slots.unswept().get(key).and_then(Slot::as_rec)
+    }
+
     /// Passes the reply of `owner` on to its caller, if we keep the version.
-    fn pass_reply_on(&mut self, owner: &NodeId, delegated: DelegatedReply, out: &mut dyn Effects) {
-        // A view change does not alter the version of a record, so the key need not be swept.
-        let rec = self
-            .slots
-            .unswept()
-            .get(&delegated.key)
-            .and_then(Slot::as_rec);
+    pub(super) fn pass_reply_on(
+        &mut self,
+        owner: &NodeId,
+        delegated: DelegatedReply,
+        out: &mut dyn Effects,
+    ) {
+        let rec = self.kept_record(&delegated.key);
         let Some(caller) = delegation::caller_of(&self.cx, &delegated, rec) else {
             return;
         };
+        if delegated.is_durable {
+            let waiters = &mut self.durable.waiters;
+            return waiters.add_reply(owner.clone(), delegated, out);
+        }
         let DelegatedReply { token, reply, .. } = delegated;
         if caller == self.cx.layout.me() {
             self.reply(owner, token, CallAnswer::Reply(reply), out);

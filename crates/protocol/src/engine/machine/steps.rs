@@ -9,7 +9,7 @@ use crate::engine::effect::Effects;
 use crate::engine::epoch::headroom::Headroom;
 use crate::engine::input::{Input, Ran};
 use crate::engine::queues::pending::{Origin, PendingRequest};
-use crate::engine::replication::{actor, owner, passivation};
+use crate::engine::replication::{actor, owner};
 use crate::engine::request::{CallAnswer, Request};
 use crate::engine::slots::{Slot, Swept};
 use crate::types::{Epoch, Key, NodeId};
@@ -76,6 +76,7 @@ impl Engine {
             Input::Tick => {
                 self.cx.tick += 1;
                 self.slots.drop_tombstones_alone(&self.cx);
+                self.offers.tick(self.cx.tick);
                 let late = self.moves.expire(self.cx.tick);
                 self.router().resume(&late, out);
                 self.resend(leased, RESEND_AFTER, out);
@@ -259,6 +260,11 @@ impl Engine {
             tokens.extend(own.running.iter().filter_map(unstarted));
             tokens.extend(own.waiting.iter().filter_map(|it| started(it.pending())));
         }
+        tokens.extend(
+            self.durable
+                .replies()
+                .filter_map(|it| started(it.pending())),
+        );
         tokens.extend(self.unrouted.requests().filter_map(unstarted));
         tokens.extend(self.forwards.requests().filter_map(started));
         tokens.extend(self.probation.requests().filter_map(started));
@@ -286,14 +292,13 @@ impl Engine {
     /// Passivates an actor if that is allowed. If the actor is moving, routes its deferred requests
     /// to the target.
     fn passivate(&mut self, key: Swept<'_>, gen_: Epoch, out: &mut dyn Effects) {
-        let (cx, slots) = (&self.cx, &mut self.slots);
-        let skips_drain = cx.planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
-        if !passivation::may_passivate(cx, slots, &self.leave, &self.moves, &key, gen_)
-            && !skips_drain
-        {
+        let planted = self.cx.planted;
+        let skips_drain = planted.has(Defect::MoveWithoutDrain) && self.moves.is_draining(&key);
+        if !self.may_passivate(&key, gen_) && !skips_drain {
             return;
         }
-        self.passivations.passivate(cx, slots, key, out);
+        self.passivations
+            .passivate(&self.cx, &mut self.slots, key, out);
         if let Some(to) = self.moves.end(&key) {
             self.router().follow_move(key, to, out);
         }
@@ -363,6 +368,8 @@ impl Engine {
         self.slots.repair_next(&self.cx, out);
         self.router().claim_again(age, out);
         self.forwards.resend(self.cx.tick, age, out);
+        self.durable
+            .resend(&self.cx, age, &mut self.pending_requests, out);
         self.trials().try_next(out);
         self.locator().ask_again(leased, out);
         self.lister().ask_again(leased, out);
@@ -370,7 +377,7 @@ impl Engine {
     }
 
     fn revisit_lagging(&mut self, leased: bool, put_by: Option<u64>, out: &mut dyn Effects) {
-        let (slots, pending_requests) = (&mut self.slots, &mut self.pending_requests);
-        owner::revisit_lagging(&self.cx, slots, pending_requests, leased, put_by, out);
+        let replies = (&mut self.pending_requests, &mut self.durable);
+        owner::revisit_lagging(&self.cx, &mut self.slots, replies, leased, put_by, out);
     }
 }

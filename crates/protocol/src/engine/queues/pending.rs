@@ -88,6 +88,18 @@ impl PendingRequest {
         self.request.again = true;
     }
 
+    /// Makes the reply wait for what `retry` waits for, since it will answer that retry.
+    pub(crate) fn adopt_durability(&mut self, retry: &Request) {
+        self.request.is_durable = retry.is_durable;
+    }
+
+    /// Whether the actor was given this request. It has not learned of an adopted durability.
+    pub(crate) fn is(&self, request: &Request) -> bool {
+        let mut request = request.clone();
+        request.is_durable = self.request.is_durable;
+        request == self.request
+    }
+
     /// Records that the request may have crashed a node.
     pub(crate) fn put_on_probation(&mut self) {
         self.request.is_on_probation = true;
@@ -102,6 +114,7 @@ impl PendingRequest {
             | CallAnswer::NotServing
             | CallAnswer::Full
             | CallAnswer::Unavailable
+            | CallAnswer::DiskFailed
             | CallAnswer::NotHosted
                 if self.request.again =>
             {
@@ -113,6 +126,7 @@ impl PendingRequest {
             | CallAnswer::NotServing
             | CallAnswer::Full
             | CallAnswer::Unavailable
+            | CallAnswer::DiskFailed
             | CallAnswer::NotHosted
             | CallAnswer::Unknown
             | CallAnswer::Elsewhere(_)
@@ -234,6 +248,12 @@ impl PendingRequests {
     /// Whether `bytes` more fit into the quota.
     pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.bytes.saturating_add(bytes) <= self.bytes_max
+    }
+
+    /// Whether the quota is over half full, and `count` is at least half of the requests.
+    pub(crate) fn is_crowded_by(&self, count: usize) -> bool {
+        let is_half_full = self.pending > self.pending_max / 2 || self.bytes > self.bytes_max / 2;
+        is_half_full && 2 * count >= self.pending
     }
 
     /// Whether this request fits into the quota.

@@ -19,6 +19,9 @@
 //!   acknowledgement. It sends the reply itself if the keeper has refused a copy, or if the copy or
 //!   the request is retransmitted. If the keeper's message is late or lost, a retransmission finds
 //!   the reply in the owner's reply cache.
+//! - *A durable reply waits for both disks.* The owner delegates it when its own disk has the
+//!   version, unless the keeper has acknowledged the copy by then. The keeper passes it on after a
+//!   checkpoint. The owner replies too, and the caller takes the first answer.
 //!
 //! The rule's state is a flag in [`HeldReply`], which `revoke_delegations` clears. The shard's
 //! send queue sends each delegated reply after its copy.
@@ -34,25 +37,26 @@ use crate::types::{Key, NodeId};
 /// The longest reply that is delegated. A longer one costs more to copy twice than the hop saves.
 const REPLY_BYTES_MAX: usize = 1_024;
 
-/// Sends the reply to a write along with the copy of `own`, if the rule applies. The caller ensures
-/// that this node has a lease.
+/// Sends a reply after the copy of `own`, if the rule applies, and returns whether it does. The
+/// caller ensures that this node has a lease. With `is_durable`, its disk has the version.
 pub(crate) fn send(
     cx: &StepContext,
     (key, own): (&Key, &Own),
-    held: &mut HeldReply,
+    held: &HeldReply,
+    is_durable: bool,
     out: &mut dyn Effects,
-) {
+) -> bool {
     let (layout, pending) = (&cx.layout, held.pending());
     let (Origin::Peer(caller, token), [(keeper, _)]) = (pending.origin(), &own.keepers[..]) else {
-        return;
+        return false;
     };
     // A keeper without memory may refuse the copy. A retry may follow a reply that was lost.
     let is_delivery_likely = cx.headroom.refusing.is_empty() && !pending.request().again;
     if !is_delivery_likely || held.reply().len() > REPLY_BYTES_MAX || !layout.serves() {
-        return;
+        return false;
     }
     let Some(caller) = layout.placement().position(caller) else {
-        return;
+        return false;
     };
     let delegated = DelegatedReply {
         token: *token,
@@ -61,9 +65,10 @@ pub(crate) fn send(
         gen_: own.gen_,
         ver: held.ver(),
         reply: held.reply().clone(),
+        is_durable,
     };
     out.send(keeper, Msg::Delegate(delegated));
-    held.set_delegated(true);
+    true
 }
 
 /// The node to which a keeper passes the reply on. None if the keeper's record lacks the version.
@@ -72,7 +77,7 @@ pub(crate) fn caller_of<'a>(
     delegated: &DelegatedReply,
     rec: Option<&Rec>,
 ) -> Option<&'a NodeId> {
-    let is_kept = rec.is_some_and(|rec| rec.gen_ == delegated.gen_ && rec.ver >= delegated.ver);
+    let is_kept = rec.is_some_and(|rec| rec.has(delegated.gen_, delegated.ver));
     let caller = cx.layout.placement().at(delegated.caller);
     caller.filter(|_| is_kept || cx.planted.has(Defect::DelegatedUnkept))
 }
@@ -127,6 +132,7 @@ mod tests {
             gen_: Epoch(1),
             ver: 1,
             reply: data("one"),
+            is_durable: false,
         };
         let effects = keeper.hear("a@h", Msg::Delegate(delegated));
         assert_eq!(answers(&effects), [reply(11, "one")]);

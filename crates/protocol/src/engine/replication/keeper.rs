@@ -9,7 +9,7 @@ use crate::engine::effect::Effects;
 use crate::engine::epoch::context::StepContext;
 use crate::engine::messages::Copied;
 use crate::engine::slots::{Rec, Slot, Slots, Stored, Swept, SweptRef};
-use crate::types::{Key, NodeId};
+use crate::types::{Epoch, Key, NodeId};
 
 /// The keeper rule, with everything that it may touch.
 pub(crate) struct Keeper<'a> {
@@ -97,33 +97,46 @@ impl Keeper<'_> {
         out: &mut dyn Effects,
     ) -> bool {
         let Copied { gen_, ver, .. } = copied;
-        match self.slots.get(key) {
-            Some(Slot::Own(own)) if (gen_, ver) > (own.gen_, own.ver) => {
+        if let Some(is_kept) = self.has(from, key, (gen_, ver), out) {
+            return is_kept;
+        }
+        let fits = self
+            .slots
+            .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited);
+        if fits {
+            let rec = Rec::without_owner(gen_, ver, copied.data);
+            self.store(key, rec, Some(from), out);
+        }
+        fits
+    }
+
+    /// Compares an ownerless copy of `from` with the local state. True if we have that version or a
+    /// later one, and false if no correct member can have it. None if we lack it.
+    pub(crate) fn has(
+        &mut self,
+        from: &NodeId,
+        key: Swept<'_>,
+        (gen_, ver): (Epoch, u64),
+        out: &mut dyn Effects,
+    ) -> Option<bool> {
+        match self.slots.get(key)? {
+            Slot::Own(own) if (gen_, ver) > (own.gen_, own.ver) => {
                 let reason = format!(
                     "got a copy of {:?} with generation {gen_} and version {ver}; \
                      expected at most generation {} and version {}, with which this node owns the key",
                     *key, own.gen_, own.ver
                 );
                 out.refuse(from, reason);
-                return false;
+                Some(false)
             }
-            Some(Slot::Own(_)) => {}
-            Some(Slot::Rec(rec)) if (gen_, ver) <= (rec.gen_, rec.ver) => {
+            Slot::Own(_) => Some(true),
+            Slot::Rec(rec) if (gen_, ver) <= (rec.gen_, rec.ver) => {
                 // `from` has this copy, so we need not send it back.
                 self.slots.hold_ack(self.cx, from, key, gen_, ver);
+                Some(true)
             }
-            _ if !self
-                .slots
-                .has_headroom_for(self.cx, key.borrowed(), copied, is_awaited) =>
-            {
-                return false;
-            }
-            Some(Slot::Rec(_)) | None => {
-                let rec = Rec::without_owner(gen_, ver, copied.data);
-                self.store(key, rec, Some(from), out);
-            }
+            Slot::Rec(_) => None,
         }
-        true
     }
 
     /// Stores a record, and sends it to the nodes where it belongs, unless a live owner does that

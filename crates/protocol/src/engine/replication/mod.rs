@@ -3,8 +3,11 @@
 pub(super) mod actor;
 pub(super) mod committed_read;
 pub(super) mod delegation;
+pub(super) mod disk_waiters;
+pub(super) mod durable;
 pub(super) mod keeper;
 pub(super) mod leave;
+pub(super) mod offers;
 pub(super) mod owner;
 pub(super) mod passivation;
 pub(super) mod patch;

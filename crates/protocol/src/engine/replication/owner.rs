@@ -14,6 +14,7 @@
 use super::actor;
 use super::committed_read;
 use super::delegation;
+use super::durable::{self, UnsyncedReplies};
 use crate::blob::Blob;
 use crate::codec;
 use crate::dedup::DedupResult;
@@ -32,6 +33,7 @@ pub(crate) struct Owner<'a> {
     pub(crate) cx: &'a StepContext,
     pub(crate) own: OwnedSlot<'a>,
     pub(crate) pending_requests: &'a mut PendingRequests,
+    pub(crate) durable: &'a mut UnsyncedReplies,
 }
 
 impl Owner<'_> {
@@ -69,7 +71,7 @@ impl Owner<'_> {
     /// the state, so it waits neither for the keepers nor for the lease.
     pub(crate) fn answer_early(&mut self, request: &Request, reply: Blob, out: &mut dyn Effects) {
         let running = self.own.running_mut();
-        let at = running.iter().position(|it| it.request() == request);
+        let at = running.iter().position(|it| it.is(request));
         let Some(pending) = at.and_then(|at| running.remove(at)) else {
             return;
         };
@@ -95,14 +97,7 @@ impl Owner<'_> {
         let Some(reply) = committed_read::reply_of(request, &self.own.data) else {
             return false;
         };
-        // The actor may have an equal request already, so take the latest.
-        let running = self.own.running_mut();
-        let equal = running.iter().enumerate();
-        let at = equal
-            .filter(|(_, it)| it.request() == request)
-            .map(|(at, _)| at)
-            .max();
-        let Some(pending) = at.and_then(|at| running.remove(at)) else {
+        let Some(pending) = self.take_latest(request) else {
             return false;
         };
         match self.cx.planted.has(Defect::CommittedReadAtOnce) {
@@ -112,6 +107,39 @@ impl Owner<'_> {
             false => self.record(leased, pending, Ran::Unchanged { reply, data: None }, out),
         }
         true
+    }
+
+    /// Takes a durable request out of the actor's queue and refuses it, if one of its disks is
+    /// marked failed. Returns whether it did.
+    pub(crate) fn refuse_durable(&mut self, request: &Request, out: &mut dyn Effects) -> bool {
+        let is_refused =
+            durable::applies(self.cx, request) && self.durable.lacks_disk(self.cx, &self.own);
+        let Some(pending) = is_refused.then(|| self.take_latest(request)).flatten() else {
+            return false;
+        };
+        self.pending_requests
+            .finish(pending, CallAnswer::DiskFailed, out);
+        true
+    }
+
+    /// Delegates the durable replies whose versions the disk of this node has got now. It had the
+    /// version `before`, and has `ver`. The caller ensures that this node has a lease.
+    pub(crate) fn delegate_durable(&self, before: Option<u64>, ver: u64, out: &mut dyn Effects) {
+        for handled in self.own.waiting.iter() {
+            let is_new = before < Some(handled.ver()) && handled.ver() <= ver;
+            if is_new && durable::applies(self.cx, handled.pending().request()) {
+                delegation::send(self.cx, (self.own.key(), &self.own), handled, true, out);
+            }
+        }
+    }
+
+    /// Takes a request that is about to be passed to the actor out of its queue. The actor may have
+    /// an equal request already, so this takes the latest.
+    fn take_latest(&mut self, request: &Request) -> Option<PendingRequest> {
+        let running = self.own.running_mut();
+        let equal = running.iter().enumerate();
+        let equal = equal.filter(|(_, it)| it.request() == request);
+        running.remove(equal.map(|(at, _)| at).max()?)
     }
 
     /// Records that a keeper has this version, and sends the replies that waited for it.
@@ -157,8 +185,12 @@ impl Owner<'_> {
         let mut handled = self
             .pending_requests
             .hold_reply(pending, self.own.ver, is_read, reply);
-        if changed && leased && self.pending_requests.has_capacity(0) {
-            delegation::send(self.cx, (self.own.key(), &self.own), &mut handled, out);
+        let (cx, slot) = (self.cx, (self.own.key(), &*self.own));
+        if durable::applies(cx, handled.pending().request()) && !planted.has(Defect::DelegatedEarly)
+        {
+            self.durable.ask(cx, slot, handled.ver(), out);
+        } else if changed && leased && self.pending_requests.has_capacity(0) {
+            handled.set_delegated(delegation::send(cx, slot, &handled, false, out));
         }
         self.own.waiting_mut().push_back(handled);
         if changed {
@@ -193,13 +225,23 @@ impl Owner<'_> {
             acked >= Some(handled.ver()) || self.cx.planted.has(Defect::ReplyBeforeAck)
         };
         while let Some(handled) = self.own.waiting_mut().pop_front_if(is_acked) {
-            self.pending_requests
-                .send_reply(handled, self.cx.planted, out);
+            self.send_reply(handled, out);
         }
         if !self.cx.headroom.refusing.is_empty() {
             self.send_degraded(out);
         }
         self.own.unlist_if_caught_up();
+    }
+
+    /// Sends a reply that waits for no keeper any more, unless it waits for disks.
+    #[inline]
+    fn send_reply(&mut self, handled: HeldReply, out: &mut dyn Effects) {
+        let (cx, pending_requests) = (self.cx, &mut *self.pending_requests);
+        if !durable::applies(cx, handled.pending().request()) {
+            return pending_requests.send_reply(handled, cx.planted, out);
+        }
+        let slot = (self.own.key(), &*self.own);
+        self.durable.hold(cx, slot, handled, pending_requests, out);
     }
 
     /// Sends the replies to reads that wait only for keepers without memory: see `headroom.rs`.
@@ -215,8 +257,7 @@ impl Owner<'_> {
             if !planted.has(Defect::BarrierSkipsRead) {
                 self.own.sync_up_to(handled.ver());
             }
-            self.pending_requests
-                .send_reply(handled, self.cx.planted, out);
+            self.send_reply(handled, out);
         }
     }
 
@@ -286,7 +327,7 @@ pub(crate) fn take_key(
 pub(crate) fn revisit_lagging(
     cx: &StepContext,
     slots: &mut Slots,
-    pending_requests: &mut PendingRequests,
+    (pending_requests, durable): (&mut PendingRequests, &mut UnsyncedReplies),
     leased: bool,
     put_by: Option<u64>,
     out: &mut dyn Effects,
@@ -305,6 +346,7 @@ pub(crate) fn revisit_lagging(
                     cx,
                     own,
                     pending_requests,
+                    durable,
                 }
                 .revisit(leased, put_by, out);
             }

@@ -1,5 +1,6 @@
 //! Delta replication. For a large state, an owner sends its keeper only the changes: a *patch*
-//! against the version that the keeper has.
+//! against the version that it has sent last. That version may still be in flight, since a link
+//! keeps such frames in order.
 //!
 //! A keeper that has another version does not keep the copy, and reports that as for any other
 //! copy. The owner then sends the whole state. The patch carries a hash of the new state, so a
@@ -32,7 +33,7 @@ impl Patches {
         Self { large_bytes }
     }
 
-    /// The delta between this copy and the version that the peer has. None if the whole state
+    /// The delta between this copy and the version that was sent last. None if the whole state
     /// should be sent. `own` looks up the slot, which only a large state needs.
     pub(crate) fn make<'a>(
         &self,
@@ -52,11 +53,12 @@ impl Patches {
             return None;
         }
         let own = own()?;
-        // The actor may have been passivated since, and then the peer has a later version.
         let acked = own.keepers.iter().find(|(id, _)| id == peer)?.1;
-        let old = bases.acked(key, gen_);
-        bases.send(key, (gen_, ver), own.data.clone());
-        let (base, old) = old.filter(|(base, _)| Some(*base) == acked)?;
+        let (of, base, old) = bases.replace(key, (gen_, ver, own.data.clone()))?;
+        // A small version is no base, so the peer may have a later one than the base.
+        if of != gen_ || base >= ver || Some(base) < acked {
+            return None;
+        }
         let delta = Delta::between(&old, new);
         (delta.len() < new.len() / 2).then(|| Patch {
             key: key.clone(),

@@ -70,6 +70,9 @@ pub struct CheckpointEnd {
     /// Whether the shard has forgotten which records it dropped. Only a compaction removes those
     /// from the disk.
     pub has_lost_track: bool,
+    /// Whether durable replies wait for this checkpoint. The shard must then be told when it is
+    /// durable.
+    pub is_awaited: bool,
 }
 
 /// The changes of a shard that are not on disk yet.
@@ -222,6 +225,7 @@ impl DirtyRecords {
                     .map(|(checkpoint, _)| *checkpoint)
                     .or(next),
                 has_lost_track: std::mem::take(&mut self.has_lost_track),
+                is_awaited: false,
             });
         }
         None

@@ -171,6 +171,11 @@ impl Rec {
         }
     }
 
+    /// Whether the record has this version, or a later one of its generation.
+    pub(crate) fn has(&self, gen_: Epoch, ver: u64) -> bool {
+        self.gen_ == gen_ && self.ver >= ver
+    }
+
     /// Whether two records are equal, ignoring which nodes have acknowledged them.
     pub(crate) fn is(&self, other: &Self) -> bool {
         (self.gen_, self.ver, &self.owner, self.confirmed)

@@ -66,7 +66,7 @@ fn copies_in_frames() {
                 live_every: 8,
                 ..THREE
             },
-            39_357,
+            39_387,
         ),
         (
             Cfg {
@@ -74,7 +74,7 @@ fn copies_in_frames() {
                 slow_actor: true,
                 ..THREE
             },
-            133_956,
+            135_397,
         ),
         (
             Cfg {
@@ -82,7 +82,7 @@ fn copies_in_frames() {
                 slow_puts: true,
                 ..THREE
             },
-            97_513,
+            97_720,
         ),
         (
             Cfg {
@@ -92,7 +92,7 @@ fn copies_in_frames() {
                 ops: 2,
                 ..THREE
             },
-            53_294,
+            53_370,
         ),
         (
             Cfg {

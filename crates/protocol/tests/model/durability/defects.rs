@@ -178,3 +178,10 @@ fn a_durable_reply_that_waits_for_one_disk_is_lost_with_one_store() {
 fn answers_before_the_disks_know_of_the_jump_let_a_version_repeat() {
     assert_caught(Defect::AnswersFirst, CHANGE, Violation::VersionRepeats);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_reply_that_is_durable_before_the_base_is_lost_with_a_newcomer_that_nobody_misses() {
+    let config = BY_COPIES_OF_A_NEWCOMER;
+    assert_caught(Defect::DurableBeforeBase, config, Violation::CameBack);
+}

@@ -55,6 +55,8 @@ struct Config {
     deletes: bool,
     /// The change is a durable call.
     is_durable: bool,
+    /// That call needs no sync round if its view is the base.
+    is_by_copies: bool,
     kills: bool,
     /// A running member may be evicted.
     evicts: bool,
@@ -85,6 +87,7 @@ const STILL: Config = Config {
     changes: false,
     deletes: false,
     is_durable: false,
+    is_by_copies: false,
     kills: false,
     evicts: false,
     loses: false,
@@ -181,6 +184,17 @@ const DURABLE: Config = Config {
     is_durable: true,
     loses: true,
     ..CHANGE
+};
+const BY_COPIES: Config = Config {
+    is_by_copies: true,
+    ..DURABLE
+};
+/// x has just moved to the newcomer a, and the disk of c has not recorded that view.
+const BY_COPIES_OF_A_NEWCOMER: Config = Config {
+    faults: 3,
+    a_joins: true,
+    opening: &[Step::Join(0), Step::Barrier],
+    ..BY_COPIES
 };
 
 /// Explores at most `states_max` states, and asserts that no promise is broken. Returns the number
@@ -298,6 +312,24 @@ fn what_is_lost_with_an_old_copy_of_a_store_is_reported() {
 #[test]
 fn a_durable_reply_survives_the_loss_of_a_store() {
     check(DURABLE, 3_098);
+}
+
+#[test]
+fn a_reply_that_is_durable_by_copies_survives_a_lost_store_or_a_hung_disk() {
+    let (fills, hangs) = (true, true);
+    check(
+        Config {
+            fills,
+            hangs,
+            ..BY_COPIES
+        },
+        3_212,
+    );
+}
+
+#[test]
+fn a_reply_that_is_durable_by_copies_is_not_lost_in_silence_with_a_newcomer() {
+    check_at_night(BY_COPIES_OF_A_NEWCOMER, 10_000);
 }
 
 #[cfg(debug_assertions)]

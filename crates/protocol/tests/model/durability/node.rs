@@ -1,11 +1,12 @@
 //! One node: the shipped [`Durability`], with a memory and a disk that hold one actor.
 
+use statekeeper_protocol::conditions::ClusterConditions;
 use statekeeper_protocol::defect::Planted;
 use statekeeper_protocol::durability::{
     Checkpoint, DiskProgress, Durability, Effect, FAILED_AFTER, Input, Manifest, StoreInfo,
     StoreSummary,
 };
-use statekeeper_protocol::types::{Epoch, Member, Millis, NodeId, StoreId};
+use statekeeper_protocol::types::{DurableSince, Epoch, Member, Millis, NodeId, StoreId};
 use statekeeper_protocol::view::View;
 
 /// The index of a node: 0 for a, and so on.
@@ -169,6 +170,14 @@ impl Process {
 
     pub(super) fn on_synced(&mut self) {
         self.disks.on_synced();
+    }
+
+    /// How a durable call of this node begins now.
+    pub(super) fn durable_since(&self, view: &View, planted: Planted) -> DurableSince {
+        let mut conditions = ClusterConditions::default().next(&self.me.id, view, &[], 0);
+        conditions.not_upgraded.clear();
+        let disks = self.disks.disk_statuses(self.now, &self.me.id, view.epoch);
+        DurableSince::of(&conditions, &disks, planted)
     }
 
     pub(super) fn wait_for_disks(&mut self, view: &View) {

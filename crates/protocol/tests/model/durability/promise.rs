@@ -46,6 +46,8 @@ pub(super) struct Promise {
     may_return_from_all: Choice,
     /// The epoch in which x has changed, or 0.
     pub(super) changed_in: Epoch,
+    /// Whether the change is durable as soon as the disks of its copies have it.
+    pub(super) awaits_copies: bool,
     /// Whether the cluster has recovered from its stores since clients saw x.
     pub(super) is_restored: bool,
     /// Whether it has reported a possible loss since then.
@@ -63,6 +65,7 @@ impl Promise {
             may_return: only(last),
             may_return_from_all: only(last),
             changed_in: Epoch(0),
+            awaits_copies: false,
             is_restored: false,
             is_reported: false,
             lacks_store: false,
@@ -111,11 +114,12 @@ impl Promise {
     }
 
     /// All fields except the epoch, as bytes for the fingerprint.
-    pub(super) fn fingerprint_bytes(&self) -> [u8; 6] {
+    pub(super) fn fingerprint_bytes(&self) -> [u8; 7] {
         [
             only(self.last),
             self.may_return,
             self.may_return_from_all * u8::from(!self.lacks_store),
+            self.awaits_copies.into(),
             self.is_restored.into(),
             self.is_reported.into(),
             self.lacks_store.into(),

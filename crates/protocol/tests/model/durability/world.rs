@@ -455,7 +455,11 @@ impl World {
         each(homes).for_each(|place| self.at(place).0.keep(Some(Version::New)));
         self.promise.change(view.epoch);
         if config.is_durable {
-            self.at(client).0.wait_for_disks(&view);
+            let since = self.process(client).durable_since(&view, config.planted);
+            self.promise.awaits_copies = config.is_by_copies && since.is_by_copies;
+            if !self.promise.awaits_copies {
+                self.at(client).0.wait_for_disks(&view);
+            }
         }
     }
 
@@ -497,6 +501,17 @@ impl World {
             let seen = seen.or(is_deleted.then_some(Version::New));
             self.promise.see(seen, cluster.view.epoch)?;
             self.raise_promise(config, &cluster);
+        }
+        // `model/shard/` checks that such a reply waits for these disks, and counts in one view.
+        let in_view = self.cluster.as_ref();
+        let homes = in_view
+            .filter(|it| it.view.epoch == self.promise.changed_in)
+            .map(Cluster::homes);
+        self.promise.awaits_copies &= homes.is_some();
+        let has_change = |place: NodeIndex| self.nodes[place].disk.x == Some(Version::New);
+        if self.promise.awaits_copies && homes.is_some_and(|it| each(it).all(has_change)) {
+            self.promise.awaits_copies = false;
+            self.promise.secure();
         }
         for place in each(self.running()) {
             if self.process(place).is_durable {

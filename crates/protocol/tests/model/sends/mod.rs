@@ -299,7 +299,7 @@ impl Sends {
     fn answer(&self, s: &mut State, at: usize, purpose: Purpose, reply: Option<SendReply>) {
         let answered = CourierInput::Answered {
             purpose,
-            since: Epoch::default(),
+            since: Default::default(),
             reply: reply.ok_or_else(String::new),
         };
         self.drive(s, at, answered);

@@ -1,12 +1,13 @@
 //! The safety properties, the liveness properties (which hold after a quiet period), and the cases
 //! that must occur.
 
+use statekeeper_protocol::engine::Msg;
 use stateright::{Model, Property};
 
 use super::actor::{Call, FIRED, ROUND};
 use super::node::{Node, Waiter};
 use super::world::{Action, Cfg, World};
-use crate::model::data::harness::net::{KEY, Set, bit, has, index};
+use crate::model::data::harness::net::{KEY, Set, Val, bit, has, index, iter};
 
 /// How many ticks a quiet cluster gets to finish its remaining work.
 const QUIET_TICKS: usize = 8;
@@ -14,6 +15,8 @@ const QUIET_TICKS: usize = 8;
 pub const UNBROKEN: &str = "a shard finds no invariant broken, and answers each waiter once";
 pub const REPLY_KEPT: &str = "no client hears of a change that is lost";
 pub const HEARD_KEPT: &str = "no actor hears of a change that is lost";
+pub const ON_DISKS: &str = "a reply that needs no sync round is on two disks";
+pub const REPAIRED: &str = "after a barrier, two active members have each change that was replied";
 pub const LEASED: &str = "only a node with a lease sends to another actor";
 pub const IN_ORDER: &str = "casts leave at most once, in the order of their changes";
 pub const ALL_CAST: &str = "without a new view, every cast leaves, and waits for no tick";
@@ -30,6 +33,9 @@ pub const FIRES_TWICE: &str = "two calls of the timer are under way";
 pub const FIRES_WHEN_PASSIVATED: &str = "the timer calls a passivated actor";
 pub const FIRES_ON_PROBATION: &str = "the call of the timer is on probation";
 pub const NOTIFIED_REMOTELY: &str = "a watcher on another node knows of all calls";
+pub const IS_DURABLE: &str = "all calls are durable without a sync round, and one disk has nothing";
+pub const WINDOW_USED: &str = "two frames with copies are in flight on one link";
+pub const OFFERED_TWICE: &str = "two holders offer a copy to one member";
 pub const HINT_RIGHT: &str = "a call can follow a hint to the owner";
 pub const HINT_WRONG: &str = "a call can follow a hint to a member that is not the owner";
 pub const HINT_GONE: &str = "a call can find a hint to a node that is gone or leaves";
@@ -61,7 +67,23 @@ pub fn invariants() -> Vec<Property<Cfg>> {
     let always = Property::<Cfg>::always;
     vec![
         always(UNBROKEN, |_, w| !w.ledger.is_broken),
-        always(REPLY_KEPT, |_, w| is_kept(w, w.ledger.replied)),
+        always(REPLY_KEPT, |_, w| {
+            is_kept(w, w.ledger.replied | w.ledger.durable)
+        }),
+        always(ON_DISKS, |_, w| {
+            let mut changes = iter(w.ledger.durable).map(bit);
+            changes.all(|change| w.disks.iter().filter(|it| it.contains(change)).count() >= 2)
+        }),
+        always(REPAIRED, |_, w| {
+            let is_complete = |it: &Node| it.epoch() == w.epoch && it.shard.engine().is_complete();
+            let mut changes = iter(w.ledger.replied).map(bit);
+            let copies = |change| {
+                w.copies(w.view.active())
+                    .filter(|it| it.2.contains(change))
+                    .count()
+            };
+            !any_active(w, is_complete) || changes.all(|change| copies(change) >= 2)
+        }),
         always(HEARD_KEPT, |_, w| is_kept(w, w.ledger.heard)),
         always(LEASED, |_, w| !w.ledger.is_unleased),
         always(IN_ORDER, |_, w| {
@@ -87,6 +109,7 @@ pub fn invariants() -> Vec<Property<Cfg>> {
         always(ANSWERED, |_, w| {
             in_time(w, |w| {
                 !w.waits(Waiter::Client, w.view.active())
+                    && !w.waits(Waiter::DurableClient, w.view.active())
                     && !w.waits(Waiter::Handler, w.view.members)
             })
         }),
@@ -127,6 +150,20 @@ fn cases() -> Vec<Property<Cfg>> {
             any_active(w, |node| {
                 node.actor.is_none() && node.watcher.is_some_and(|it| it.knows.contains(all))
             })
+        }),
+        sometimes(IS_DURABLE, |cfg, w| {
+            let all = bit(cfg.calls.len() as u8) - 1;
+            w.ledger.durable == all && w.disks.contains(&Val::default())
+        }),
+        sometimes(WINDOW_USED, |_, w| {
+            let links = Vec::from_iter(w.links_with(|msg| matches!(msg, Msg::Put { .. })));
+            links.windows(2).any(|two| two[0] == two[1])
+        }),
+        sometimes(OFFERED_TWICE, |_, w| {
+            let links = Vec::from_iter(w.links_with(|msg| matches!(msg, Msg::Offer { .. })));
+            let has_rival =
+                |(from, to): &(u8, u8)| links.iter().any(|it| it.0 != *from && it.1 == *to);
+            links.iter().any(has_rival)
         }),
         sometimes(HINT_RIGHT, |_, w| has_hint_to(w, owners(w))),
         sometimes(HINT_WRONG, |_, w| {

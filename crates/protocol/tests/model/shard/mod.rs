@@ -1,4 +1,5 @@
-//! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints.
+//! Model-checks the rules that a shard has around its engine: casts, timers, watchers and hints. It
+//! also checks those that need whole frames or disks: the window, offers and durable replies.
 //!
 //! ```text
 //!   views ──────────Install──▶ ┌───────────┐ ──next_frame─────▶ links: whole frames, in order,
@@ -17,6 +18,7 @@
 
 mod actor;
 mod checks;
+mod disk;
 mod node;
 mod world;
 
@@ -41,6 +43,8 @@ const NO_FAULTS: Cfg = Cfg {
     kills: 0,
     lapses: 0,
     ticks: 0,
+    is_upgraded: false,
+    is_durable: false,
     planted: Planted::NONE,
 };
 
@@ -76,6 +80,32 @@ const HINTED: Cfg = Cfg {
     calls: &[Add, Add, Add],
     overlap: false,
     ..NO_FAULTS
+};
+
+const UPGRADED: Cfg = Cfg {
+    calls: &[Add, Add],
+    is_upgraded: true,
+    ..NO_FAULTS
+};
+
+const DURABLE: Cfg = Cfg {
+    is_durable: true,
+    ..UPGRADED
+};
+
+/// One durable call, and a new view at any time.
+const DURABLE_IN_A_FAILOVER: Cfg = Cfg {
+    calls: &[Add],
+    fates: &[Crash],
+    ..DURABLE
+};
+
+/// The actor is passivated, and then a holder leaves.
+const OFFERS: Cfg = Cfg {
+    calls: &[Add],
+    passivations: 1,
+    fates: &[Leave],
+    ..UPGRADED
 };
 
 /// At `TEST_DEPTH=quick`, a state is visited only if fewer steps lead to it.
@@ -129,7 +159,7 @@ fn a_cast_tells_only_of_a_change_that_survives_its_node() {
         fates: &[Crash],
         ..CASTS
     };
-    holds(crash, &cases, 19_568);
+    holds(crash, &cases, 19_627);
     let alive = Cfg {
         calls: &[AddAndCast],
         fates: &[Evict, Leave],
@@ -155,7 +185,7 @@ fn a_handler_calls_another_actor_only_with_a_state_that_survives() {
         fates: &[Crash],
         ..HANDLER
     };
-    holds(crash, &[HANDLER_WAITS], 14_571);
+    holds(crash, &[HANDLER_WAITS], 14_625);
     let kill = Cfg {
         kills: 1,
         lapses: 1,
@@ -179,7 +209,7 @@ fn a_timer_changes_the_state_once_beside_a_crash_or_a_new_home() {
         fates: &[Crash],
         ..TIMER
     };
-    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 15_167);
+    holds(crash, &[FIRES_TWICE, FIRES_ON_PROBATION], 15_326);
     let join = Cfg {
         fates: &[Join],
         ticks: 1,
@@ -195,7 +225,7 @@ fn a_timer_activates_an_actor_that_was_passivated_or_killed() {
         kills: 1,
         ..TIMER
     };
-    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_024);
+    holds(cfg, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 1_026);
 }
 
 #[test]
@@ -205,7 +235,7 @@ fn each_timer_of_an_actor_and_each_round_changes_the_state_once() {
         kills: 1,
         ..TIMERS
     };
-    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_304);
+    holds(kill, &[FIRES_TWICE, FIRES_WHEN_PASSIVATED], 2_307);
 }
 
 #[test]
@@ -215,7 +245,7 @@ fn the_round_after_a_failed_one_comes_also_after_a_crash() {
         ticks: 1,
         ..TIMERS
     };
-    holds(crash, &[FIRES_TWICE], 5_755);
+    holds(crash, &[FIRES_TWICE], 5_784);
 }
 
 #[test]
@@ -225,7 +255,7 @@ fn a_watcher_hears_of_the_last_change_without_polling() {
         passivations: 1,
         ..WATCHED
     };
-    holds(two_changes, &[NOTIFIED_REMOTELY], 27_252);
+    holds(two_changes, &[NOTIFIED_REMOTELY], 27_360);
     let two_watchers = Cfg {
         watchers: 2,
         ..WATCHED
@@ -239,7 +269,7 @@ fn a_watcher_follows_its_actor_to_another_node() {
         fates: &[Crash],
         ..WATCHED
     };
-    holds(cfg, &[NOTIFIED_REMOTELY], 22_835);
+    holds(cfg, &[NOTIFIED_REMOTELY], 22_921);
 }
 
 #[test]
@@ -248,13 +278,54 @@ fn a_call_is_answered_whatever_hint_its_node_has_learned() {
         fates: &[Crash],
         ..HINTED
     };
-    holds(crash, &[HINT_RIGHT, HINT_GONE], 33_517);
+    holds(crash, &[HINT_RIGHT, HINT_GONE], 33_607);
     let moved = Cfg {
         calls: &[Add, Add, Add, Add],
         passivations: 1,
         ..HINTED
     };
     holds(moved, &[HINT_RIGHT, HINT_WRONG], 6_616);
+}
+
+#[test]
+fn no_write_is_lost_with_several_frames_in_flight() {
+    let fates = &[Crash];
+    holds(Cfg { fates, ..UPGRADED }, &[WINDOW_USED], 20_668);
+}
+
+#[test]
+fn offers_put_all_copies_in_place() {
+    holds(OFFERS, &[OFFERED_TWICE], 3_764);
+    let fates = &[Crash, Evict];
+    holds(Cfg { fates, ..OFFERS }, &[], 7_478);
+    let fates = &[Join];
+    holds(Cfg { fates, ..OFFERS }, &[OFFERED_TWICE], 1_009);
+}
+
+#[test]
+fn a_durable_reply_waits_for_the_disks_of_its_copies_and_no_other() {
+    holds(DURABLE, &[IS_DURABLE], 9_366);
+}
+
+#[test]
+fn a_durable_reply_is_on_two_disks_after_a_move() {
+    let cfg = Cfg {
+        overlap: false,
+        passivations: 1,
+        ..DURABLE
+    };
+    holds(cfg, &[IS_DURABLE], 7_396);
+}
+
+#[test]
+fn a_durable_reply_needs_a_sync_round_after_a_new_view() {
+    holds(DURABLE_IN_A_FAILOVER, &[], 8_066);
+    let fates = &[Evict, Leave];
+    let alive = Cfg {
+        fates,
+        ..DURABLE_IN_A_FAILOVER
+    };
+    holds(alive, &[], 36_153);
 }
 
 /// Each planted defect of these rules violates a check.
@@ -268,6 +339,19 @@ mod defects {
         let planted = defect.into();
         let checker = explore(Cfg { planted, ..cfg }, usize::MAX, &[invariant]);
         checker.assert_any_discovery(invariant);
+    }
+
+    #[test]
+    fn an_offer_that_is_acknowledged_without_its_copy_leaves_one_copy() {
+        violates(REPAIRED, Defect::OfferAckedEarly, OFFERS);
+    }
+
+    #[test]
+    fn a_durable_reply_that_skips_a_wait_is_on_too_few_disks() {
+        violates(ON_DISKS, Defect::DurableOnOwner, DURABLE);
+        violates(ON_DISKS, Defect::SyncedByEarlierCheckpoint, DURABLE);
+        violates(ON_DISKS, Defect::DelegatedEarly, DURABLE);
+        violates(ON_DISKS, Defect::DurableAcrossViews, DURABLE_IN_A_FAILOVER);
     }
 
     #[test]

@@ -9,22 +9,32 @@ use statekeeper_protocol::shard::{
     Deadline, Effect, FrameHead, FrameMessage, Input, Leased, OpenLinks, Settings, Shard,
     ShardFrame, requests,
 };
+use statekeeper_protocol::types::{DurableSince, Epoch};
 use statekeeper_protocol::view::View;
 
 use super::actor::{self, Actor, Call};
+use super::disk::Disk;
 use crate::model::data::harness::net::{KEY, MAIN, Val, id, index};
+
+/// A durable call in the first view, which is the base.
+const IN_FIRST_VIEW: DurableSince = DurableSince {
+    epoch: Epoch(1),
+    is_by_copies: true,
+};
 
 /// A whole frame, as the shard has filled it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Frame {
     head: FrameHead,
-    messages: Vec<Msg>,
+    pub messages: Vec<Msg>,
 }
 
 /// Who waits for the shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Waiter {
     Client,
+    /// A client whose call is durable by copies.
+    DurableClient,
     Watcher,
     Timer,
     Handler,
@@ -45,6 +55,8 @@ pub struct Watcher {
 pub enum Output {
     /// A client or a watcher gets this state.
     Reply(Val),
+    /// A client takes this state for durable, without a sync round.
+    Durable(Val),
     /// Another actor gets this state through a cast.
     Cast(Val),
     /// Another actor gets this state through a handler's call.
@@ -62,24 +74,22 @@ pub struct Node {
     /// By token.
     pub waiters: BTreeMap<u64, Waiter>,
     pub is_leased: bool,
+    pub disk: Disk,
     me: u8,
     planted: Planted,
 }
 
 impl Node {
-    pub fn new(me: u8, view: View, planted: Planted) -> Self {
-        let settings = Settings {
-            planted,
-            ..Settings::default()
-        };
+    pub fn new(me: u8, view: View, settings: Settings) -> Self {
         Self {
             shard: Shard::new(id(me), view, settings),
             actor: None,
             watcher: None,
             waiters: BTreeMap::new(),
             is_leased: true,
+            disk: Disk::default(),
             me,
-            planted,
+            planted: settings.planted,
         }
     }
 
@@ -102,9 +112,22 @@ impl Node {
     }
 
     /// A client makes the call with this number.
-    pub fn call(&mut self, op: u8) {
-        let call = self.call_of(Waiter::Client, actor::request(op));
+    pub fn call(&mut self, op: u8, is_durable: bool) {
+        let call = match is_durable && self.epoch() == 1 {
+            true => self.call_of(
+                Waiter::DurableClient,
+                IN_FIRST_VIEW.mark(actor::request(op)),
+            ),
+            false => self.call_of(Waiter::Client, actor::request(op)),
+        };
         self.handle(call);
+    }
+
+    /// Lets the disk take a step. Returns the state that has become durable.
+    pub fn write(&mut self) -> Option<Val> {
+        let (state, written) = self.disk.step(&mut self.shard, id(self.me).incarnation)?;
+        self.handle(written);
+        state
     }
 
     pub fn install(&mut self, view: View) {
@@ -198,6 +221,7 @@ impl Node {
             Effect::Run { request, .. } => self.actor.as_mut()?.queue.push_back(request),
             Effect::Stop { .. } => self.actor = None,
             Effect::Answer { token, answer } => outputs.extend(self.answer(token, &answer)),
+            Effect::WantCheckpoint => self.disk.is_wanted = true,
             Effect::Changed(_) => self.wake_watcher(),
             Effect::Cast(cast) if cast.key == *KEY => {
                 return Some(self.call_of(Waiter::Timer, cast.request));
@@ -245,7 +269,12 @@ impl Node {
                 if let (Waiter::Watcher, Some(watcher)) = (waiter, &mut self.watcher) {
                     watcher.knows = state;
                 }
-                Some(Output::Reply(state))
+                let epoch = self.shard.engine().epoch();
+                let needs_round = IN_FIRST_VIEW.needs_sync_round(epoch, self.planted);
+                Some(match waiter == Waiter::DurableClient && !needs_round {
+                    true => Output::Durable(state),
+                    false => Output::Reply(state),
+                })
             }
             // A leaving node releases its actors, with the calls that they have handled.
             (Some(_), CallAnswer::Unknown) if is_leaving => None,

@@ -5,13 +5,14 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use statekeeper_protocol::defect::Planted;
-use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::ClusterId;
+use statekeeper_protocol::engine::Msg;
+use statekeeper_protocol::shard::{Input, Settings};
+use statekeeper_protocol::types::{ClusterId, Epoch, PROTOCOL_LEVEL, StoreId};
 use statekeeper_protocol::view::View;
 
 use super::actor::{Call, DUE_MS, state_in};
 use super::node::{Frame, Node, Output, Waiter, Watcher};
-use crate::model::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, iter};
+use crate::model::data::harness::net::{KEY, MEMBERS, Membership, Set, Val, bit, has, index, iter};
 
 /// The three nodes. The number of a node is its rank for the key: 0 is the home.
 const ALL: Set = 0b111;
@@ -49,7 +50,31 @@ pub struct Cfg {
     /// How many ticks the home gets at arbitrary times. Further ticks come only when nothing is in
     /// flight.
     pub ticks: u8,
+    /// Whether the members are of this release: they have a window of frames, and offer copies.
+    pub is_upgraded: bool,
+    /// Whether the members have disks, and the calls of the first view are durable by copies.
+    pub is_durable: bool,
     pub planted: Planted,
+}
+
+impl Cfg {
+    fn view(self, members: Membership, epoch: u8) -> View {
+        let mut view = members.view(epoch, 0, 0, 1);
+        for member in view.members.iter_mut().filter(|_| self.is_upgraded) {
+            member.level = PROTOCOL_LEVEL;
+            member.store = self.is_durable.then_some(StoreId(index(&member.id).into()));
+        }
+        view
+    }
+
+    fn settings(self) -> Settings {
+        Settings {
+            has_disk: self.is_durable,
+            offered_from: Some(0),
+            planted: self.planted,
+            ..Settings::default()
+        }
+    }
 }
 
 /// What can happen, and to which node.
@@ -69,6 +94,8 @@ pub enum Action {
     Lapse(u8),
     Lease(u8),
     Tick(u8),
+    /// A checkpoint that the shard wants begins, or the one in progress becomes durable.
+    Write(u8),
     Decide(Fate, u8),
     Install(u8),
 }
@@ -96,6 +123,8 @@ impl<T> Hash for Shared<T> {
 pub struct Ledger {
     /// The changes in replies.
     pub replied: Set,
+    /// The changes in replies that needed no sync round.
+    pub durable: Set,
     /// The changes that the other actor has observed.
     pub heard: Set,
     /// The states in the casts, in the order in which they were sent.
@@ -115,6 +144,8 @@ pub struct World {
     pub view: Membership,
     pub epoch: u8,
     pub ledger: Ledger,
+    /// The durable state of each disk. It outlives its node.
+    pub disks: [Val; 3],
     nodes: BTreeMap<u8, Shared<Node>>,
     /// The frames in flight, sorted by sender and receiver. Those of one link are in the order of
     /// sending.
@@ -135,10 +166,10 @@ impl World {
         };
         let node = |n: u8| {
             let view = match has(members, n) {
-                true => view.view(1, 0, 0, 1),
+                true => cfg.view(view, 1),
                 false => View::alone(ClusterId(100), MEMBERS[usize::from(n)].clone()),
             };
-            (n, Shared::new(Node::new(n, view, cfg.planted)))
+            (n, Shared::new(Node::new(n, view, cfg.settings())))
         };
         Self {
             left: cfg,
@@ -146,6 +177,7 @@ impl World {
             view,
             epoch: 1,
             ledger: Ledger::default(),
+            disks: Default::default(),
             nodes: iter(ALL).map(node).collect(),
             wire: Vec::new(),
             now_ms: 0,
@@ -159,18 +191,26 @@ impl World {
 
     /// The newest state that any member has. The actor continues from it.
     pub fn state(&self) -> Val {
-        let copies = self.nodes(self.view.members).filter_map(|(_, node)| {
+        let newest = self.copies(self.view.members).max_by_key(|it| (it.0, it.1));
+        newest.map_or(Val::default(), |(.., state)| state)
+    }
+
+    /// The generation, the version and the state that each of these nodes has.
+    pub fn copies(&self, nodes: Set) -> impl Iterator<Item = (Epoch, u64, Val)> {
+        self.nodes(nodes).filter_map(|(_, node)| {
             let engine = node.shard.engine();
-            let own = engine
-                .owned_state(&KEY)
-                .map(|(gen_, ver, data)| (gen_, ver, &**data));
-            own.or(engine
-                .record(&KEY)
-                .map(|(gen_, ver, data, ..)| (gen_, ver, data)))
-        });
-        copies
-            .max()
-            .map_or(Val::default(), |(.., data)| state_in(data))
+            let own = engine.owned_state(&KEY);
+            let own = own.map(|(gen_, ver, data)| (gen_, ver, state_in(data)));
+            let record = engine.record(&KEY);
+            own.or(record.map(|(gen_, ver, data, ..)| (gen_, ver, state_in(data))))
+        })
+    }
+
+    /// The link of each frame in flight that has such a message, sorted.
+    pub fn links_with(&self, is_it: fn(&Msg) -> bool) -> impl Iterator<Item = (u8, u8)> {
+        let frames = self.wire.iter();
+        let frames = frames.filter(move |(_, frame)| frame.1.messages.iter().any(is_it));
+        frames.map(|(link, _)| *link)
     }
 
     /// Whether no frame is in flight, and every member has the last view and its lease.
@@ -215,6 +255,7 @@ impl World {
                 (Action::Lapse(n), has_actor && left.lapses > 0),
                 (Action::Lease(n), is_member && !node.is_leased),
                 (Action::Tick(n), is_home && left.ticks > 0),
+                (Action::Write(n), node.disk.is_busy()),
                 (Action::Install(n), is_member && node.epoch() < self.epoch),
             ];
             acts.extend(
@@ -238,9 +279,9 @@ impl World {
             }
             Action::DeliverAll => self.deliver_all(),
             Action::Call(n) => {
-                let op = self.called;
+                let (op, is_durable) = (self.called, self.left.is_durable);
                 self.called += 1;
-                self.step(n, |node| node.call(op));
+                self.step(n, |node| node.call(op, is_durable));
             }
             Action::Watch(n) => {
                 self.left.watchers -= 1;
@@ -268,16 +309,26 @@ impl World {
                 self.left.ticks -= 1;
                 self.tick(bit(n));
             }
+            Action::Write(n) => {
+                let mut written = None;
+                self.step(n, |node| written = node.write());
+                let disk = &mut self.disks[usize::from(n)];
+                *disk = written.unwrap_or(*disk);
+            }
             Action::Decide(fate, n) => self.decide(fate, n),
             Action::Install(n) => {
-                let view = self.view.view(self.epoch, 0, 0, 1);
+                let view = self.left.view(self.view, self.epoch);
                 self.step(n, |node| node.install(view));
             }
         }
     }
 
-    /// All members get a tick, and everything that they send arrives.
+    /// The disks take a step, all members get a tick, and everything that they send arrives.
     pub fn pass_time(&mut self) {
+        let busy = self.nodes(ALL).filter(|(_, node)| node.disk.is_busy());
+        for write in Vec::from_iter(busy.map(|(n, _)| Action::Write(n))) {
+            self.apply(write);
+        }
         self.tick(self.view.members);
         self.deliver_all();
     }
@@ -343,6 +394,7 @@ impl Ledger {
         }
         match output {
             Output::Reply(state) => self.replied |= state.operations(),
+            Output::Durable(state) => self.durable |= state.operations(),
             Output::Cast(state) | Output::Call(state) => {
                 self.heard |= state.operations();
                 self.is_unleased |= !is_leased;

@@ -3,7 +3,7 @@
 use statekeeper_protocol::history::{
     HistoryGap, HistoryPage, HistoryReader, Position, ReadProgress,
 };
-use statekeeper_protocol::types::Epoch;
+use statekeeper_protocol::types::DurableSince;
 
 use super::messages::{
     ACCOUNTS, Call, Failure, Kind, Message, Work, account, history_request, slice_in,
@@ -18,8 +18,8 @@ use crate::sim::invariants::CallEnd;
 pub struct ClientCall {
     message: Message,
     began: u64,
-    /// The epoch in which a durable call was made.
-    durable_since: Option<Epoch>,
+    /// None unless the call is durable.
+    durable_since: Option<DurableSince>,
     is_answered: bool,
     pub timeout_ms: u64,
 }
@@ -220,6 +220,7 @@ impl Cluster {
             timeout_ms: CALL_TIMEOUT_MS * if call.is_poison { 6 } else { 1 },
         };
         let request = call.request(self.rng.percent(self.plan.calls_with_ids));
+        let request = waiting.durable_since.unwrap_or_default().mark(request);
         self.call(p, account(to), request, Asker::Client(waiting));
     }
 }

@@ -2,7 +2,7 @@
 
 use statekeeper_protocol::blob::Blob;
 use statekeeper_protocol::jobs::{AttemptId, JobId, JobReply, JobRequest, JobTable};
-use statekeeper_protocol::types::{Epoch, Key};
+use statekeeper_protocol::types::{DurableSince, Key};
 
 use super::messages::{Call, Message, job_request, reply_in};
 use super::node::{Asker, NodeEvent, Outcome};
@@ -31,9 +31,9 @@ pub enum TaskStep {
     Begin,
     /// The actor has answered a request for an attempt, which began in this epoch if there are
     /// disks.
-    Begun(Option<Epoch>),
+    Begun(Option<DurableSince>),
     /// The task has waited this long for the turn of an isolated attempt.
-    Isolate(Option<Epoch>, u64),
+    Isolate(Option<DurableSince>, u64),
     /// The attempt is durable. With `true` it only reports a failure.
     Run(AttemptId, bool),
     /// The job's own code ends.
@@ -110,12 +110,11 @@ impl Cluster {
         };
         let (key, input) = (task.key.clone(), task.input);
         let ask = |cluster: &mut Self, request: &JobRequest, next| {
-            cluster.call(
-                p,
-                key.clone(),
-                job_request(request),
-                Asker::Task(number, next),
-            );
+            let request = match next {
+                TaskStep::Begun(Some(since)) => since.mark(job_request(request)),
+                _ => job_request(request),
+            };
+            cluster.call(p, key.clone(), request, Asker::Task(number, next));
         };
         match step {
             TaskStep::Begin | TaskStep::Ran(_) => node.job_isolation.hold(number, now_ms, 0),
@@ -173,7 +172,7 @@ impl Cluster {
     }
 
     /// Does what the actor has replied. An attempt first waits for the disks, if there are any.
-    fn follow_reply(&mut self, p: u64, number: u64, reply: &Blob, since: Option<Epoch>) {
+    fn follow_reply(&mut self, p: u64, number: u64, reply: &Blob, since: Option<DurableSince>) {
         let (delay, next) = match reply_in(reply) {
             JobReply::Run(job) => (0, TaskStep::Run(job.attempt_id(), false)),
             JobReply::Report(job) => (0, TaskStep::Run(job.attempt_id(), true)),

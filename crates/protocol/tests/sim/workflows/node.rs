@@ -12,7 +12,7 @@ use statekeeper_protocol::membership::{self, Status};
 use statekeeper_protocol::memory::MemoryLedger;
 use statekeeper_protocol::sends::{Courier, CourierEffect, CourierInput, Purpose, SendReply};
 use statekeeper_protocol::shard::{Backup, Cast, Effect, Input, requests};
-use statekeeper_protocol::types::{Epoch, Key, NodeId};
+use statekeeper_protocol::types::{DurableSince, Epoch, Key, NodeId};
 use statekeeper_protocol::view::View;
 
 use super::actor::{Actor, Context, Stage, Turn};
@@ -66,7 +66,7 @@ pub enum Asker {
     Cast,
     Client(ClientCall),
     Reader(usize),
-    Courier(Purpose, Epoch),
+    Courier(Purpose, DurableSince),
     /// The courier waits for the disks.
     Stable,
     Task(u64, TaskStep),
@@ -283,20 +283,25 @@ impl Cluster {
         self.tell_shard(p, shard, call);
     }
 
-    /// The current epoch, if this node may make a durable call: see `runtime/client/durable.rs`.
-    pub(super) fn begin_durable(&self, p: u64) -> Option<Epoch> {
-        let process = self.processes.get(&p)?;
-        let statuses = process.members.disk_progress(process.clock(self.now));
-        let all_work = !statuses.is_empty() && statuses.iter().all(|it| !it.is_failed);
-        all_work.then_some(process.members.view().epoch)
+    /// Begins a durable call, if this node may make one: see `runtime/client/durable.rs`.
+    pub(super) fn begin_durable(&self, p: u64) -> Option<DurableSince> {
+        let since = self.processes.get(&p).map(|_| self.durable_since(p))?;
+        (since.is_by_copies || self.may_begin_sync_round(p)).then_some(since)
     }
 
-    /// Waits until the replies to the requests that began in the epoch `since` are durable.
-    pub(super) fn await_disks(&mut self, p: u64, since: Epoch, asker: Asker) {
-        if let Some(token) = self.register(p, asker, None)
-            && let Some(node) = self.node(p)
-        {
-            node.durable_queue.push((since, token));
+    fn may_begin_sync_round(&self, p: u64) -> bool {
+        self.processes[&p].members.view().has_stores() && self.failed_disks(p).is_empty()
+    }
+
+    /// Waits until the replies to the requests that `since` has marked are durable.
+    pub(super) fn await_disks(&mut self, p: u64, since: DurableSince, asker: Asker) {
+        let Some(token) = self.register(p, asker, None) else {
+            return;
+        };
+        if !self.needs_sync_round(p, since) {
+            self.after_on(p, 0, NodeEvent::Outcome(token, Ok(Blob::EMPTY)));
+        } else if let Some(node) = self.node(p) {
+            node.durable_queue.push((since.epoch, token));
             self.begin_durable_batch(p);
         }
     }
@@ -389,7 +394,7 @@ impl Cluster {
             return;
         };
         courier.handle(input);
-        let (epoch, has_stores) = (node.conditions.epoch, node.conditions.has_stores);
+        let has_stores = node.conditions.has_stores;
         for effect in Vec::from_iter(std::iter::from_fn(|| courier.next_effect())) {
             match effect {
                 CourierEffect::Ask {
@@ -397,8 +402,9 @@ impl Cluster {
                     request,
                     purpose,
                 } => {
-                    let asker = Asker::Courier(purpose, epoch);
-                    self.call(p, to, requests::send_request(&request), asker);
+                    let since = self.durable_since(p);
+                    let request = since.mark(requests::send_request(&request));
+                    self.call(p, to, request, Asker::Courier(purpose, since));
                 }
                 CourierEffect::AwaitStable { since } => match self.begin_durable(p) {
                     Some(_) => self.await_disks(p, since, Asker::Stable),
@@ -544,6 +550,7 @@ fn outcome_of(answer: CallAnswer) -> Outcome {
         CallAnswer::Overloaded
         | CallAnswer::Leaving
         | CallAnswer::NotServing
+        | CallAnswer::DiskFailed
         | CallAnswer::Full
         | CallAnswer::Unavailable
         | CallAnswer::NotHosted => Err(CallError::NotExecuted),

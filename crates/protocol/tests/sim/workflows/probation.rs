@@ -3,8 +3,10 @@
 
 use statekeeper_protocol::attempts::{Evidence, Ruling};
 use statekeeper_protocol::blob::Blob;
+use statekeeper_protocol::engine::Request;
+use statekeeper_protocol::history::HistoryQuery;
 use statekeeper_protocol::shard::Input;
-use statekeeper_protocol::types::{Epoch, Key};
+use statekeeper_protocol::types::{DurableSince, Epoch, Key};
 
 use super::actor::{Actor, Context, Handler, Turn};
 use super::node::{Asker, CALL_TIMEOUT_MS, NodeEvent, Outcome};
@@ -37,7 +39,9 @@ pub struct AttemptWait {
     instance: u64,
     ticket: u64,
     /// The epoch in which it began, if it must wait for the disks next.
-    durable_since: Option<Epoch>,
+    durable_since: Option<DurableSince>,
+    /// Whether the disks of the actor were asked.
+    is_flushed: bool,
 }
 
 impl Isolation {
@@ -136,7 +140,8 @@ impl Cluster {
             key: key.clone(),
             instance: actor.instance,
             ticket: handler.ticket.expect("it has its turn"),
-            durable_since: since.filter(|_| needs_fsync),
+            is_flushed: false,
+            durable_since: since.filter(|_| needs_fsync && self.failed_disks(p).is_empty()),
         };
         let (gen_, ver) = (actor.gen_, actor.backup.ver());
         let announce = Input::Announce {
@@ -151,6 +156,12 @@ impl Cluster {
     /// Lets an attempt begin or fail, once its wait has ended.
     pub(super) fn resume_attempt(&mut self, p: u64, mut wait: AttemptWait, outcome: Outcome) {
         if let Some(since) = wait.durable_since.take().filter(|_| outcome.is_ok()) {
+            if since.is_by_copies && !std::mem::replace(&mut wait.is_flushed, true) {
+                // See `flush` in `call/transport.rs`.
+                let read = since.mark(Request::of_history(HistoryQuery::After(u64::MAX)));
+                wait.durable_since = Some(since);
+                return self.call(p, wait.key.clone(), read, Asker::Attempt(wait));
+            }
             self.count("attempts that wait for the disks");
             return self.await_disks(p, since, Asker::Attempt(wait));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::Mutex;
 use std::thread;
 
 use serde_json::{Value, json};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use super::super::engine::unique_name;
 use crate::support::http::{Request, Response, http_addr, sample, write_token};
 use crate::support::sandbox::{Sandbox, example, run};
-use crate::support::{wait_for, wait_until};
+use crate::support::{lock, wait_for, wait_until};
 
 const FOLDER: &str = "tests/system/deploy/docker/budget";
 
@@ -29,6 +30,8 @@ pub(super) struct LimitedCluster {
     pub(super) acknowledged: BTreeMap<String, u64>,
     /// Counts the calls, to give each an id.
     calls: usize,
+    /// The container that the test itself has killed.
+    killed: Mutex<Option<String>>,
 }
 
 impl LimitedCluster {
@@ -40,6 +43,7 @@ impl LimitedCluster {
             name,
             acknowledged: BTreeMap::new(),
             calls: 0,
+            killed: Mutex::default(),
         };
         write_token(&cluster.sandbox.path("token"));
         cluster.sh(&format!(
@@ -78,9 +82,12 @@ impl LimitedCluster {
 
     /// Kills a node, and starts it again when `meanwhile` has returned.
     pub(super) fn interrupt(&self, node: &str, meanwhile: impl FnOnce()) {
+        // Wait for a check in progress, which expects that container to run.
+        *lock(&self.killed) = Some(self.container(node));
         self.sh(&format!("docker kill {}", self.container(node)));
         meanwhile();
         self.sh(&format!("docker start {}", self.container(node)));
+        *lock(&self.killed) = None;
         self.wait_until_ready();
     }
 
@@ -178,12 +185,17 @@ impl LimitedCluster {
 
     #[track_caller]
     pub(super) fn assert_all_run(&self) {
+        let killed = lock(&self.killed);
         let ended = self.sh(&format!(
             "docker ps --all --quiet --filter label={} | xargs docker inspect --format \
             '{{{{if or .State.OOMKilled (not .State.Running)}}}}{{{{.Name}}}} {{{{json .State}}}}{{{{end}}}}'",
             self.name
         ));
-        assert_eq!(ended, "");
+        let is_expected = |line: &str| killed.as_ref().is_some_and(|it| line.contains(it));
+        assert!(
+            ended.lines().all(|it| it.is_empty() || is_expected(it)),
+            "{ended}"
+        );
     }
 
     /// The value of a metric of a node.

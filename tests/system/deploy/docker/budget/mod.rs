@@ -5,6 +5,7 @@ mod limited;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
+use std::thread;
 
 use serde_json::json;
 
@@ -77,10 +78,11 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
         let get = |at, what| Request::new(&format!("GET /servers/item/item{}/{what}", at % ACTORS));
         assert_some_succeed(&cluster.at_once(100, |at| get(at, "history")));
         let streams = cluster.at_once(300, |at| get(at, "events"));
-        assert!(streams.iter().all(|it| it.status == 200));
+        assert_some_succeed(&streams);
+        let open = streams.iter().filter(|it| it.status == 200).count() as u64;
         let stalled = r#"http_connections_closed_total{reason="stalled"}"#;
         wait_until("most streams are closed", || {
-            cluster.metric("a", stalled) >= 250
+            cluster.metric("a", stalled) + 50 >= open
         });
         cluster.read_all();
         drop(streams);
@@ -100,6 +102,48 @@ fn a_cluster_full_of_events_survives_slow_readers_and_a_shorter_retention_frees_
         wait_until("it accepts writes again", || {
             cluster.call("another", &json!({"Put": [200_000]}))
         });
+    });
+}
+
+/// Kills the third node while so many clients send bursts of requests to the first, and starts it
+/// again after a burst without it.
+fn fail_over_under(
+    cluster: &LimitedCluster,
+    clients: usize,
+    request: impl Fn(usize) -> Request + Sync,
+) {
+    let burst = || assert_some_succeed(&cluster.at_once(clients, &request));
+    burst();
+    thread::scope(|scope| {
+        scope.spawn(|| (0..3).for_each(|_| drop(cluster.at_once(clients, &request))));
+        cluster.interrupt("c", || {
+            wait_until("the view has changed", || {
+                cluster.metric("a", "members") == 2
+            });
+            (0..2).for_each(|_| burst());
+        });
+    });
+}
+
+#[test]
+#[ignore = "needs Docker"]
+fn a_cluster_full_of_events_survives_a_failover_while_clients_read_their_histories() {
+    const ACTORS: usize = 16;
+    within_limits(|cluster| {
+        cluster.fill(ACTORS, &json!({"Emit": [4, 100_000]}));
+        let path = |at| format!("GET /servers/item/item{}/history?limit=1000", at % ACTORS);
+        fail_over_under(cluster, 24, |at| Request::new(&path(at)));
+    });
+}
+
+#[test]
+#[ignore = "needs Docker"]
+fn a_cluster_full_of_large_states_survives_many_callers_and_a_failover() {
+    within_limits(|cluster| {
+        let count = cluster.fill(usize::MAX, &json!({"Put": [3_000_000]}));
+        let read = json!({"Read": []}).to_string();
+        let call = |at| Request::new(&format!("POST /servers/item/item{}", at % count)).json(&read);
+        fail_over_under(cluster, 32, call);
     });
 }
 

@@ -435,6 +435,7 @@ impl Cfg {
             | Effect::WantView(_)
             | Effect::Progress(_, BarrierProgress::Sent)
             | Effect::FrameTimedOut(_)
+            | Effect::WantCheckpoint
             | Effect::TurnOver(_) => {}
             // The model itself chooses when an actor answers a read, when it is passivated, and
             // when the view changes.

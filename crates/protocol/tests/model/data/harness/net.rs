@@ -457,6 +457,10 @@ impl Content {
             | Msg::Changed { .. }
             | Msg::ListKeys { .. }
             | Msg::Patch(_)
+            | Msg::Offer { .. }
+            | Msg::Want { .. }
+            | Msg::Sync(_)
+            | Msg::Synced(_)
             | Msg::NotKnown(_)
             | Msg::CachedReply { .. }
             | Msg::AskOpenIds
@@ -535,6 +539,7 @@ impl Content {
                 op,
                 val,
             } => Msg::Delegate(DelegatedReply {
+                is_durable: false,
                 token: token.into(),
                 caller: caller.into(),
                 key,

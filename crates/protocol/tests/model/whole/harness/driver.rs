@@ -410,6 +410,7 @@ impl World {
                 | Effect::Changed(_)
                 | Effect::Listed { .. }
                 | Effect::FrameTimedOut(_)
+                | Effect::WantCheckpoint
                 | Effect::Renew(_)
                 | Effect::TurnOver(_) => {}
                 Effect::Cast(_)

@@ -92,6 +92,19 @@ impl<V> Index<V> {
         }
     }
 
+    /// Changes all values, in the order of their numbers, and keeps those for which `keep` returns
+    /// true. An index that is empty afterwards frees its memory.
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&mut V) -> bool) {
+        for (number, place) in self.sorted() {
+            if !keep(&mut self.values[place]) {
+                self.remove(number);
+            }
+        }
+        if self.is_empty() {
+            self.clear();
+        }
+    }
+
     /// All values, in the order of their numbers.
     pub(crate) fn into_values(mut self) -> impl Iterator<Item = V> {
         let sorted = self.sorted().into_iter();

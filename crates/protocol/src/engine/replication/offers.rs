@@ -1,0 +1,223 @@
+//! Offers: repair sends the key and the version of a record first, and its bytes only to a node
+//! that lacks them. After a view change every holder passes its records on, and most receivers have
+//! them already.
+//!
+//! ```text
+//!   holder 1            receiver            holder 2
+//!      │── Offer ──────────▶│◀────────── Offer ──│
+//!      │◀─ Want ────────────│                    │
+//!      │── Hold ───────────▶│                    │
+//!      │◀─ acknowledgement ─┴─ HoldAck ─────────▶│
+//! ```
+//!
+//! Rule: **Offers** (views).
+//!
+//! - *The barrier means what it meant.* A node acknowledges an offer only when it has that version
+//!   or a later one. It would acknowledge the Hold in exactly that case, and ignore its bytes.
+//! - *One holder sends.* The receiver asks the first holder that offers a version. It answers the
+//!   others when the copy has arrived.
+//! - *No copy depends on one holder.* Each holder repeats its offer until it is acknowledged. If
+//!   the copy does not arrive in time, the next offer gets the `Want`.
+//!
+//! [`Offers`] owns the copies that this node has asked for. It reads the context.
+
+use std::collections::BTreeMap;
+
+use crate::defect::Defect;
+use crate::engine::effect::Effects;
+use crate::engine::epoch::context::StepContext;
+use crate::engine::messages::{Copied, Msg};
+use crate::types::{Epoch, Key, NodeId};
+
+/// A smaller record is sent at once, since an offer and its answer would save little.
+pub(crate) const OFFERED_BYTES: usize = 256;
+
+/// For how many ticks a node waits for the holder that it has asked.
+const WANT_TICKS: u64 = 20;
+
+/// The most copies that a shard remembers to have asked for. Beyond that, it asks every holder.
+const WANTED_MAX: usize = 4_096;
+
+/// The offers of one shard, in the installed view.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Offers {
+    offered_bytes: usize,
+    wanted: BTreeMap<Key, WantedCopy>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct WantedCopy {
+    version: (Epoch, u64),
+    /// The holder that was asked, and then the others that have offered this version.
+    holders: Vec<NodeId>,
+    /// The tick of the first `Want`.
+    asked_at: u64,
+}
+
+impl Offers {
+    pub(crate) fn new(offered_bytes: usize) -> Self {
+        let wanted = BTreeMap::new();
+        Self {
+            offered_bytes,
+            wanted,
+        }
+    }
+
+    /// The offer that replaces a copy, and the size of that copy. None if the copy should be sent.
+    /// After its `Done` a node sends only the Holds of passivations, whose versions are new.
+    pub(crate) fn make<'a>(
+        &self,
+        cx: &StepContext,
+        key: &Key,
+        copy: impl FnOnce() -> Option<Copied<'a>>,
+    ) -> Option<(Msg, usize)> {
+        if cx.barrier.is_done_sent() || !cx.layout.view().is_upgraded() {
+            return None;
+        }
+        let is_offered = |it: &Copied<'_>| it.is_hold && it.data.len() >= self.offered_bytes;
+        let Copied {
+            gen_, ver, data, ..
+        } = copy().filter(is_offered)?;
+        let key = key.clone();
+        Some((Msg::Offer { key, gen_, ver }, data.len()))
+    }
+
+    /// Handles the offer of a version that this node lacks.
+    pub(crate) fn want(
+        &mut self,
+        cx: &StepContext,
+        from: &NodeId,
+        key: Key,
+        version @ (gen_, ver): (Epoch, u64),
+        out: &mut dyn Effects,
+    ) {
+        let has_capacity = self.wanted.len() < WANTED_MAX;
+        match self.wanted.get_mut(&key).filter(|it| it.version >= version) {
+            Some(wanted) if wanted.holders[0] == *from => {}
+            _ if cx.planted.has(Defect::OfferAckedEarly) => {
+                return out.send(from, Msg::HoldAck { key, gen_, ver });
+            }
+            Some(wanted) => {
+                if wanted.version == version && !wanted.holders.contains(from) {
+                    wanted.holders.push(from.clone());
+                }
+                return;
+            }
+            None if has_capacity => {
+                let wanted = WantedCopy {
+                    version,
+                    holders: vec![from.clone()],
+                    asked_at: cx.tick,
+                };
+                self.wanted.insert(key.clone(), wanted);
+            }
+            None => {}
+        }
+        out.send(from, Msg::Want { key });
+    }
+
+    /// Answers the holders that wait for a copy, since this node keeps the Hold of `from`.
+    pub(crate) fn kept(
+        &mut self,
+        from: &NodeId,
+        key: &Key,
+        version: (Epoch, u64),
+        out: &mut dyn Effects,
+    ) {
+        if self.wanted.get(key).is_some_and(|it| it.version <= version)
+            && let Some(wanted) = self.wanted.remove(key)
+        {
+            let (gen_, ver) = wanted.version;
+            for holder in wanted.holders.iter().filter(|it| *it != from) {
+                let key = key.clone();
+                out.send(holder, Msg::HoldAck { key, gen_, ver });
+            }
+        }
+    }
+
+    /// Forgets the copies that have not arrived in time.
+    pub(crate) fn tick(&mut self, tick: u64) {
+        self.wanted.retain(|_, it| tick < it.asked_at + WANT_TICKS);
+    }
+
+    /// Forgets all requests, which a new view voids.
+    pub(crate) fn clear(&mut self) {
+        self.wanted.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::Input;
+    use crate::engine::tests::*;
+
+    const NAMES: [&str; 3] = ["a@h", "b@h", "c@h"];
+
+    /// The home of the key, which has no record of it.
+    fn receiver() -> Fixture {
+        Fixture::in_view("a@h", upgraded(1, &NAMES), ranked(&NAMES))
+    }
+
+    /// What the node answers to the offer of a version.
+    fn offer(shard: &mut Fixture, from: &str, ver: u64) -> Vec<Msg> {
+        let (key, gen_) = (shard.key.clone(), Epoch(1));
+        let effects = shard.hear(from, Msg::Offer { key, gen_, ver });
+        sent_to(from, &effects).into_iter().cloned().collect()
+    }
+
+    fn want(shard: &Fixture) -> [Msg; 1] {
+        let key = shard.key.clone();
+        [Msg::Want { key }]
+    }
+
+    fn ack(shard: &Fixture, ver: u64) -> [Msg; 1] {
+        let (key, gen_) = (shard.key.clone(), Epoch(1));
+        [Msg::HoldAck { key, gen_, ver }]
+    }
+
+    #[test]
+    fn a_node_wants_only_a_version_that_it_lacks() {
+        let mut shard = receiver();
+        shard.hear("b@h", shard.hold(1, 2, "2"));
+        for ver in [1, 2] {
+            assert_eq!(offer(&mut shard, "c@h", ver), ack(&shard, ver));
+        }
+        assert_eq!(offer(&mut shard, "c@h", 3), want(&shard));
+    }
+
+    #[test]
+    fn the_second_holder_is_answered_when_the_first_has_sent_the_copy() {
+        let mut shard = receiver();
+        assert_eq!(offer(&mut shard, "b@h", 2), want(&shard));
+        assert_eq!(offer(&mut shard, "c@h", 2), []);
+        let effects = shard.hear("b@h", shard.hold(1, 2, "2"));
+        assert_eq!(sent_to("c@h", &effects), ack(&shard, 2).each_ref());
+    }
+
+    #[test]
+    fn another_holder_is_asked_for_a_later_version_or_after_a_timeout() {
+        let mut shard = receiver();
+        offer(&mut shard, "b@h", 2);
+        assert_eq!(offer(&mut shard, "c@h", 3), want(&shard));
+        for _ in 0..WANT_TICKS {
+            assert_eq!(offer(&mut shard, "b@h", 3), []);
+            shard.step(Input::Tick);
+        }
+        assert_eq!(offer(&mut shard, "b@h", 3), want(&shard));
+    }
+
+    #[test]
+    fn only_a_large_record_is_offered_and_only_in_an_upgraded_view() {
+        let is_offered = |bytes: usize, view| {
+            let mut shard = Fixture::of("b@h");
+            let hold = Copied::hold(Epoch(1), 1, &[7; OFFERED_BYTES][..bytes]);
+            shard.hear("a@h", hold.to_msg(shard.key.clone()));
+            shard.step(Input::Install(view));
+            shard.engine.offer_of(&shard.key, &id("c@h")).is_some()
+        };
+        assert!(is_offered(OFFERED_BYTES, upgraded(2, &NAMES[1..])));
+        assert!(!is_offered(OFFERED_BYTES - 1, upgraded(2, &NAMES[1..])));
+        assert!(!is_offered(OFFERED_BYTES, view(2, &NAMES[1..])));
+    }
+}
