@@ -134,7 +134,7 @@ impl dyn CallTransport + '_ {
     /// Waits until all versions of an actor are durable that were backed up since `since` began.
     ///
     /// # Errors
-    /// They may still be lost.
+    /// A power loss may still undo those versions.
     pub(crate) async fn flush(
         &self,
         since: DurableSince,

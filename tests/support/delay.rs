@@ -14,7 +14,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// The most chunks in flight in one direction. Beyond that, the sender has to wait.
 const CHUNKS_MAX: usize = 1_024;
 
-/// What a link does to the bytes of each direction.
+/// The delay, the jitter and the rate limit of a link, in each direction.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LinkDelay {
     pub(crate) one_way: Duration,

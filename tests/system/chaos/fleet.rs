@@ -40,7 +40,7 @@ pub(crate) struct Plan {
     pub(crate) backups: usize,
     /// How long the cluster may take to recover, on a busy machine.
     pub(crate) recovery_timeout: Duration,
-    /// What every link does to its bytes.
+    /// The delay of every link, if there is one.
     pub(crate) delay: Option<LinkDelay>,
     /// A deliberate defect.
     pub(crate) defect: Option<String>,

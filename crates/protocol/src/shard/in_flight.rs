@@ -34,7 +34,7 @@ pub(super) struct UnackedFrame {
     /// The frame's copies, in order.
     pub(super) copies: Vec<SentCopy>,
     pub(super) bytes: usize,
-    /// What the frame counts against the window of repair.
+    /// The bytes of this frame that count against the window of repair.
     pub(super) repair_bytes: usize,
     number: u64,
     /// For how many ticks the frame has been in flight.

@@ -51,7 +51,7 @@ impl Pair {
         Self::at_level(0)
     }
 
-    /// The same, with the rules of this release.
+    /// Both shards have version 1 of the actor, and follow the rules of this release.
     pub(super) fn upgraded() -> Self {
         Self::at_level(PROTOCOL_LEVEL)
     }

@@ -57,7 +57,7 @@ impl Engine {
             }
         }
         for (owner, mut delegated) in waiters.delegated {
-            // It waits for no disk any more.
+            // The version is on this disk now, so the reply must not wait again.
             delegated.is_durable = false;
             self.pass_reply_on(&owner, delegated, out);
         }

@@ -1,5 +1,5 @@
-//! Who waits for the disk of this node: owners, and delegated replies. A waiter is added when its
-//! version is in memory. So the next checkpoint that *begins* has that version, and the one in
+//! The owners and the delegated replies that wait for the disk of this node. A waiter is added when
+//! its version is in memory. So the next checkpoint that *begins* has that version, and the one in
 //! progress may lack it. All waiters share that checkpoint (group commit).
 
 use std::mem::take;

@@ -47,13 +47,13 @@ const SLOW_TICKS: u64 = 2;
 /// A key's replies may end early when none was released for this many ticks.
 const STALLED_TICKS: u64 = 10;
 
-/// What waits for disks in one shard, in the installed view.
+/// The replies of one shard that wait for disks, in the installed view.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct UnsyncedReplies {
     keys: KeyMap<KeyWait>,
     /// The members whose disks are marked failed.
     failed: Vec<NodeName>,
-    /// Who waits for the disk of this node.
+    /// The owners and the delegated replies that wait for the disk of this node.
     pub(crate) waiters: DiskWaiters,
 }
 

@@ -159,7 +159,7 @@ mod tests {
         Fixture::in_view("a@h", upgraded(1, &NAMES), ranked(&NAMES))
     }
 
-    /// What the node answers to the offer of a version.
+    /// Offers a version to the node, and returns the node's answers.
     fn offer(shard: &mut Fixture, from: &str, ver: u64) -> Vec<Msg> {
         let (key, gen_) = (shard.key.clone(), Epoch(1));
         let effects = shard.hear(from, Msg::Offer { key, gen_, ver });

@@ -55,7 +55,7 @@ struct Config {
     deletes: bool,
     /// The change is a durable call.
     is_durable: bool,
-    /// That call needs no sync round if its view is the base.
+    /// The durable call needs no sync round if its view is the base.
     is_by_copies: bool,
     kills: bool,
     /// A running member may be evicted.
